@@ -1,6 +1,5 @@
 """Half, empty or foreign data is never taken for the data: with the real restic, and with btrfs."""
 
-import argparse
 import os
 import subprocess
 import threading
@@ -9,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from picluster.backup.commands.backup import lines_of, summary
-from picluster.backup.commands.chosen_version import found_version, naming, until
+from picluster.backup.commands.chosen_version import VersionChoice, found_version, naming, until
 from picluster.backup.commands.restore import question
 from picluster.backup.restoring import targets_of
 from picluster.backup.versions import COMPARED_S, Content, Version, compared, protected
@@ -57,7 +56,7 @@ def backed_up(desk):
 
 
 def default(versions, at=None, id_start=""):
-    return found_version(versions, argparse.Namespace(service="home", at=at, id=id_start), replaces=True)
+    return found_version(versions, VersionChoice("home", at, id_start), replaces=True)
 
 
 @with_restic

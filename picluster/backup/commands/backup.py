@@ -13,78 +13,94 @@ Exit code 0: all services were backed up; 1: only some; 2: none.
 
 from __future__ import annotations
 
-import argparse
 import json
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from picluster.backup.commands.chosen_places import add_here, listed, place_option, places_here
+from picluster.backup.commands.chosen_places import PlaceOptions, listed, place_option, places_here
 from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.listed_versions import noting_versions
 from picluster.backup.places import SPARE, backed_up
 from picluster.backup.versions import ALSO, Record, Version, newest_record, ordered
+from picluster.core.console.command import Command
+from picluster.core.console.options import Completion, flag, option, words
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.texts.amounts import duration
 from picluster.errors import BackupError
-from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 
 if TYPE_CHECKING:  # the controller needs none of it
     from picluster.backup.commands.on_node import Here
     from picluster.backup.commands.over_ssh import Answers
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("services", nargs="*", metavar="SERVICE", help="its name in the inventory (default: all)")
-    add_inventory_option(parser)
-    instead = parser.add_mutually_exclusive_group()
-    instead.add_argument("--list", action="store_true", help="list the versions instead")
-    instead.add_argument("--repair", action="store_true", help="find and mend damage in the repository instead")
-    instead.add_argument("--sheet", action="store_true", help="show the password and the steps for the worst day instead")
-    instead.add_argument("--new-repository", action="store_true", help="begin an empty repository if it has vanished")
-    parser.add_argument("-y", "--yes", action="store_true", help="with --repair: delete damaged versions without asking")
-    parser.add_argument("--step", help=argparse.SUPPRESS)
-    parser.add_argument("--json", action="store_true", help="print everything as JSON")
-    add_here(parser)
-    help_text = "also delete old versions and check a share of the repository, as the nightly backup does"
-    parser.add_argument("--nightly", action="store_true", help=help_text)
+class BackupOptions(InventoryOption, PlaceOptions):
+    services: tuple[str, ...] = words(
+        "SERVICE", completes=Completion.SERVICES, help="its name in the inventory (default: all)"
+    )
+    list: bool = flag("--list", exclusive="action", help="list the versions instead")
+    repair: bool = flag("--repair", exclusive="action", help="find and mend damage in the repository instead")
+    sheet: bool = flag("--sheet", exclusive="action", help="show the password and the steps for the worst day instead")
+    new_repository: bool = flag("--new-repository", exclusive="action", help="begin an empty repository if it has vanished")
+    yes: bool = flag("-y", "--yes", help="with --repair: delete damaged versions without asking")
+    step: str | None = option("--step", help="")
+    json: bool = flag("--json", help="print everything as JSON")
+    nightly: bool = flag(
+        "--nightly", help="also delete old versions and check a share of the repository, as the nightly backup does"
+    )
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.sheet:
+def run(options: BackupOptions) -> int:
+    if options.sheet:
         from picluster.backup.commands.sheet import sheet  # noqa: PLC0415  the other options need none of it
 
-        print("\n".join(sheet(find_inventory(arguments.inventory))))
+        print("\n".join(sheet(find_inventory(options.inventory))))
         return 0
-    if arguments.repair:
+    if options.repair:
         from picluster.backup.commands.repair import repair  # noqa: PLC0415  as above
 
-        return repair(arguments)
-    if arguments.here:
-        return list_here(arguments) if arguments.list else back_up_here(arguments)
-    return list_all(arguments) if arguments.list else back_up_all(arguments)
+        return repair(
+            options.inventory, options.step, here=options.here, also=options.also, yes=options.yes, as_json=options.json
+        )
+    if options.list and options.here:
+        return list_here(options.services, also=options.also, as_json=options.json)
+    if options.list:
+        return list_all(options.inventory, options.services, also=options.also, as_json=options.json)
+    if options.here:
+        return back_up_here(
+            options.services,
+            also=options.also,
+            new_repository=options.new_repository,
+            nightly=options.nightly,
+            as_json=options.json,
+        )
+    return back_up_all(
+        options.inventory, options.services, also=options.also, new_repository=options.new_repository, as_json=options.json
+    )
 
 
 # ── on a node ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def back_up_here(arguments: argparse.Namespace) -> int:
+def back_up_here(service_names: Sequence[str], *, also: bool, new_repository: bool, nightly: bool, as_json: bool) -> int:
     from picluster.backup.commands.on_node import answer, say  # noqa: PLC0415  as above
 
-    places = places_here(arguments)
+    places = places_here(also=also)
     told: list[Any] = []
     has_failed, working = False, []
     for node in places:
         results = []
-        if arguments.new_repository:
+        if new_repository:
             try:
                 node.job.begin_repository()
             except BackupError as error:
                 say(str(error))
-        for service in node.services(arguments.services):
+        for service in node.services(service_names):
             say(f"{service.title}: begins")
             results.append(node.job.back_up(service))
         about = {"place": node.job.place} if node.backup.also else {}
@@ -92,15 +108,15 @@ def back_up_here(arguments: argparse.Namespace) -> int:
         has_failed |= any(result.failure for result in results)
         if any(not result.failure for result in results):
             working.append(node)
-        elif arguments.nightly:
+        elif nightly:
             with suppress(BackupError):  # a node that has seen the repository notices if it vanishes
                 node.job.all_versions()
-    for node in working if arguments.nightly else ():
+    for node in working if nightly else ():
         has_failed |= not maintained(node)
-    damage, left_out = damage_of(places[0]), places[0].left_out(arguments.services)
+    damage, left_out = damage_of(places[0]), places[0].left_out(service_names)
     lines = [*map(line_of, told)] or ["no service with data runs here"]
     data = {"results": told, "not_backed_up": plain(left_out), "damage": plain(damage)}
-    answer(data, [*lines, *left_out_lines(left_out), *(f"✗ {text}" for text in damage)], as_json=arguments.json)
+    answer(data, [*lines, *left_out_lines(left_out), *(f"✗ {text}" for text in damage)], as_json=as_json)
     return 1 if has_failed or damage else 0
 
 
@@ -128,14 +144,14 @@ def damage_of(node: Here) -> list[str]:
     return [noted.damage for place, noted in node.records.places().items() if noted.damage and place in wanted]
 
 
-def list_here(arguments: argparse.Namespace) -> int:
+def list_here(service_names: Sequence[str], *, also: bool, as_json: bool) -> int:
     from picluster.backup.commands.node_agent import can_open  # noqa: PLC0415  as above
     from picluster.backup.commands.on_node import answer, here  # noqa: PLC0415  as above
 
-    node = here(also=arguments.also)
+    node = here(also=also)
     inventory = node.place.inventory
-    lines = node.versions() if arguments.also else noting_versions(node.versions, node.records, time.time())
-    names = [*arguments.services, *current(inventory, arguments.services)]
+    lines = node.versions() if also else noting_versions(node.versions, node.records, time.time())
+    names = [*service_names, *current(inventory, service_names)]
     able = [service for service in backed_up(inventory, node.name) if not names or service.name in names]
     data: dict[str, Any] = {
         "here": [service.name for service in node.services() if service in able],
@@ -147,24 +163,26 @@ def list_here(arguments: argparse.Namespace) -> int:
         "knows_ids": True,
     }
     shown = [*lines_of(summary({node.name: data})), *(f"✗ {text}" for text in data["damage"])]
-    answer(data, shown, as_json=arguments.json)
+    answer(data, shown, as_json=as_json)
     return 0
 
 
 # ── on the controller ───────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def back_up_all(arguments: argparse.Namespace) -> int:
+def back_up_all(
+    inventory_path: Path | None, service_names: Sequence[str], *, also: bool, new_repository: bool, as_json: bool
+) -> int:
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
-    with cluster(arguments, arguments.services) as data_nodes:
-        words = ["backup", *arguments.services, *place_option(arguments)]
-        if arguments.new_repository:
+    with cluster(inventory_path, service_names) as data_nodes:
+        words = ["backup", *service_names, *place_option(also=also)]
+        if new_repository:
             answers, failures = data_nodes.run_in_turn([*words, "--new-repository"], data_nodes.nodes)
         else:
             answers, failures = data_nodes.run(words)
-        wanted = [service.name for service in known_services(data_nodes.inventory, arguments.services)]
+        wanted = [service.name for service in known_services(data_nodes.inventory, service_names)]
     results = [{"node": node, **result} for node, answer in answers.items() for result in answer["results"]]
     without = data_nodes.inventory.backup.without if data_nodes.inventory.backup else ()
     for name in wanted:
@@ -173,7 +191,7 @@ def back_up_all(arguments: argparse.Namespace) -> int:
             results.append({"node": None, "service": name, "failure": f"{why}. See picluster services"})
     left_out = {name: paths for answer in answers.values() for name, paths in answer.get("not_backed_up", {}).items()}
     damage = damage_in(answers)
-    if arguments.json:
+    if as_json:
         print(json.dumps({"results": results, "not_backed_up": left_out, "damage": damage}, indent=2))
     else:
         show_lines(
@@ -185,14 +203,14 @@ def back_up_all(arguments: argparse.Namespace) -> int:
     return 0 if all(good) and not damage else 1 if any(good) else 2
 
 
-def list_all(arguments: argparse.Namespace) -> int:
+def list_all(inventory_path: Path | None, service_names: Sequence[str], *, also: bool, as_json: bool) -> int:
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  as above
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
-    with cluster(arguments, arguments.services, former=True) as data_nodes:
-        answers, failures = listed(data_nodes, arguments.services, arguments)
+    with cluster(inventory_path, service_names, former=True, looks=True) as data_nodes:
+        answers, failures = listed(data_nodes, service_names, also=also)
     found, damage = summary(answers), damage_in(answers)
-    if arguments.json:
+    if as_json:
         print(json.dumps({"services": found, "unreached": failures, "damage": damage}, indent=2))
     else:
         unreached = (f"! {node}: {failure}" for node, failure in failures.items())
@@ -284,3 +302,6 @@ def lines_of(services: Iterable[Mapping[str, Any]]) -> Iterator[str]:
             marks = (*version.marks, *(["by a wrong clock"] if version.wrong_date else []))
             made = f"{datetime.fromtimestamp(version.time_s).astimezone():%Y-%m-%d %H:%M}"
             yield f"    {version.short_id}  {', '.join([made, *marks])}"
+
+
+COMMAND = Command(BackupOptions, run, only_looks=lambda options: options.list)

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import re
 import time
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from picluster.backup.commands.chosen_places import add_here, listed
+from picluster.backup.commands.chosen_places import PlaceOptions, listed
 from picluster.backup.versions import Version, chosen, ordered
+from picluster.core.console.options import Completion, JsonOption, option, word
 from picluster.core.console.time_arguments import FORMS, moment
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import rebuilt
 from picluster.core.texts.amounts import duration
 from picluster.errors import BackupError
-from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.inventory.apps import data_service
+from picluster.inventory.commands.inventory_option import InventoryOption
 
 if TYPE_CHECKING:  # nodes have no SSH library
     from picluster.backup.commands.over_ssh import Answers, Cluster
@@ -26,25 +29,45 @@ WHOLE_DAY = re.compile(r"today|yesterday|\d{4}-\d\d-\d\d")
 WHOLE_MINUTE = re.compile(r"(\d{4}-\d\d-\d\d[ t])?\d?\d:\d\d")
 
 
-def add_choice(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("service", metavar="SERVICE", help="its name in the inventory")
-    add_inventory_option(parser)
-    help_text = f"the version of that time, or of the end of that day: {FORMS} (default: the newest)"
-    which = parser.add_mutually_exclusive_group()
-    which.add_argument("--at", type=until, metavar="TIME", help=help_text)
-    which.add_argument("--id", default="", help="the version with this ID in backup --list")
-    parser.add_argument("--node", metavar="NODE", help="which node's data, if the service has data on each node")
-    parser.add_argument("--json", action="store_true", help="print the result as JSON")
-    add_here(parser)
-
-
 def until(word: str) -> float:
-    """The end of a day or of a minute, as versions are listed, or a time; in seconds since 1970. Raises ArgumentTypeError,
-    which argparse reports."""
+    """The end of a day or of a minute, as versions are listed, or a time; in seconds since 1970."""
     found, word = moment(word), word.strip().lower()
     if WHOLE_MINUTE.fullmatch(word):
         return found.timestamp() + 59.99
     return (found + timedelta(days=1) if WHOLE_DAY.fullmatch(word) else found).timestamp()
+
+
+class VersionOptions(InventoryOption, JsonOption, PlaceOptions):
+    service: str = word("SERVICE", completes=Completion.SERVICES, help="its name in the inventory")
+    at_s: float | None = option(
+        "--at",
+        parse=until,
+        metavar="TIME",
+        exclusive="version",
+        help=f"the version of that time, or of the end of that day: {FORMS} (default: the newest)",
+    )
+    id: str = option("--id", default="", exclusive="version", help="the version with this ID in backup --list")
+    node: str | None = option(
+        "--node", completes=Completion.NODES, help="which node's data, if the service has data on each node"
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class VersionChoice:
+    """Selects one version among the backups of a service: by its time, by its ID, or else the newest."""
+
+    service: str
+    at_s: float | None = None
+    id: str = ""
+    source: str | None = None
+    """The name under which the version was made, if that is not the service's."""
+    node: str | None = None
+    also: bool = False
+    """Whether it is in the second repository."""
+
+    def resolve_app(self, inventory: Inventory) -> VersionChoice:
+        """Replace the name of an app by that of the service under which its data is backed up."""
+        return replace(self, service=data_service(inventory, self.service))
 
 
 def naming(version: Version, answer: Mapping[str, Any]) -> list[str]:
@@ -55,17 +78,17 @@ def naming(version: Version, answer: Mapping[str, Any]) -> list[str]:
 
 
 def found_version(
-    versions: Sequence[Version], arguments: argparse.Namespace, former: Iterable[str] = (), *, replaces: bool = False
+    versions: Sequence[Version], choice: VersionChoice, former: Iterable[str] = (), *, replaces: bool = False
 ) -> Version:
     """`former` are other names with versions. One that `replaces` data is not chosen by default if it is in doubt. Raises
     BackupError."""
-    name = getattr(arguments, "source", None) or arguments.service
+    name = choice.source or choice.service
     own = [version for version in versions if version.service == name]
     if not own and (others := sorted(former)):
-        fix = f"For one of these, run picluster restore {arguments.service} --from {others[0]}"
+        fix = f"For one of these, run picluster restore {choice.service} --from {others[0]}"
         raise BackupError(f"there is no backup of {name} yet, only of {' and '.join(others)}. {fix}")
-    version = chosen(own, name, arguments.at, arguments.id)
-    if replaces and arguments.at is None and not arguments.id and version.doubts:
+    version = chosen(own, name, choice.at_s, choice.id)
+    if replaces and choice.at_s is None and not choice.id and version.doubts:
         fix = f"To restore it all the same, add --id {version.short_id}"
         if sound := [other for other in own if not other.marks]:
             fix = f"For the last unmarked one, of {describe_version(sound[-1])}, add --id {sound[-1].short_id}. {fix}"
@@ -74,13 +97,13 @@ def found_version(
 
 
 def version_there(
-    cluster: Cluster, arguments: argparse.Namespace, *, replaces: bool = False, anywhere: bool = False
+    cluster: Cluster, choice: VersionChoice, *, replaces: bool = False, anywhere: bool = False
 ) -> tuple[str, Version, Answers]:
     """The node for the work, the version, and what the nodes have listed. That is the node which has the service's data
     now; failing that, one that could have it if the version `replaces` the data, or with `anywhere` one that has versions.
     Raises BackupError."""
-    service, source = arguments.service, getattr(arguments, "source", None)
-    answers, failures = listed(cluster, [service, *filter(None, [source])], arguments)
+    service, source = choice.service, choice.source
+    answers, failures = listed(cluster, [service, *filter(None, [source])], also=choice.also)
     here = [name for name, answer in answers.items() if service in answer["here"]]
     able = [name for name, answer in answers.items() if service in answer.get("able", answer["here"])]
     nodes = here
@@ -91,11 +114,11 @@ def version_there(
             name for name, answer in answers.items() if any(v["service"] == (source or service) for v in answer["versions"])
         ]
         is_shared = len({json.dumps(answers[name]["versions"]) for name in having}) == 1
-        nodes = having[:1] if is_shared and arguments.node not in having else having
-    if arguments.node in nodes or (not arguments.node and len(nodes) == 1):
-        name = arguments.node or nodes[0]
+        nodes = having[:1] if is_shared and choice.node not in having else having
+    if choice.node in nodes or (not choice.node and len(nodes) == 1):
+        name = choice.node or nodes[0]
         versions = versions_in(answers[name], source or service)
-        return name, found_version(versions, arguments, answers[name].get("former", ()), replaces=replaces), answers
+        return name, found_version(versions, choice, answers[name].get("former", ()), replaces=replaces), answers
     if nodes:
         raise BackupError(f"{service} has data of its own on {', '.join(nodes)}. Choose one: --node {nodes[0]}")
     why = "; ".join(f"{node}: {failure}" for node, failure in failures.items()) or "its address is on no node that has it"

@@ -5,7 +5,6 @@ systemd runs it there, so it completes its work if the connection is lost.
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -16,8 +15,7 @@ from picluster.backup.places import backed_up
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import BackupError
-from picluster.inventory.commands.inventory_option import find_inventory
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import Session, open_session
 from picluster.provision.nodes.calls import PICLUSTER, Call, call_each, results_of
@@ -61,12 +59,13 @@ class Cluster:
 
 
 @contextmanager
-def cluster(arguments: argparse.Namespace, services: Sequence[str], *, former: bool = False) -> Iterator[Cluster]:
+def cluster(
+    inventory_path: Path | None, services: Sequence[str], *, former: bool = False, looks: bool = False
+) -> Iterator[Cluster]:
     """Raises BackupError where these services have no backups. With `former`, they may have left the inventory."""
-    arguments.inventory = find_inventory(arguments.inventory)
-    path, inventory = opened(arguments)
+    path, inventory = open_inventory(inventory_path)
     named = () if former and len(current(inventory, services)) < len(services) else services
-    with cluster_at(path, inventory, named, looks=any(map(vars(arguments).get, ("list", "dry_run")))) as data_nodes:
+    with cluster_at(path, inventory, named, looks=looks) as data_nodes:
         yield data_nodes
 
 

@@ -11,19 +11,25 @@ Exit code 0: the restore works; 1: it does not; 2: the test could not run.
 
 from __future__ import annotations
 
-import argparse
 import json
 import time
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from picluster.backup.commands.chosen_places import place_option
-from picluster.backup.commands.chosen_version import add_choice, found_version, naming, version_there
+from picluster.backup.commands.chosen_version import (
+    VersionChoice,
+    VersionOptions,
+    found_version,
+    naming,
+    version_there,
+)
 from picluster.backup.places import SPARE, parts_of
+from picluster.core.console.command import Command
 from picluster.core.model.serialization import Plain
 from picluster.core.texts.amounts import duration
 from picluster.errors import BackupError, DoesNotFitError
-from picluster.inventory.apps import data_service
 from picluster.inventory.groups import group_of
 
 if TYPE_CHECKING:  # loaded where they are wanted
@@ -35,44 +41,43 @@ STEADY_S = 5.0
 """A copy without a check has to run for so long."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_choice(parser)
+def run(options: VersionOptions) -> int:
+    choice = VersionChoice(options.service, options.at_s, options.id, node=options.node, also=options.also)
+    if options.here:
+        return rehearse_here(choice, as_json=options.json)
+    return rehearse_there(options.inventory, choice, as_json=options.json)
 
 
-def run(arguments: argparse.Namespace) -> int:
-    return rehearse_here(arguments) if arguments.here else rehearse_there(arguments)
-
-
-def rehearse_there(arguments: argparse.Namespace) -> int:
+def rehearse_there(inventory_path: Path | None, choice: VersionChoice, *, as_json: bool) -> int:
     """On the node that has the data now."""
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
-    with cluster(arguments, [arguments.service]) as data_nodes:
-        arguments.service = data_service(data_nodes.inventory, arguments.service)
-        name, version, listed = version_there(data_nodes, arguments)
-        words = ["rehearse", arguments.service, *naming(version, listed[name]), *place_option(arguments)]
+    with cluster(inventory_path, [choice.service]) as data_nodes:
+        choice = choice.resolve_app(data_nodes.inventory)
+        name, version, listed = version_there(data_nodes, choice)
+        words = ["rehearse", choice.service, *naming(version, listed[name]), *place_option(also=choice.also)]
         answers, failures = data_nodes.run(words, data_nodes.named([name]))
     if name not in answers:
         raise BackupError(f"{name}: {failures[name]}")
     result = answers[name]
-    show_lines(json.dumps(result) if arguments.json else f"{'✓' if result['well'] else '✗'} {result['told']}")
+    show_lines(json.dumps(result) if as_json else f"{'✓' if result['well'] else '✗'} {result['told']}")
     return 0 if result["well"] else 1
 
 
 # ── on a node ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def rehearse_here(arguments: argparse.Namespace) -> int:
+def rehearse_here(choice: VersionChoice, *, as_json: bool) -> int:
     from picluster.backup.commands.on_node import answer, here  # noqa: PLC0415  the controller needs none of it
 
-    node = here(also=arguments.also)
-    arguments.service = data_service(node.place.inventory, arguments.service)
-    services = node.services([arguments.service])
+    node = here(also=choice.also)
+    choice = choice.resolve_app(node.place.inventory)
+    services = node.services([choice.service])
     if not services:
-        raise BackupError(f"{arguments.service} does not run here, so its data is in use elsewhere. See picluster services")
+        raise BackupError(f"{choice.service} does not run here, so its data is in use elsewhere. See picluster services")
     [service] = services
-    version = found_version(node.job.versions(services), arguments)
+    version = found_version(node.job.versions(services), choice)
     began_s = time.time()
     problem, ready_s = rehearsed(node, service, version)
     age_s, took_s = max(0.0, began_s - version.time_s), time.time() - began_s
@@ -84,7 +89,7 @@ def rehearse_here(arguments: argparse.Namespace) -> int:
         record = replace(node.records.read(part.name), rehearsed_s=began_s, rehearsal=text, rehearsed_well=not problem)
         node.records.write(part.name, record)
     times: dict[str, Plain] = {"took_s": took_s, "ready_s": ready_s, "age_s": age_s}
-    answer({"service": service.name, "well": not problem, "told": text, **times}, [text], as_json=arguments.json)
+    answer({"service": service.name, "well": not problem, "told": text, **times}, [text], as_json=as_json)
     return 1 if problem else 0
 
 
@@ -119,3 +124,6 @@ def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, floa
         return ending.reason and f"{ending.reason}: {'; '.join(ending.lines[-3:])}".removesuffix(": "), ending.ready_s
     finally:
         node.data.remove(SPARE)
+
+
+COMMAND = Command(VersionOptions, run)

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Callable, Mapping
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from picluster.backup.commands.chosen_places import place_option, places_here
 from picluster.backup.commands.chosen_version import describe_version
 from picluster.backup.versions import Version
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import BackupError
 
@@ -22,19 +22,19 @@ if TYPE_CHECKING:  # nodes have no SSH library
 Answer = Mapping[str, Any]
 
 
-def repair(arguments: argparse.Namespace) -> int:
-    if arguments.step:
-        print(json.dumps(step_here(arguments, arguments.step)), flush=True)
+def repair(inventory_path: Path | None, only_step: str | None, *, here: bool, also: bool, yes: bool, as_json: bool) -> int:
+    if only_step:
+        print(json.dumps(step_here(only_step, also=also)), flush=True)
         return 0
-    if arguments.here:
-        return _lead(arguments, lambda step: [step_here(arguments, step)])
+    if here:
+        return _lead(lambda step: [step_here(step, also=also)], yes=yes, as_json=as_json)
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
 
-    with cluster(arguments, ()) as data_nodes:
-        return _lead(arguments, partial(step_there, data_nodes, arguments))
+    with cluster(inventory_path, ()) as data_nodes:
+        return _lead(partial(step_there, data_nodes, also=also), yes=yes, as_json=as_json)
 
 
-def _lead(arguments: argparse.Namespace, take: Callable[[str], list[Answer]]) -> int:
+def _lead(take: Callable[[str], list[Answer]], *, yes: bool, as_json: bool) -> int:
     failures: dict[str, None] = {}
 
     def step(name: str) -> dict[str, Version]:
@@ -56,22 +56,22 @@ def _lead(arguments: argparse.Namespace, take: Callable[[str], list[Answer]]) ->
     left = lost
     if lost and failures:
         show_message("no version is deleted, since data that was not stored again might mend it")
-    elif lost and confirmed(question, arguments):
+    elif lost and confirm(question, yes=yes):
         step("forget")
         left = step("judge")
     lines = [*(f"✗ {failure}" for failure in failures), *(f"! {'damaged' if left else 'deleted'}: {name}" for name in names)]
     well = not left and not failures
     lines.append("✓ the repository is sound" if well else "✗ the repair is not finished")
     words = {"well": well, "lost": plain(tuple(lost.values())), "failures": list(failures)}
-    show_lines(*([json.dumps(words)] if arguments.json else lines))
+    show_lines(*([json.dumps(words)] if as_json else lines))
     return 0 if well else 1
 
 
-def step_there(data_nodes: Cluster, arguments: argparse.Namespace, step: str) -> list[Answer]:
+def step_there(data_nodes: Cluster, step: str, *, also: bool) -> list[Answer]:
     """One node reads a repository that all share. Raises BackupError."""
     backup = data_nodes.inventory.backup
     is_shared = backup is not None and not any(place.startswith("/") for place in backup.places)
-    words = ["backup", "--repair", f"--step={step}", *place_option(arguments)]
+    words = ["backup", "--repair", f"--step={step}", *place_option(also=also)]
     found: list[Answer] = []
     failures: dict[str, str] = {}
     for node in data_nodes.nodes:
@@ -86,11 +86,11 @@ def step_there(data_nodes: Cluster, arguments: argparse.Namespace, step: str) ->
     return [*found, {"failures": told, "lost": []}]
 
 
-def step_here(arguments: argparse.Namespace, step: str) -> Answer:
+def step_here(step: str, *, also: bool) -> Answer:
     """A failure at one place is a result too."""
     failures: list[str] = []
     lost: list[Version] = []
-    for node in places_here(arguments):
+    for node in places_here(also=also):
         try:
             if step == "remove":
                 node.damage.remove_damaged_files()

@@ -16,21 +16,30 @@ Exit code 0: done; 1: the service does not run with the restored data; 2: it was
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from picluster.agent.clients.agents import bring_address
 from picluster.agent.requests import StartService
 from picluster.backup.commands.chosen_places import place_option
 from picluster.backup.commands.chosen_services import current, known_services
-from picluster.backup.commands.chosen_version import add_choice, describe_version, found_version, naming, version_there
+from picluster.backup.commands.chosen_version import (
+    VersionChoice,
+    VersionOptions,
+    describe_version,
+    found_version,
+    naming,
+    version_there,
+)
 from picluster.backup.restoring import targets_of
+from picluster.core.console.command import Command
+from picluster.core.console.options import InvalidValueError, flag, option, repeated
 from picluster.core.model.services import Run
 from picluster.errors import BackupError, PiclusterError
-from picluster.inventory.apps import data_service
 from picluster.inventory.groups import group_of
 
 if TYPE_CHECKING:  # loaded where they are wanted
@@ -41,52 +50,75 @@ if TYPE_CHECKING:  # loaded where they are wanted
     from picluster.core.model.services import Service
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_choice(parser)
-    parser.add_argument("--to", metavar="DIR", help="only extract the files into this directory on the node")
-    parser.add_argument("--from", dest="source", metavar="NAME", help="use the versions of this name in backup --list")
-    help_text = "which volume gets a path of the version, if volumes were renamed; without VOLUME, none"
-    parser.add_argument("--into", action="append", default=[], type=_pair, metavar="PATH=VOLUME", help=help_text)
-    parser.add_argument("--any-version", action="store_true", help="also if a later version of the service has written it")
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
-    parser.add_argument("--then-start", action="store_true", help=argparse.SUPPRESS)
-
-
 def _pair(word: str) -> tuple[str, str]:
     path, equals, volume = word.rpartition("=")
     if not equals or not path.startswith("/"):
-        raise argparse.ArgumentTypeError(f'cannot read "{word}"; write a path and a volume, such as /srv/house=home')
+        raise InvalidValueError(f'cannot read "{word}"; write a path and a volume, such as /srv/house=home')
     return path.rstrip("/"), volume
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.to and not arguments.to.startswith("/"):
-        raise BackupError(f"--to {arguments.to} is not an absolute path. Write one such as /var/tmp/{arguments.service}")
-    return restore_here(arguments) if arguments.here else restore_there(arguments)
+class RestoreOptions(VersionOptions):
+    to: str | None = option("--to", metavar="DIR", help="only extract the files into this directory on the node")
+    source: str | None = option("--from", metavar="NAME", help="use the versions of this name in backup --list")
+    into: tuple[tuple[str, str], ...] = repeated(
+        "--into",
+        parse=_pair,
+        metavar="PATH=VOLUME",
+        help="which volume gets a path of the version, if volumes were renamed; without VOLUME, none",
+    )
+    any_version: bool = flag("--any-version", help="also if a later version of the service has written it")
+    yes: bool = flag("-y", "--yes", help="do not ask for confirmation")
+    then_start: bool = flag("--then-start", help="")
 
 
-def restore_there(arguments: argparse.Namespace) -> int:
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """Says where the files of a version go."""
+
+    folder: str | None
+    """With a folder, they are only extracted. Otherwise they replace the service's data."""
+    volumes: Mapping[str, str]
+    """The volumes for those paths of the version that were renamed."""
+    any_version: bool
+    """Whether the service may get data that a later version of it has written."""
+
+
+def run(options: RestoreOptions) -> int:
+    if options.to and not options.to.startswith("/"):
+        raise BackupError(f"--to {options.to} is not an absolute path. Write one such as /var/tmp/{options.service}")
+    choice = VersionChoice(options.service, options.at_s, options.id, options.source, options.node, options.also)
+    destination = Destination(options.to, dict(options.into), options.any_version)
+    if options.here:
+        return restore_here(choice, destination, then_start=options.then_start, yes=options.yes, as_json=options.json)
+    return restore_there(options.inventory, choice, destination, yes=options.yes, as_json=options.json)
+
+
+def restore_there(
+    inventory_path: Path | None, choice: VersionChoice, destination: Destination, *, yes: bool, as_json: bool
+) -> int:
     """On the node that has the data now."""
     from picluster.backup.commands.over_ssh import cluster  # noqa: PLC0415  SSH is loaded where it is wanted
-    from picluster.core.console.dialogue import confirmed, show_lines, show_message  # noqa: PLC0415  as above
+    from picluster.core.console.dialogue import confirm, show_lines, show_message  # noqa: PLC0415  as above
 
-    with cluster(arguments, [arguments.service], former=True) as data_nodes:
-        arguments.service = data_service(data_nodes.inventory, arguments.service)
-        service = None if arguments.to else service_of(data_nodes.inventory, arguments.service)
-        name, version, listed = version_there(data_nodes, arguments, replaces=not arguments.to, anywhere=bool(arguments.to))
-        words = [*place_option(arguments), *([f"--from={arguments.source}"] if arguments.source else [])]
-        words += [f"--into={path}={volume}" for path, volume in arguments.into]
-        words += ["--any-version"] if arguments.any_version and listed[name].get("knows_ids") else []
+    with cluster(inventory_path, [choice.service], former=True) as data_nodes:
+        choice = choice.resolve_app(data_nodes.inventory)
+        service = None if destination.folder else service_of(data_nodes.inventory, choice.service)
+        name, version, listed = version_there(
+            data_nodes, choice, replaces=not destination.folder, anywhere=bool(destination.folder)
+        )
+        words = [*place_option(also=choice.also), *([f"--from={choice.source}"] if choice.source else [])]
+        words += [f"--into={path}={volume}" for path, volume in destination.volumes.items()]
+        words += ["--any-version"] if destination.any_version and listed[name].get("knows_ids") else []
         if service is None:
             result = _result(
-                data_nodes, name, [arguments.service, *naming(version, listed[name]), *words, "--to", arguments.to]
+                data_nodes, name, [choice.service, *naming(version, listed[name]), *words, f"--to={destination.folder}"]
             )
-        elif confirmed(question(service, version, name, dict(arguments.into)), arguments):
+        elif confirm(question(service, version, name, dict(destination.volumes)), yes=yes):
             result = restore_on(data_nodes, service, name, version, listed, words)
         else:
             show_message("nothing was done")
             return 0
-    show_lines(json.dumps(result) if arguments.json else str(result["told"]))
+    show_lines(json.dumps(result) if as_json else str(result["told"]))
     return 0 if result["well"] else 1
 
 
@@ -171,35 +203,35 @@ def describe_paths(service: Service, version: Version, into: Mapping[str, str]) 
 # ── on a node ───────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def restore_here(arguments: argparse.Namespace) -> int:
+def restore_here(choice: VersionChoice, destination: Destination, *, then_start: bool, yes: bool, as_json: bool) -> int:
     from picluster.backup.commands.on_node import answer, here  # noqa: PLC0415  the controller needs none of it
     from picluster.backup.commands.replacement import Replacement  # noqa: PLC0415  as above
-    from picluster.core.console.dialogue import confirmed  # noqa: PLC0415  as above
+    from picluster.core.console.dialogue import confirm  # noqa: PLC0415  as above
 
-    node = here(also=arguments.also)
+    node = here(also=choice.also)
     inventory, lines = node.place.inventory, node.versions()
-    arguments.service = data_service(inventory, arguments.service)
+    choice = choice.resolve_app(inventory)
     former = [name for name in lines if not current(inventory, [name])]
-    versions = lines.get(arguments.source or arguments.service, ())
-    if arguments.to:
-        told = extracted(node, found_version(versions, arguments, former), arguments.to)
-        answer({"well": True, "told": told}, [told], as_json=arguments.json)
+    versions = lines.get(choice.source or choice.service, ())
+    if destination.folder:
+        told = extracted(node, found_version(versions, choice, former), destination.folder)
+        answer({"well": True, "told": told}, [told], as_json=as_json)
         return 0
-    service, into = service_of(inventory, arguments.service), dict(arguments.into)
+    service, into = service_of(inventory, choice.service), dict(destination.volumes)
     if not node.services([service.name]):
         raise BackupError(f"{service.title} does not run here, so its data is in use elsewhere. See picluster services")
-    version = found_version(versions, arguments, former, replaces=True)
-    untried = node.stamps.check_restore(service, version, is_agreed=arguments.any_version)
-    if not confirmed(question(service, version, node.name, into), arguments):
+    version = found_version(versions, choice, former, replaces=True)
+    untried = node.stamps.check_restore(service, version, is_agreed=destination.any_version)
+    if not confirm(question(service, version, node.name, into), yes=yes):
         return 0
     with node.data.locked(service):
         replacement = Replacement(node, service, version, into)
-        well, told = replacement.carry_out(then_start=arguments.then_start)
+        well, told = replacement.carry_out(then_start=then_start)
     told += describe_paths(service, version, into) + untried
     answer(
         {"well": well, "told": told, **({"was_awaited": True} if replacement.was_awaited else {})},
         [told],
-        as_json=arguments.json,
+        as_json=as_json,
     )
     return 0 if well else 1
 
@@ -215,3 +247,6 @@ def extracted(node: Here, version: Version, target: str) -> str:
     if node.data.file_system(target) == "tmpfs":
         text += ". That is in memory: delete it soon, and take /var/tmp for what has to outlast a reboot"
     return text
+
+
+COMMAND = Command(RestoreOptions, run)

@@ -2,34 +2,34 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import shlex
+from pathlib import Path
 
 from picluster.core.console.dialogue import show_message
 from picluster.errors import PiclusterError
-from picluster.provision.commands.chosen_nodes import chosen, opened
+from picluster.provision.commands.chosen_nodes import chosen, open_inventory
 from picluster.provision.commands.console import Prefixed, Quiet
 from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.calls import Call, call_each, results_of
 from picluster.provision.nodes.run_command import worst
 
 
-def run_on_nodes(arguments: argparse.Namespace) -> int:
-    """With `--json` it prints the answer of each node, by its name."""
-    path, inventory = opened(arguments)
-    words = ["volumes", *filter(None, (arguments.do, arguments.volume))]
-    if arguments.do and not arguments.node:
+def run_on_nodes(inventory_path: Path | None, node: str | None, action: str, volume_name: str, *, as_json: bool) -> int:
+    """Without an action, the nodes list their volumes. With `as_json` it prints the answer of each node, by its name."""
+    path, inventory = open_inventory(inventory_path)
+    words = ["volumes", *filter(None, (action, volume_name))]
+    if action and not node:
         raise PiclusterError(f"whose copy? Name its node: picluster {shlex.join(words)} --node NODE")
     copied = [volume for service in inventory.services for volume in service.volumes if volume.is_copied]
-    names = [arguments.node] if arguments.node else [name for volume in copied for name in volume.nodes]
+    names = [node] if node else [name for volume in copied for name in volume.nodes]
     if not names:
-        print("{}" if arguments.json else "no copied volumes")
+        print("{}" if as_json else "no copied volumes")
         return 0
-    nodes, words = chosen(inventory, names), [*words, "--json"] if arguments.json else words
-    with open_session(path, inventory, Quiet(nodes) if arguments.json else Prefixed(nodes)) as opened_session:
-        outcomes = call_each(opened_session.pool, nodes, Call(tuple(words), only_reads=not arguments.do))
-    if arguments.json:
+    nodes, words = chosen(inventory, names), [*words, "--json"] if as_json else words
+    with open_session(path, inventory, Quiet(nodes) if as_json else Prefixed(nodes)) as opened_session:
+        outcomes = call_each(opened_session.pool, nodes, Call(tuple(words), only_reads=not action))
+    if as_json:
         results, problems = results_of(outcomes)
         for name, problem in problems.items():
             show_message(f"{name}: {problem}")

@@ -6,22 +6,26 @@ systemd normally starts it. It stops on SIGTERM or SIGINT. See docs/guides/volum
 
 from __future__ import annotations
 
-import argparse
 from pathlib import Path
 
+from picluster.core.console.command import Command
+from picluster.core.console.options import Options, option
 from picluster.errors import PiclusterError
 from picluster.volumes.daemon.entry import run_replicator
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--config", type=Path, default=Path("/etc/picluster/agent.toml"), help="default: %(default)s")
+class ReplicatorOptions(Options):
+    config: Path = option("--config", parse=Path, default=Path("/etc/picluster/agent.toml"), help="default: %(default)s")
 
 
-def run(arguments: argparse.Namespace) -> int:
+def run(options: ReplicatorOptions) -> int:
     try:
-        run_replicator(arguments.config)
+        run_replicator(options.config)
     except OSError as error:
         raise PiclusterError(
             f"the replicator cannot start: {error}. It needs root, and the files of picluster up"
         ) from error
     return 0
+
+
+COMMAND = Command(ReplicatorOptions, run)

@@ -1,15 +1,6 @@
 """Show the copied data of services: which copy is in use, and how old the others are.
 
-    picluster volumes               all nodes; on a node, as root: that node
-
-These act on one node's copy. Run them there as root, or name it with --node:
-
-    picluster volumes accept data   use this node's older copy, if the node with the newest data is lost for good
-    picluster volumes check data    read all of this node's copy now, to find damage; this happens weekly anyway
-    picluster volumes discard data  delete this node's data, after older data was accepted on another node
-    picluster volumes move data     bring this node's data from its card to the disk that the inventory names
-    picluster volumes start-empty data   begin without data, if no node has a copy and you restore no backup
-
+Each command acts on one node's copy. Run it there as root, or name the node with --node.
 The units of services open their volumes when they start, and close them when they have stopped (docs/guides/services.md).
 
 Exit code 0: done; 1: the volume cannot be opened here, with the reason, or is damaged.
@@ -17,64 +8,68 @@ Exit code 0: done; 1: the volume cannot be opened here, with the reason, or is d
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 from collections.abc import Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.dialogue import show_message
+from picluster.core.console.options import Completion, JsonOption, option, word
 from picluster.core.portable.host import LINUX
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.copies import describe_lost, describe_sending
 from picluster.core.units import DAY_S
-from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import ENVIRONMENT, add_inventory_option, inventories
+from picluster.inventory.commands.inventory_option import ENVIRONMENT, InventoryOption, inventories
 from picluster.volumes.requests import CheckVolume, GetVolumes
 
 ON_A_NODE = Path("/etc/picluster/agent.toml")
 
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    actions = ("open", "close", "accept", "check", "start-empty", "discard", "move")
-    parser.add_argument("do", nargs="?", choices=actions, help="what to do (default: show all)")
-    parser.add_argument("volume", nargs="?", help="its name in the inventory")
-    add_inventory_option(parser)
-    parser.add_argument("--node", help="the node whose copy is meant")
-    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+DONE = {
+    "discard": "the data here is replaced by that of the other node",
+    "move": "the data of this node is on its disk now",
+    "start-empty": "it is empty now. Start its services: picluster services restart NAME",
+    "accept": "this node's copy counts now. Start its services: picluster services restart NAME",
+}
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if is_for_other_nodes(arguments):
+class ListOptions(InventoryOption, JsonOption):
+    node: str | None = option("--node", completes=Completion.NODES, help="the node whose copy is meant")
+
+
+class CopyOptions(ListOptions):
+    volume: str = word("NAME", if_missing="which volume?", help="the volume's name in the inventory")
+
+
+def run_list(options: ListOptions) -> int:
+    if is_for_other_nodes(options.inventory, options.node):
         from picluster.volumes.commands.over_ssh import run_on_nodes  # noqa: PLC0415  nodes need no SSH
 
-        return run_on_nodes(arguments)
+        return run_on_nodes(options.inventory, options.node, "", "", as_json=options.json)
+    from picluster.volumes.system.replicator_socket import ask_replicator  # noqa: PLC0415  only nodes can load it
+
+    return show(ask_replicator(GetVolumes(), answer_s=10.0)["volumes"], as_json=options.json)
+
+
+def run_action(action: str, options: CopyOptions) -> int:
+    if is_for_other_nodes(options.inventory, options.node):
+        from picluster.volumes.commands.over_ssh import run_on_nodes  # noqa: PLC0415  nodes need no SSH
+
+        return run_on_nodes(options.inventory, options.node, action, options.volume, as_json=options.json)
     from picluster.volumes.daemon.client import run_request  # noqa: PLC0415  only nodes can load it
-    from picluster.volumes.system.replicator_socket import ask_replicator  # noqa: PLC0415  as above
 
-    if arguments.do is None:
-        return show(ask_replicator(GetVolumes(), answer_s=10.0)["volumes"], as_json=arguments.json)
-    if arguments.volume is None:
-        raise PiclusterError(f"which volume? Name one: picluster volumes {arguments.do} NAME")
-    if arguments.do == "check":
-        return check(arguments.volume, as_json=arguments.json)
-    code = run_request(arguments.do, arguments.volume)
-    if code != 0:
-        return code
-    if arguments.do == "discard":
-        show_message(f"{arguments.volume}: the data here is replaced by that of the other node")
-    if arguments.do == "move":
-        show_message(f"{arguments.volume}: the data of this node is on its disk now")
-    if arguments.do == "start-empty":
-        show_message(f"{arguments.volume}: it is empty now. Start its services: picluster services restart NAME")
-    if arguments.do == "accept":
-        show_message(f"{arguments.volume}: this node's copy counts now. Start its services: picluster services restart NAME")
-    return 0
+    if action == "check":
+        return check(options.volume, as_json=options.json)
+    code = run_request(action, options.volume)
+    if code == 0 and action in DONE:
+        show_message(f"{options.volume}: {DONE[action]}")
+    return code
 
 
-def is_for_other_nodes(arguments: argparse.Namespace) -> bool:
-    if arguments.inventory or arguments.node or not LINUX:
+def is_for_other_nodes(inventory_path: Path | None, node: str | None) -> bool:
+    if inventory_path or node or not LINUX:
         return True
     return not ON_A_NODE.exists() and bool(os.environ.get(ENVIRONMENT) or inventories())
 
@@ -118,3 +113,18 @@ def lines_of(name: str, volume: Mapping[str, Any]) -> Iterator[str]:
         yield f"  {node} gets no copy: {problem}"
     for node, sending in volume["sending"].items():
         yield f"  {node} gets what it lacks: {describe_sending(sending)}"
+
+
+ACTIONS = {
+    "accept": "use this node's older copy, if the node with the newest data is lost for good",
+    "check": "read all of this node's copy now, to find damage; this happens weekly anyway",
+    "discard": "delete this node's data, after older data was accepted on another node",
+    "move": "bring this node's data from its card to the disk that the inventory names",
+    "start-empty": "begin without data, if no node has a copy and you restore no backup",
+    "open": "start using this node's copy",
+    "close": "stop using this node's copy",
+}
+COMMAND = CommandGroup(
+    Subcommand("", "show all nodes; on a node, as root: that node", Command(ListOptions, run_list, only_looks=True)),
+    *(Subcommand(name, summary, Command(CopyOptions, partial(run_action, name))) for name, summary in ACTIONS.items()),
+)
