@@ -58,9 +58,9 @@ def _parse_subcommand(verb: str, group: CommandGroup, description: str, line: li
         rest.remove(subcommand.name)
         description = f"{subcommand.summary[0].upper()}{subcommand.summary[1:]}.\n\n{subcommand.details}"
     command = subcommand.load()
-    kept = released_options.keep_declared(verb, subcommand.name, command.options, shared)
+    line = released_options.adapt_line(verb, subcommand.name, command.options, shared, rest)
     program = f"picluster {verb} {subcommand.name}".rstrip()
-    return command, parse_options(command.options, [*kept, *rest], program, readable(description))
+    return command, parse_options(command.options, line, program, readable(description))
 
 
 def _find_subcommand(verb: str, group: CommandGroup, description: str, line: Sequence[str]) -> Subcommand:

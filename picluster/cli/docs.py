@@ -6,10 +6,11 @@ picluster docs power        show one page; a path such as docs/guides/power.md w
 
 from __future__ import annotations
 
-import argparse
 import sys
 from pathlib import Path
 
+from picluster.core.console.command import Command
+from picluster.core.console.options import Completion, Options, word
 from picluster.core.portable.bundled import bundled
 from picluster.errors import PiclusterError
 from picluster.inventory.value_reader import suggestion
@@ -38,21 +39,21 @@ FORMER_NAMES = {
 """Pages of earlier releases, which files on nodes and older messages still name."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("page", nargs="?", metavar="PAGE", help="such as power (default: list them)")
+class DocsOptions(Options):
+    page: str | None = word("PAGE", completes=Completion.PAGES, default=None, help="such as power (default: list them)")
 
 
-def run(arguments: argparse.Namespace) -> int:
+def run(options: DocsOptions) -> int:
     found = pages()
     if not found:
         raise PiclusterError("the manual is not installed on nodes; read it on the machine where you ran `picluster up`")
-    if arguments.page is None:
+    if options.page is None:
         print(contents())
         return 0
-    name = Path(arguments.page.partition("#")[0]).name.removesuffix(".md").lower()
+    name = Path(options.page.partition("#")[0]).name.removesuffix(".md").lower()
     name = FORMER_NAMES.get(name, name)
     if name not in found:
-        raise PiclusterError(f"there is no page {arguments.page}. {suggestion(name, list(found))}")
+        raise PiclusterError(f"there is no page {options.page}. {suggestion(name, list(found))}")
     show(found[name].read_text(encoding="utf-8"))
     return 0
 
@@ -89,3 +90,6 @@ def show(text: str) -> None:
         pager(text)
     else:
         print(text, end="")
+
+
+COMMAND = Command(DocsOptions, run)

@@ -27,13 +27,45 @@ SHARED_OPTIONS = {
 }
 """By verb, in the notation of `extract_options`."""
 
+REQUESTS = {
+    ("services", "--delete-data"): "services remove",
+    ("services", "--restore"): "services kept",
+    ("services", "--delete"): "services kept",
+    ("key", "--rotate"): "key FILE",
+    ("key", "--inventory"): "key rotate",
+}
+"""Options that ask for the work of another command, with that command. The user would believe that it was done."""
+CONDITIONS = {
+    "services": ("--dry-run", "--to", "--from", "--into", "--set", "--user", "--workdir", "--env"),
+    "notify": ("--name", "--server", "--secret-file"),
+}
+"""Options that limit or direct what is done. Only a command that just reads may ignore them."""
+READING = {"services": ("", "ps", "logs"), "notify": ("",)}
+REPLACING_DATA = ("copy", "export", "accept", "--delete-data", "--restore", "--delete")
+"""The subcommands and options of `services` that contradict `--keep-data`."""
 
-def keep_declared(verb: str, name: str, options: type[Options], given: Sequence[tuple[str, str | None]]) -> list[str]:
-    """Return the words for those of the `given` options that the subcommand declares. Raises PiclusterError."""
+
+def adapt_line(
+    verb: str, name: str, options: type[Options], shared: Sequence[tuple[str, str | None]], rest: Sequence[str]
+) -> list[str]:
+    """Return the line for the subcommand `name`, from the `shared` options with their values and the other words.
+
+    Raises PiclusterError for an option that must not be ignored.
+    """
     program = f"picluster {verb} {name}".rstrip()
     declared = {spelling for declaration in list_declarations(options).values() for spelling in declaration.names}
-    for option in dict.fromkeys(option for option, _ in given if option not in declared):
-        if option == "--dry-run":
+    given = list(dict.fromkeys(option for option, _ in shared))
+    ignored = [option for option in given if option not in declared]
+    for option in ignored:
+        if owner := REQUESTS.get((verb, option)):
+            raise refuse_option(program, option, f"It belongs to picluster {owner}")
+        is_condition = option in CONDITIONS.get(verb, ()) and name not in READING[verb]
+        if is_condition or (option == "--keep-data" and {name, *given}.intersection(REPLACING_DATA)):
             raise refuse_option(program, option)
-        show_message(f"warning: {option} has no effect on {program}")
-    return [option if value is None else f"{option}={value}" for option, value in given if option in declared]
+    if (verb, name) == ("notify", "test") and len(rest) == 1 and not rest[0].startswith("-"):
+        ignored += rest  # the name of a receiver, although all of them get the message
+        rest = []
+    for word in ignored:
+        show_message(f"warning: {word} has no effect on {program}")
+    kept = [option if value is None else f"{option}={value}" for option, value in shared if option in declared]
+    return [*kept, *rest] if list(rest) != ["--"] else kept

@@ -82,12 +82,11 @@ EVERYDAY = {
 """The verbs of `picluster --help`, which has to fit one screen."""
 PACKAGES = {
     "agent": ("agent", "companion", "reload"),
-    "apps": ("services",),
     "backup": ("backup", "restore", "rehearse"),
     "cards": ("image",),
     "controller": (
         *("new", "up", "upgrade", "node", "key", "reset", "inventory", "tune", "move", "standby", "active"),
-        *("vpn", "recover"),
+        *("vpn", "recover", "services"),
     ),
     "dashboard": ("status", "watch"),
     "discovery": ("discover",),

@@ -1,13 +1,12 @@
 """What somebody types who knows Docker Compose."""
 
-import argparse
 import shlex
 from contextlib import chdir
 
 import pytest
 
-from picluster.apps.commands.services import respelled
-from picluster.cli.main import main, meant, parser_of
+from picluster.cli.command_line import parse_line
+from picluster.cli.main import main, meant
 from picluster.cli.verbs import COMPOSE_WORDS, VERBS
 from picluster.monitoring.commands.logs import journal
 from tests.apps.compose.test_apps import Desk
@@ -48,9 +47,10 @@ def test_no_suggestion_leads_to_a_verb_for_whole_pis(word):
 )
 @pytest.mark.usefixtures("desk")
 def test_the_words_of_exec(line, meaning):
-    parsed = vars(parser_of("services").parse_args(respelled(["exec", *shlex.split(line)])))
+    options = parse_line("services", ["exec", *shlex.split(line)])[1]
+    parsed = {name: list(value) if isinstance(value, tuple) else value for name, value in vars(options).items()}
     parsed["inventory"] = parsed["inventory"] and str(parsed["inventory"])
-    assert parsed == parsed | {"do": "exec", "service": "news"} | meaning
+    assert parsed == parsed | {"service": "news"} | meaning
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_the_words_of_exec(line, meaning):
     ],
 )
 def test_the_options_of_logs(line, options):
-    assert journal(parser_of("logs").parse_args(line.split(), argparse.Namespace()), ["A=b"]).endswith(f"{options} A=b")
+    assert journal(parse_line("logs", line.split())[1], ["A=b"]).endswith(f"{options} A=b")
 
 
 @pytest.mark.parametrize("line", ["exec nwes sh", "logs -f --tail 3 nwes", "up nwes", "up -d home nwes"])

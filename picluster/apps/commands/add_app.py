@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import re
@@ -25,7 +24,7 @@ from picluster.apps.compose.project import ComposeProject, Folder, compose_file
 from picluster.apps.compose.proxy_labels import Route
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
 from picluster.apps.compose.stack import Imported, proposed_name
-from picluster.apps.recipes.commands.answers import collect_answers, given_answers, may_ask
+from picluster.apps.recipes.commands.answers import collect_answers
 from picluster.apps.recipes.commands.usual_keep import choose_keep, describe_keep, find_ssd_nodes
 from picluster.apps.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, members
 from picluster.apps.recipes.recipe import SSD_KEEP_S, ServiceRecipe
@@ -40,7 +39,6 @@ from picluster.core.system.files import replace_file
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, part_name, services_named
-from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.loader import warnings_of
 from picluster.inventory.survival import describe_survival, is_reached, program_of, survives
@@ -94,16 +92,16 @@ class Added:
     """Whether `keep` follows from the storage of its nodes, and not from the owner's word."""
 
 
-def add_app(arguments: argparse.Namespace) -> int:
-    project = ComposeProject(compose_file(Path(arguments.service)))
-    path = find_inventory(arguments.inventory)
-    document, asks = read_document(path), may_ask(arguments)
-    given = answers_of(arguments)
+def add_app(path: Path, compose: Path, given: Mapping[str, str], *, asks: bool, dry_run: bool, as_json: bool) -> int:
+    """Add the Compose file, or the one in that folder, to the inventory at `path`."""
+    project = ComposeProject(compose_file(compose))
+    document = read_document(path)
+    check_answers(given)
     known = Known() if "keep" in given else Known(ssd_nodes=find_ssd_nodes(load(document.text, str(path)), path))
     added = added_app(project, document.text, path, given, known, asks=asks)
     name, after, services = added.name, added.after, services_named(added.after, added.name)
-    old = None if arguments.dry_run else replace_file(path, document.encode(added.text))
-    if arguments.json:
+    old = None if dry_run else replace_file(path, document.encode(added.text))
+    if as_json:
         data = [{"from": data.origin, "volume": data.volume, "folder": data.path} for data in apps_of(after)[name].data]
         told = {"inventory": str(path), "app": name, "keys": added.keys, **words_of(added.imported), "data": data}
         print(json.dumps({**told, "survives": survives(after, name, services)}, indent=2))
@@ -120,12 +118,10 @@ def add_app(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def answers_of(arguments: argparse.Namespace) -> dict[str, str]:
-    """Those of `--set`. Raises PiclusterError."""
-    given = given_answers(arguments)
+def check_answers(given: Mapping[str, str]) -> None:
+    """Raise PiclusterError if `--set` names something that an app does not have."""
     if unknown := [key for key in given if key not in SETTINGS]:
         raise PiclusterError(f"--set {unknown[0]}: an app has {', '.join(SETTINGS)}")
-    return given
 
 
 def added_app(

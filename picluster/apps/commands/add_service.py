@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 from collections.abc import Mapping
 from pathlib import Path
 
 from picluster.apps.commands.app_sizes import reserved_bytes
-from picluster.apps.recipes.commands.answers import collect_answers, given_answers, may_ask
+from picluster.apps.recipes.commands.answers import AnswerOptions, collect_answers
 from picluster.apps.recipes.commands.catalogue import (
     listed,
     own_recipes,
@@ -31,43 +30,59 @@ from picluster.apps.recipes.recipe import (
     refuse_existing,
     with_service,
 )
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.options import JsonOption, option, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
 from picluster.inventory import load
 from picluster.inventory.apps import services_named
-from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.survival import describe_survival
 from picluster.provision.secrets import place_of
 
 
-def add_service(arguments: argparse.Namespace) -> int:
-    """Without a name: the list of recipes."""
-    if vars(arguments).get("source"):
-        return _add_apps(arguments)
-    if arguments.service is None:
-        for recipe in listed(arguments).values():
+class AddOptions(InventoryOption, AnswerOptions, JsonOption):
+    name: str | None = word("RECIPE|FOLDER", default=None, help="what to add; with --from, one Compose project there")
+    docker_host: str | None = option("--from", metavar="USER@HOST", help="add the apps of the Docker on this machine")
+
+
+def run(options: AddOptions) -> int:
+    if options.name is None and not options.docker_host:
+        for recipe in listed(options.inventory).values():
             print(f"{recipe.key:<14} {recipe.title}{' (untested)' if recipe.untested else ''}")
         return 0
-    path = find_inventory(arguments.inventory)
-    if _is_compose(arguments.service, path):
-        from picluster.apps.commands.add_app import add_app  # noqa: PLC0415  recipes need no YAML
-        from picluster.apps.compose.project import stacks_in  # noqa: PLC0415  as above
+    path = find_inventory(options.inventory)
+    name = options.name or ""
+    given = dict(options.answers)
+    asks = not (options.yes or options.json or options.dry_run)
+    if not options.docker_host and not _is_compose(name, path):
+        return add_recipe(path, name, given, asks=asks, dry_run=options.dry_run, as_json=options.json)
+    from picluster.apps.commands.add_app import add_app  # noqa: PLC0415  recipes need no YAML
+    from picluster.apps.compose.project import stacks_in  # noqa: PLC0415  as above
 
-        return _add_apps(arguments) if stacks_in(Path(arguments.service)) else add_app(arguments)
-    recipe, document = recipe_named(arguments.service, path), read_document(path)
+    if not options.docker_host and not stacks_in(Path(name)):
+        return add_app(path, Path(name), given, asks=asks, dry_run=options.dry_run, as_json=options.json)
+    from picluster.apps.moves.commands.add_apps import add_apps  # noqa: PLC0415  as above
+
+    return add_apps(path, options.docker_host, name, given, asks=asks, dry_run=options.dry_run, as_json=options.json)
+
+
+def add_recipe(path: Path, recipe_name: str, given: Mapping[str, str], *, asks: bool, dry_run: bool, as_json: bool) -> int:
+    recipe = recipe_named(recipe_name, path)
+    document = read_document(path)
     inventory = load(document.text, str(path))
     refuse_existing(inventory, recipe, str(path))
     secrets = place_of(path)
-    answers = collect_answers(recipe, inventory, secrets, given_answers(arguments), asks=may_ask(arguments))
+    answers = collect_answers(recipe, inventory, secrets, given, asks=asks)
     usual_keep = _find_usual_keep(recipe, answers, inventory, path)
     filled = recipe.filled({**facts(inventory), USUAL_KEEP: usual_keep, **answers}, os.urandom(SALT_BYTES))
     text = with_service(document.text, str(path), filled)
     after = load(text, str(path))
     new_services = [service for service in after.services if service.name in (recipe.key, *recipe.companions)]
     keep_lines = describe_keep(new_services if usual_keep else ())
-    if arguments.dry_run:
+    if dry_run:
         print(filled.inventory, *(f"── {name}\n{content}" for name, content in filled.files.items()), sep="\n", end="")
         for line in keep_lines:
             show_message(line)
@@ -76,7 +91,7 @@ def add_service(arguments: argparse.Namespace) -> int:
     files = new_files(path.resolve().parent, filled)
     write(secrets, private, files)
     old = replace_file(path, document.encode(text))
-    if arguments.json:
+    if as_json:
         hidden = {question.name for question in recipe.questions if question.kind == PASSWORD}
         shown = {name: answer for name, answer in answers.items() if name not in hidden}
         written = {"files": list(map(str, files)), "secrets": list(map(str, private))}
@@ -103,14 +118,11 @@ def _find_usual_keep(recipe: ServiceRecipe, answers: Mapping[str, str], inventor
     return choose_keep(named.replace(",", " ").split() or members(inventory), find_ssd_nodes(inventory, path))
 
 
-def _add_apps(arguments: argparse.Namespace) -> int:
-    from picluster.apps.moves.commands.add_apps import add_apps  # noqa: PLC0415  recipes need no YAML
-
-    return add_apps(arguments)
-
-
 def _is_compose(name: str, inventory: Path) -> bool:
     """A recipe keeps its name beside a folder with the same one; `./dns` is the folder."""
     if name.endswith((".yml", ".yaml")) or ("/" in name and not name.endswith(".toml") and not Path(name).exists()):
         return True
     return Path(name).is_dir() and name not in {**recipes(), **own_recipes(inventory)}
+
+
+COMMAND = Command(AddOptions, run)

@@ -1,8 +1,7 @@
-"""`picluster services password`: changes the password of a service from a recipe, in the secrets and on the Pis."""
+"""Stores a new password for a service from a recipe."""
 
 from __future__ import annotations
 
-import argparse
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,28 +12,10 @@ from picluster.apps.recipes.commands.catalogue import added_recipes
 from picluster.apps.recipes.commands.files import SALT_BYTES, write
 from picluster.apps.recipes.question import PASSWORD
 from picluster.apps.recipes.recipe import NAME, ServiceRecipe
-from picluster.core.console.dialogue import show_lines
-from picluster.core.portable.console import has_keyboard
-from picluster.core.portable.processes import interact
-from picluster.core.system.child_command import PROGRAM
 from picluster.core.system.files import renew_file
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_file
 from picluster.provision.secrets import place_of
-
-
-def change_password(arguments: argparse.Namespace) -> int:
-    if not (arguments.yes or has_keyboard()):
-        raise PiclusterError("there is no terminal to type a password in. With --yes one is made up")
-    path = find_inventory(arguments.inventory)
-    file = store_password(path, arguments.service, typed=not arguments.yes)
-    show_lines(f"✓ {file} has the new password")
-    words = ["up", "--inventory", str(path), "--only", "services", *(["--yes"] if arguments.yes else [])]
-    code = interact([*PROGRAM, *words])
-    if code:
-        show_lines("✗ not all Pis have it yet. When that is mended, run: picluster up")
-    return code
 
 
 def store_password(path: Path, name: str, *, typed: bool) -> Path:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import posixpath
 import re
 import time
@@ -13,7 +12,9 @@ from pathlib import Path
 from picluster.apps.compose.draft import project_name
 from picluster.apps.compose.mounts import DOCKER
 from picluster.apps.moves.system.old_data import Found, OldMachine
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import Completion, DryRunOption, YesOption, flag, option, word
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
@@ -21,8 +22,9 @@ from picluster.core.portable.console import has_keyboard
 from picluster.core.texts.copies import advise_on_room
 from picluster.errors import PiclusterError, ProvisionError, UseUnknownError
 from picluster.inventory.apps import AppSource, DataFolder, apps_of, services_named
+from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.value_reader import suggestion
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import alone, open_session
 from picluster.provision.nodes.shell import Shell
@@ -36,16 +38,24 @@ REMOTE = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+):(.*)")
 PROGRESS_S = 5.0
 
 
-def copy_data(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    app = _app_named(inventory, arguments.service, path)
+class CopyOptions(InventoryOption, YesOption, DryRunOption):
+    service: str = word("APP", completes=Completion.SERVICES, if_missing="which app?", help="its name in the inventory")
+    source: str | None = option(
+        "--from", metavar="[USER@HOST:]FOLDER", help="the folder in which its Compose file ran (default: where it is now)"
+    )
+    stopped: bool = flag("--stopped", help="you have stopped it there, so Docker is not asked")
+
+
+def run(options: CopyOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    app = _app_named(inventory, options.service, path)
     services = services_named(inventory, app.name)
-    machine, folder = _old_machine(arguments.source or app.folder, inventory, path)
+    machine, folder = _old_machine(options.source or app.folder, inventory, path)
     try:
-        found = _find(machine, app, folder, asks_docker=not arguments.stopped)
+        found = _find(machine, app, folder, asks_docker=not options.stopped)
     except UseUnknownError as error:
         risk = f"{error}. A copy of a running database may be unusable"
-        if arguments.yes or not has_keyboard() or not confirmed(f"{risk}. Have you stopped it?", arguments):
+        if options.yes or not has_keyboard() or not confirm(f"{risk}. Have you stopped it?", yes=options.yes):
             raise PiclusterError(f"{risk}. Run docker compose stop there, then add --stopped") from error
         found = _find(machine, app, folder, asks_docker=False)
     volumes = {volume.name: volume for service in services for volume in service.volumes}
@@ -55,9 +65,11 @@ def copy_data(arguments: argparse.Namespace) -> int:
         raise PiclusterError(f"{problem}. Copy it with `picluster ssh` and tar")
     [volume] = used
     show_lines(*(f"{old.path}  {size(old.size_bytes)}  → {volume.path}/{data.path}" for data, old in found.items()))
-    if arguments.dry_run:
+    if options.dry_run:
         return 0
-    if not confirmed(f"Replace these folders of {app.name}? It stops meanwhile, and its present data is kept.", arguments):
+    if not confirm(
+        f"Replace these folders of {app.name}? It stops meanwhile, and its present data is kept.", yes=options.yes
+    ):
         show_message("nothing was done")
         return 0
     with alone(path, "services copy"), open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
@@ -136,3 +148,6 @@ class _Staging:
             if time.monotonic() >= self._told_s + PROGRESS_S:
                 self._told_s = time.monotonic()
                 show_message(f"copied {size(self._sent)} of about {size(max(self._sent, self._total))}")
+
+
+COMMAND = Command(CopyOptions, run)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import re
 import shlex
@@ -15,17 +14,19 @@ from picluster.apps.compose.draft import FIRST_CONTAINER, FIXED_ADDRESS, Target,
 from picluster.apps.compose.inventory_text import written
 from picluster.apps.compose.project import ComposeProject, compose_file
 from picluster.apps.compose.stack import Imported, proposed_name
-from picluster.apps.recipes.commands.answers import collect_answers, given_answers, may_ask
+from picluster.apps.recipes.commands.answers import AnswerOptions, collect_answers
 from picluster.apps.recipes.commands.files import write
 from picluster.apps.recipes.question import FREE_ADDRESS, NODE, RecipeQuestion, members
 from picluster.apps.recipes.recipe import Filled, ServiceRecipe, with_service
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines
+from picluster.core.console.options import JsonOption, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.system.files import create_file, replace_file
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
-from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.survival import describe_survival, program_of
 from picluster.inventory.toml.editor import TomlEditor
@@ -34,12 +35,17 @@ from picluster.provision.secrets import place_of
 from picluster.services.containers.container_mounts import option_values
 
 
-def import_services(arguments: argparse.Namespace) -> int:
-    project = ComposeProject(compose_file(Path(arguments.service or ".")))
-    path = find_inventory(arguments.inventory)
+class ImportOptions(InventoryOption, AnswerOptions, JsonOption):
+    file: Path = word("FILE", parse=Path, default=Path(), help="the Compose file, or its folder (default: this folder)")
+
+
+def run(options: ImportOptions) -> int:
+    project = ComposeProject(compose_file(options.file))
+    path = find_inventory(options.inventory)
     document = read_document(path)
     inventory = load(document.text, str(path))
-    answers = _answers(project, inventory, path, arguments)
+    asks = not (options.yes or options.json or options.dry_run)
+    answers = _answers(project, inventory, path, dict(options.answers), asks=asks)
     node = answers.get("node", members(inventory)[0])
     address, is_new = followed(inventory, answers, str(path))
     replaced = _imported_before(project, inventory, path, answers["name"]) if address == answers["name"] else []
@@ -55,14 +61,14 @@ def import_services(arguments: argparse.Namespace) -> int:
     survival = describe_survival(after, answers["name"], [service for service in after.services if service.name in names])
     new_volumes = tuple(volume for volume in imported.volumes if volume.name not in existing)
     imported = replace(imported, changed=(*imported.changed, *_volume_notes(project, imported, existing, node)))
-    if arguments.dry_run:
+    if options.dry_run:
         print(text)
         show_lines(*notes_of(imported), survival)
         return 0
     own = {name for service in replaced for _, name in (*service.files, *service.secrets)}
     private, files = _write_files(path, imported, own)
     old = replace_file(path, document.encode(whole))
-    if arguments.json:
+    if options.json:
         told = {"inventory": str(path), "files": list(map(str, files)), "secrets": list(map(str, private))}
         print(json.dumps({**told, "answers": dict(answers), **words_of(imported)}, indent=2))
         return 0
@@ -78,9 +84,10 @@ def import_services(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _answers(project: ComposeProject, inventory: Inventory, path: Path, arguments: argparse.Namespace) -> Mapping[str, str]:
+def _answers(
+    project: ComposeProject, inventory: Inventory, path: Path, given: dict[str, str], *, asks: bool
+) -> Mapping[str, str]:
     """A file that was imported before keeps its address and its node."""
-    given = given_answers(arguments)
     name = proposed_name(project.whole, project.folder.name)
     has_data = bool(project.converted(Target(name, ""), path).volumes)
     known: dict[str, str] = {}
@@ -89,7 +96,7 @@ def _answers(project: ComposeProject, inventory: Inventory, path: Path, argument
         known = {"name": floating.name, "address": str(floating.address)}
         known |= {"node": (floating.homes or floating.candidate_names)[0]} if has_data else {}
     recipe = ServiceRecipe("import", "", "", "", tuple(asked_for(name, with_data=has_data)), {}, {})
-    return collect_answers(recipe, inventory, place_of(path), known | given, asks=may_ask(arguments))
+    return collect_answers(recipe, inventory, place_of(path), known | given, asks=asks)
 
 
 def _imported_before(project: ComposeProject, inventory: Inventory, path: Path, name: str) -> list[Service]:
@@ -256,3 +263,6 @@ def words_of(imported: Imported) -> dict[str, object]:
         "changed": told(imported.changed),
         "not_needed": list(imported.own),
     }
+
+
+COMMAND = Command(ImportOptions, run)

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 from picluster.apps.compose.apps import address_keys
 from picluster.apps.compose.inventory_text import section_text
 from picluster.apps.recipes.commands.catalogue import recipes
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import Completion, DryRunOption, JsonOption, YesOption, flag, word
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import services_named
-from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.positions import KeyPath
@@ -26,8 +28,25 @@ from picluster.inventory.value_reader import spelled_out, suggestion
 from picluster.volumes.install.volume_space import COPIES
 
 
-def remove_service(arguments: argparse.Namespace) -> int:
-    path, name = find_inventory(arguments.inventory), arguments.service
+class RemoveOptions(InventoryOption, YesOption, DryRunOption, JsonOption):
+    service: str | None = word(
+        "NAME", default=None, completes=Completion.SERVICES, help="an app or service; with --delete-data, a volume"
+    )
+    delete_data: bool = flag("--delete-data", help="delete the data that it left; without a name, list it")
+
+
+def run(options: RemoveOptions) -> int:
+    if options.delete_data:
+        from picluster.services.commands.left_data import delete_data  # noqa: PLC0415  only this needs SSH
+
+        return delete_data(options.inventory, options.service, dry_run=options.dry_run, yes=options.yes)
+    if options.service is None:
+        raise PiclusterError("which service? Name one: picluster services remove NAME")
+    path = find_inventory(options.inventory)
+    return remove_service(path, options.service, yes=options.yes, dry_run=options.dry_run, as_json=options.json)
+
+
+def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: bool) -> int:
     document = read_document(path)
     content = parse(plain(document.text), str(path))
     before = _readable(document.text, str(path), is_app=name in _sections(content, "apps"))
@@ -49,24 +68,24 @@ def remove_service(arguments: argparse.Namespace) -> int:
     volumes = (volume for service in (before.services if before else ()) for volume in service.volumes)
     left = [volume for volume in dict.fromkeys(volumes) if volume.name not in kept]
     backups = ", and their backups end" if after.backup and left else ""
-    if not arguments.json:
+    if not as_json:
         show_lines(
             f"{path} loses {', '.join(f'[{spelled_out(section)}]' for section in paths)}",
             f"The next picluster up stops {', '.join(stopping)}{backups}.",
             *(map(_describe_data, left) if before else [f"Its data stays on its nodes, in {COPIES}."]),
         )
-    if not arguments.dry_run:
-        if not confirmed("Remove it?", arguments):
+    if not dry_run:
+        if not confirm("Remove it?", yes=yes):
             show_message("nothing was done")
             return 0
         old = replace_file(path, document.encode(draft.text))
-        if not arguments.json:
+        if not as_json:
             show_lines(f"✓ {name} is out of the inventory (as it was before: {old.name})", "Next:", "  picluster up")
             for volume in left:
                 show_lines(
                     f"  picluster services remove {volume.name} --delete-data     then deletes its data, if you want that"
                 )
-    if arguments.json:
+    if as_json:
         data = [{"volume": volume.name, "nodes": list(volume.nodes)} for volume in left]
         print(json.dumps({"sections": list(map(spelled_out, paths)), "services": stopping, "data": data}, indent=2))
     return 0
@@ -142,3 +161,6 @@ def _describe_data(volume: Volume) -> str:
     if volume.disks:
         place = f"its disk, or {place}"
     return f"The data of {volume.name} stays on {' and '.join(volume.nodes)}, in {place}."
+
+
+COMMAND = Command(RemoveOptions, run)

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import argparse
 import difflib
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from picluster.apps.recipes.commands.answers import collect_answers, given_answers, may_ask
+from picluster.apps.recipes.commands.answers import AnswerOptions, collect_answers
 from picluster.apps.recipes.commands.catalogue import added_recipes
 from picluster.apps.recipes.commands.files import OPEN, SALT_BYTES, facts, new_secrets, write
 from picluster.apps.recipes.recipe import ServiceRecipe
 from picluster.apps.recipes.renewal import Renewal, recovered_answers, renewed
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import create_file, renew_file, replace_file
 from picluster.errors import PiclusterError
@@ -22,14 +22,22 @@ from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document, read_file
 from picluster.inventory.toml.syntax import plain
 from picluster.provision.secrets import place_of
+from picluster.services.commands.service_options import OptionalServiceWord
 
 
-def renew_service(arguments: argparse.Namespace) -> int:
+class RenewOptions(OptionalServiceWord, AnswerOptions):
+    pass
+
+
+def run(options: RenewOptions) -> int:
     """Without a name: all services that have a recipe."""
-    path = find_inventory(arguments.inventory)
-    if arguments.set and arguments.service is None:
+    path = find_inventory(options.inventory)
+    if options.answers and options.service is None:
         raise PiclusterError("--set answers a question of one recipe. Name it: picluster services renew NAME --set …")
-    changed = [_renew(recipe, path, arguments) for recipe in added_recipes(path, arguments.service)]
+    changed = [
+        _renew(recipe, path, dict(options.answers), yes=options.yes, dry_run=options.dry_run)
+        for recipe in added_recipes(path, options.service)
+    ]
     if not changed:
         show_lines(f"{path} has no service from a recipe")
     if any(changed):
@@ -37,13 +45,15 @@ def renew_service(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _renew(recipe: ServiceRecipe, path: Path, arguments: argparse.Namespace) -> bool:
+def _renew(recipe: ServiceRecipe, path: Path, given: Mapping[str, str], *, yes: bool, dry_run: bool) -> bool:
     """Returns whether something was written."""
     document, folder, secrets = read_document(path), path.resolve().parent, place_of(path)
     inventory = load(document.text, str(path))
     names = [name for name in (*recipe.files, *recipe.programs) if (folder / name).exists()]
     files = {name: plain(read_file(folder / name, "Make it readable").text) for name in names}
-    answers = _answers(recipe, inventory, recovered_answers(recipe, document.text, files), secrets, arguments)
+    answers = _answers(
+        recipe, inventory, recovered_answers(recipe, document.text, files), secrets, given, asks=not (yes or dry_run)
+    )
     filled = recipe.filled({**facts(inventory), **answers}, os.urandom(SALT_BYTES))
     renewal = renewed(recipe, filled, document.text, files, answers.get("address", ""))
     load(renewal.inventory, f"{path} after the renewal")
@@ -56,9 +66,9 @@ def _renew(recipe: ServiceRecipe, path: Path, arguments: argparse.Namespace) -> 
         *(f"  {secret} is new" for secret in private),
         *_kept(renewal),
     )
-    if arguments.dry_run:
+    if dry_run:
         return False
-    if is_due and not confirmed(f"Renew {recipe.key}?", arguments):
+    if is_due and not confirm(f"Renew {recipe.key}?", yes=yes):
         show_message("nothing was done")
         return False
     write(secrets, private, {})
@@ -75,14 +85,20 @@ def _renew(recipe: ServiceRecipe, path: Path, arguments: argparse.Namespace) -> 
 
 
 def _answers(
-    recipe: ServiceRecipe, inventory: Inventory, found: Mapping[str, str], secrets: Path, arguments: argparse.Namespace
+    recipe: ServiceRecipe,
+    inventory: Inventory,
+    found: Mapping[str, str],
+    secrets: Path,
+    given: Mapping[str, str],
+    *,
+    asks: bool,
 ) -> Mapping[str, str]:
     """Only questions whose answers cannot be read back are asked again. A password is never made up anew."""
     for question in recipe.questions:
         if question.secret and not (secrets / question.secret).exists():
             raise PiclusterError(f"{secrets / question.secret} is missing. Run: picluster services password {recipe.key}")
-    given = {question.name: found[question.name] for question in recipe.questions if question.name in found}
-    return collect_answers(recipe, inventory, secrets, given | given_answers(arguments), asks=may_ask(arguments))
+    recovered = {question.name: found[question.name] for question in recipe.questions if question.name in found}
+    return collect_answers(recipe, inventory, secrets, {**recovered, **given}, asks=asks)
 
 
 def _differences(name: str, old: str, new: str) -> Iterator[str]:
@@ -95,3 +111,6 @@ def _kept(renewal: Renewal) -> Iterator[str]:
         yield f"! {name} stays, since you have changed it. Compare it with the recipe's, {name}.new"
     for key, value in renewal.kept_keys.items():
         yield f"  {key} stays as it is; the recipe has {value}"
+
+
+COMMAND = Command(RenewOptions, run)

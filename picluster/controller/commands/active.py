@@ -5,19 +5,22 @@ Addresses that moved away stay where they are, unless `failback` is set.
 
 from __future__ import annotations
 
-import argparse
-
-from picluster.agent.commands.agent_commands import add_far, add_run_dir, request_agent
+from picluster.agent.commands.agent_commands import AgentOptions, ask_node_agent
 from picluster.agent.requests import Activate
+from picluster.core.console.command import Command
+from picluster.core.console.options import Completion, word
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", nargs="?", help="a node of the inventory, over SSH (default: this one)")
-    add_far(parser)
-    add_run_dir(parser)
+class ActiveOptions(AgentOptions):
+    node: str | None = word(
+        "NODE", completes=Completion.NODES, default=None, help="a node of the inventory, over SSH (default: this one)"
+    )
 
 
-def run(arguments: argparse.Namespace) -> int:
-    request_agent(arguments, arguments.node, **Activate())
+def run(options: ActiveOptions) -> int:
+    ask_node_agent(options.inventory, options.run_dir, options.node, {**Activate()})
     print("active")
     return 0
+
+
+COMMAND = Command(ActiveOptions, run)

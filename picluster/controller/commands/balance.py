@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Iterator
 from dataclasses import replace
+from pathlib import Path
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.clients.cluster import Cluster
@@ -17,15 +17,15 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import listed
 from picluster.errors import ControlError
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import open_session
 
 
-def balance(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
+def balance(inventory_path: Path | None, *, dry_run: bool, as_json: bool) -> int:
+    path, inventory = open_inventory(inventory_path)
     with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
-        return balance_apps(Cluster(session.pool, inventory), inventory, dry_run=arguments.dry_run, as_json=arguments.json)
+        return balance_apps(Cluster(session.pool, inventory), inventory, dry_run=dry_run, as_json=as_json)
 
 
 def balance_apps(agents: Agents, inventory: Inventory, *, dry_run: bool, as_json: bool) -> int:

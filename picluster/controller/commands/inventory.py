@@ -15,14 +15,15 @@ The groups are voters, witnesses and candidates. docs/reference/inventory.md has
 
 from __future__ import annotations
 
-import argparse
 import json
 from pathlib import Path
 
 from picluster.controller.cluster.ansible import Way, groups_of, listing, variables
+from picluster.core.console.command import Command
+from picluster.core.console.options import Completion, flag, option
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.export import exported
 from picluster.inventory.files import read_inventory
 from picluster.provision.commands.chosen_nodes import chosen, target
@@ -33,25 +34,26 @@ from picluster.provision.secrets import open_secrets
 from picluster.provision.ssh.user_config import Configuration
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_inventory(parser)
-    parser.add_argument("--json", action="store_true", help="print everything, defaults filled in, as JSON")
-    parser.add_argument("--ansible", action="store_true", help="print the format of Ansible's inventory scripts")
-    parser.add_argument("--list", action="store_true", help="with --ansible: all groups and hosts (the default)")
-    parser.add_argument("--host", metavar="NODE", help="with --ansible: the variables of one host")
+class InventoryListOptions(InventoryWord):
+    json: bool = flag("--json", help="print everything, defaults filled in, as JSON")
+    ansible: bool = flag("--ansible", help="print the format of Ansible's inventory scripts")
+    list: bool = flag("--list", help="with --ansible: all groups and hosts (the default)")
+    host: str | None = option(
+        "--host", completes=Completion.NODES, metavar="NODE", help="with --ansible: the variables of one host"
+    )
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if (arguments.list or arguments.host) and not arguments.ansible:
+def run(options: InventoryListOptions) -> int:
+    if (options.list or options.host) and not options.ansible:
         raise PiclusterError("--list and --host need --ansible")
-    path = find_inventory(arguments.inventory)
+    path = find_inventory(options.inventory)
     inventory = read_inventory(path)
-    if arguments.ansible:
-        nodes = chosen(inventory, (arguments.host,) if arguments.host else ())
+    if options.ansible:
+        nodes = chosen(inventory, (options.host,) if options.host else ())
         ways = ways_into(path, inventory, nodes)
-        told = variables(arguments.host, ways[arguments.host]) if arguments.host else listing(inventory, ways)
+        told = variables(options.host, ways[options.host]) if options.host else listing(inventory, ways)
         print(json.dumps(told, indent=2))
-    elif arguments.json:
+    elif options.json:
         print(exported(inventory))
     else:
         print("\n".join(table(inventory)))
@@ -87,3 +89,6 @@ def table(inventory: Inventory) -> list[str]:
 def where(node: Node) -> str:
     host = f"{node.name}.local" if node.address is None else str(node.address)
     return f"{node.access.user}@{host}" + (f" port {node.access.port}" if node.access.port != 22 else "")
+
+
+COMMAND = Command(InventoryListOptions, run)

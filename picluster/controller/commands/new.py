@@ -13,11 +13,11 @@ Exit code 0: done; 2: the answers are invalid, or there is no terminal to ask in
 
 from __future__ import annotations
 
-import argparse
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from picluster.controller.setup.draft import Draft, NewNode, written
 from picluster.controller.setup.proposal import free_addresses, fresh_pis, proposed, settled_hosts, with_address
@@ -32,7 +32,9 @@ from picluster.controller.setup.questions import (
     with_members,
     with_witnesses,
 )
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_message, typed
+from picluster.core.console.options import Options, flag, option, repeated, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import Uplink
 from picluster.core.portable.console import has_keyboard
@@ -59,45 +61,55 @@ MOST_TRIES = 5
 """A terminal that has gone away answers nothing, and at once."""
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("name", help="the cluster's name, such as home; its inventory is NAME.toml")
-    parser.add_argument("--directory", type=Path, metavar="DIR", help="where to write it (default: ./inventory, or here)")
-    parser.add_argument("--nodes", type=int, metavar="N", help="number of Pis, named pi1, pi2, …")
-    parser.add_argument("--node", action="append", default=[], metavar="NAME[=ADDRESS]", help="a Pi; may be repeated")
-    parser.add_argument(
-        "--witness", action="append", default=[], metavar="NAME[=ADDRESS]", help="a node that only votes; may be repeated"
+class SetupAnswers(Options):
+    """Answers the questions about a new cluster in advance."""
+
+    nodes: int | None = option("--nodes", parse=int, metavar="N", help="number of Pis, named pi1, pi2, …")
+    node: tuple[str, ...] = repeated("--node", metavar="NAME[=ADDRESS]", help="a Pi; may be repeated")
+    witness: tuple[str, ...] = repeated(
+        "--witness", metavar="NAME[=ADDRESS]", help="a node that only votes; may be repeated"
     )
-    parser.add_argument("--address", action="append", default=[], metavar="NAME=ADDRESS", help="a floating address")
-    parser.add_argument("--subnet", metavar="NETWORK", help="such as 192.168.1.0/24")
-    parser.add_argument("--gateway", metavar="ADDRESS", help="your router")
-    parser.add_argument(
+    address: tuple[str, ...] = repeated("--address", metavar="NAME=ADDRESS", help="a floating address")
+    subnet: str | None = option("--subnet", metavar="NETWORK", help="such as 192.168.1.0/24")
+    gateway: str | None = option("--gateway", metavar="ADDRESS", help="your router")
+    interface: str | None = option(
         "--interface", metavar="NAME", help="network interface for the floating address (default: automatic)"
     )
-    parser.add_argument("--user", metavar="NAME", help="the login on the cards (default: pi)")
-    parser.add_argument("--time-zone", metavar="ZONE", help="time zone of all nodes, such as Europe/Berlin")
-    parser.add_argument("--voters", metavar="NODES", help="the voters, such as pi1,pi2,pi3 (default: a suitable odd number)")
-    parser.add_argument("--no-look", action="store_true", help="do not scan the network")
-    parser.add_argument("--dry-run", action="store_true", help="print what would be written")
-    parser.add_argument("--json", action="store_true", help="print what was written as JSON; asks nothing")
-    parser.add_argument("-y", "--yes", action="store_true", help="accept all defaults")
+    user: str | None = option("--user", metavar="NAME", help="the login on the cards (default: pi)")
+    time_zone: str | None = option("--time-zone", metavar="ZONE", help="time zone of all nodes, such as Europe/Berlin")
+    voters: str | None = option(
+        "--voters", metavar="NODES", help="the voters, such as pi1,pi2,pi3 (default: a suitable odd number)"
+    )
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path = place(arguments)
+class NewOptions(SetupAnswers):
+    name: str = word("NAME", help="the cluster's name, such as home; its inventory is NAME.toml")
+    directory: Path | None = option(
+        "--directory", parse=Path, metavar="DIR", help="where to write it (default: ./inventory, or here)"
+    )
+    no_look: bool = flag("--no-look", help="do not scan the network")
+    dry_run: bool = flag("--dry-run", help="print what would be written")
+    json: bool = flag("--json", help="print what was written as JSON; asks nothing")
+    yes: bool = flag("-y", "--yes", help="accept all defaults")
+
+
+def run(options: NewOptions) -> int:
+    path = place(options.name, options.directory)
     if path.exists():
-        return complete(path, arguments)
+        return complete(path, dry_run=options.dry_run, as_json=options.json)
     # A name that cannot be is told before anybody is asked anything.
     load(written(Draft(path.stem, nodes=(NewNode("pi1"),))), str(path))
-    around = Around((), None) if arguments.no_look else look()
-    draft = answered(proposed(path.stem, around.way, around.hosts, time_zone() or ""), arguments)
-    draft = completed(draft, around, tuple(given(arguments)), arguments)
+    around = Around((), None) if options.no_look else look()
+    draft = answered(proposed(path.stem, around.way, around.hosts, time_zone() or ""), options)
+    asks = not (options.yes or options.json or options.dry_run)
+    draft = completed(draft, around, answered_options(options), asks=asks)
     text = written(draft)
     inventory = load(text, str(path))
     if mistakes := misplaced(text, str(path), time_zones()):
         raise InventoryError(mistakes)  # or `check` would refuse what was written here
-    if arguments.dry_run:
+    if options.dry_run:
         shown = {"inventory": str(path), "secrets": str(place_of(path)), "text": text}
-        print(json.dumps(shown, indent=2) if arguments.json else text, end="\n" if arguments.json else "")
+        print(json.dumps(shown, indent=2) if options.json else text, end="\n" if options.json else "")
         return 0
     path.parent.mkdir(parents=True, exist_ok=True)
     # The secrets first: whoever finds the inventory finds them too.
@@ -105,28 +117,27 @@ def run(arguments: argparse.Namespace) -> int:
     write(path, text)
     if not is_private(secrets := place_of(path)):
         show_message(f"! others may read {secrets}, so it cannot be used yet; run: {how_to_close(secrets)}")
-    report(arguments, path, made, inventory)
+    report(path, made, inventory, as_json=options.json)
     return 0
 
 
-def place(arguments: argparse.Namespace) -> Path:
-    name: str = arguments.name
+def place(name: str, directory: Path | None) -> Path:
     if Path(name).name != name or name.startswith("."):
         raise PiclusterError(f"{name!r} cannot be a cluster's name; write one such as home, and --directory for the place")
     usual = Path("inventory")
-    directory = arguments.directory or (usual if usual.is_dir() else Path())
+    directory = directory or (usual if usual.is_dir() else Path())
     return Path(directory) / f"{name.removesuffix('.toml')}.toml"
 
 
-def complete(path: Path, arguments: argparse.Namespace) -> int:
+def complete(path: Path, *, dry_run: bool, as_json: bool) -> int:
     """The inventory is there: only secrets may be missing."""
     inventory = read_inventory(path)
-    if arguments.dry_run:
+    if dry_run:
         show_message(f"{path} exists, and would not be changed; missing keys would be made")
         return 0
     made = make_missing(path, inventory.node_names)
     show_message(f"{path} exists, and was not changed")
-    report(arguments, path, made, inventory)
+    report(path, made, inventory, as_json=as_json)
     return 0
 
 
@@ -144,8 +155,8 @@ def write(path: Path, text: str) -> None:
         raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
 
 
-def report(arguments: argparse.Namespace, path: Path, made: Sequence[Path], inventory: Inventory) -> None:
-    if arguments.json:
+def report(path: Path, made: Sequence[Path], inventory: Inventory, *, as_json: bool) -> None:
+    if as_json:
         print(json.dumps({"inventory": str(path), "secrets": [str(file) for file in made]}, indent=2))
         return
     print(f"{path}  the inventory: read it, and correct what is wrong for your network")
@@ -226,37 +237,42 @@ def addressed(draft: Draft, around: Around) -> Draft:
 # ── answers ─────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def answered(draft: Draft, arguments: argparse.Namespace) -> Draft:
+def answered(draft: Draft, answers: SetupAnswers) -> Draft:
     """What was said on the command line replaces what was proposed."""
-    members = [node_of(word) for word in arguments.node]
-    if arguments.nodes is not None:
-        members += enough(draft.members, arguments.nodes) if not members else named_by_number(arguments.nodes)
+    members = [node_of(word) for word in answers.node]
+    if answers.nodes is not None:
+        members += enough(draft.members, answers.nodes) if not members else named_by_number(answers.nodes)
     if members:
         draft = with_members(draft, members)
-    draft = with_witnesses(draft, [node_of(word) for word in arguments.witness])
-    said = {"subnet": arguments.subnet, "gateway": arguments.gateway, "interface": arguments.interface}
-    said |= {"user": arguments.user, "time_zone": arguments.time_zone}
-    if arguments.subnet and arguments.subnet != draft.subnet:
-        said["gateway"] = arguments.gateway or ""  # the one that was found is another network's
-    voters = tuple(filter(None, (arguments.voters or "").split(",")))
-    addresses = tuple(address_of(word) for word in arguments.address)
-    kept = {key: value for key, value in said.items() if value is not None}
+    draft = with_witnesses(draft, [node_of(word) for word in answers.witness])
+    said = {"subnet": answers.subnet, "gateway": answers.gateway, "interface": answers.interface}
+    said |= {"user": answers.user, "time_zone": answers.time_zone}
+    if answers.subnet and answers.subnet != draft.subnet:
+        said["gateway"] = answers.gateway or ""  # the one that was found is another network's
+    voters = tuple(filter(None, (answers.voters or "").split(",")))
+    addresses = tuple(address_of(word) for word in answers.address)
+    kept: dict[str, Any] = {key: value for key, value in said.items() if value is not None}
     return replace(draft, addresses=addresses, voters=voters, **kept)
 
 
-def given(arguments: argparse.Namespace) -> Iterator[str]:
-    """The options that answer a question."""
-    if arguments.nodes is not None:
-        yield "--node"
-    for name in ("subnet", "gateway", "node", "witness", "address", "user", "time_zone"):
-        if getattr(arguments, name):
-            yield f"--{name.replace('_', '-')}"
+def answered_options(answers: SetupAnswers) -> list[str]:
+    """Return the options whose questions need not be asked."""
+    values = {
+        "--subnet": answers.subnet,
+        "--gateway": answers.gateway,
+        "--node": answers.node or answers.nodes is not None,
+        "--witness": answers.witness,
+        "--address": answers.address,
+        "--user": answers.user,
+        "--time-zone": answers.time_zone,
+    }
+    return [name for name, value in values.items() if value]
 
 
-def completed(draft: Draft, around: Around, flags: Sequence[str], arguments: argparse.Namespace) -> Draft:
+def completed(draft: Draft, around: Around, flags: Sequence[str], *, asks: bool) -> Draft:
     """With what is proposed, or what a person says to it. Raises PiclusterError where that is needed and nobody is there."""
     missing = [question for question in open_questions(flags, draft) if question.needed]
-    if arguments.yes or arguments.json or arguments.dry_run or (not missing and not has_keyboard()):
+    if not asks or (not missing and not has_keyboard()):
         return addressed(draft, around)
     if not has_keyboard():
         draft = addressed(draft, around)
@@ -289,3 +305,6 @@ def ask(question: SetupQuestion, draft: Draft) -> Draft:
         for sentence in wrong:
             show_message(f"  {sentence}")
     raise PiclusterError(wrong[0])
+
+
+COMMAND = Command(NewOptions, run)

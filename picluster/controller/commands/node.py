@@ -12,19 +12,15 @@ Exit code 0: done; 1: done, but some nodes were unreachable or the new one is un
 
 from __future__ import annotations
 
-import argparse
 import math
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
-from typing import Any
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import spared
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
-from picluster.agent.commands.remote_agent import ask_in
 from picluster.controller.cluster.config_push import Dispatch
 from picluster.controller.cluster.installed_inventory import Installed, installed_on
 from picluster.controller.cluster.membership import Membership
@@ -43,14 +39,11 @@ from picluster.core.console.options import Completion, YesOption, flag, option, 
 from picluster.core.model.inventory import Node, Role
 from picluster.core.model.timing import LONGEST_LEASE_MS
 from picluster.core.system.files import create_file, replace_file
-from picluster.core.texts.reasons import by_reason
 from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
 from picluster.failover.wire import Keyring
-from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.files import read_document, read_for_nodes
 from picluster.inventory.toml.editor import Setting
-from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.forget_host import forget
 from picluster.provision.commands.ssh_session import Session, alone, open_session, who
@@ -367,26 +360,6 @@ def at_work(path: Path, newcomer: str = "") -> Iterator[Place]:
         dispatch = Dispatch(session.pool, who())
         key = session.secrets.cluster_key()
         yield Place(session, Membership(read_document(path).text, str(path), key, dispatch, write), dispatch)
-
-
-@contextmanager
-def holder_of(arguments: argparse.Namespace) -> Iterator[Callable[..., dict[str, Any]]]:
-    """As `agent_of`, for the holder of the address. Raises PiclusterError if it has none."""
-    path, inventory = open_inventory(arguments.inventory)
-    if inventory.configuration.floating(arguments.address) is None:
-        arguments.address = (
-            next((service.address for service in services_named(inventory, arguments.address)), None) or arguments.address
-        )
-    name = arguments.address
-    if inventory.configuration.floating(name) is None:
-        raise PiclusterError(f"there is no floating address {name} in {path}")
-    with open_session(path, inventory, watcher_for(inventory.nodes)) as session:
-        cluster = Cluster(session.pool, inventory)
-        holder = cluster.health().holders[name]
-        if holder is None:
-            silent = "".join(f"\n  {line}" for line in by_reason(cluster.silent))
-            raise PiclusterError(f"{name} is held by nobody, as the reached agents report{silent}")
-        yield partial(ask_in, session, holder)
 
 
 def make_host_key(path: Path, name: str) -> None:

@@ -6,42 +6,39 @@ inventory, so `picluster up` installs everything again. See docs/guides/uninstal
 
 from __future__ import annotations
 
-import argparse
-
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import spared
-from picluster.agent.commands.own_machine import add_own_machine, own_agreed
+from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
 from picluster.controller.plan.up import STEPS_S
-from picluster.core.console.dialogue import confirmed, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_message
+from picluster.core.console.options import Completion, YesOption, flag, word
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory_option
-from picluster.provision.commands.chosen_nodes import chosen, opened
+from picluster.inventory.commands.inventory_option import InventoryOption
+from picluster.provision.commands.chosen_nodes import chosen, open_inventory
 from picluster.provision.commands.console import watcher_for
-from picluster.provision.commands.ssh_session import add_yes, alone, open_session, who
+from picluster.provision.commands.ssh_session import alone, open_session, who
 from picluster.provision.nodes.node_client import Applied, undo
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", help="such as pi3")
-    add_inventory_option(parser)
-    parser.add_argument("--force", action="store_true", help="continue even if the majority, and so every address, is lost")
-    add_yes(parser)
-    add_own_machine(parser)
+class ResetOptions(InventoryOption, YesOption, OwnMachineOption):
+    node: str = word("NODE", completes=Completion.NODES, help="such as pi3")
+    force: bool = flag("--force", help="continue even if the majority, and so every address, is lost")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    [node] = nodes = chosen(inventory, (arguments.node,))
+def run(options: ResetOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    [node] = nodes = chosen(inventory, (options.node,))
     with alone(path, "reset"), open_session(path, inventory, watcher_for(nodes)) as opened_session:
         pool = opened_session.pool
-        if not arguments.force:
+        if not options.force:
             refuse_to_break(pool, inventory, node)
         opened_session.watcher.leave()
-        agreed = confirmed(f"Uninstall picluster from {node.name}?", arguments)
-        if not agreed or not own_agreed(inventory, [node.name], arguments, "reset"):
+        agreed = confirm(f"Uninstall picluster from {node.name}?", yes=options.yes)
+        if not agreed or not confirm_own_machine(inventory, [node.name], options.own_machine, "reset"):
             show_message("nothing was done")
             return 0
 
@@ -63,3 +60,6 @@ def refuse_to_break(pool: NodePool, inventory: Inventory, node: Node) -> None:
     why_not = spared(inventory, Cluster(pool, inventory).accounts(), [node.name])
     if why_not:
         raise PiclusterError(f"{why_not}, so no floating address would answer. --force does it anyway")
+
+
+COMMAND = Command(ResetOptions, run)

@@ -6,31 +6,33 @@ the next boot ends the standby.
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
-from picluster.agent.commands.agent_commands import add_far, add_run_dir, request_agent
+from picluster.agent.commands.agent_commands import AgentOptions, ask_node_agent
 from picluster.agent.requests import Standby
 from picluster.controller.commands.handover_progress import progress_line
+from picluster.core.console.command import Command
+from picluster.core.console.options import Completion, flag, word
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("node", nargs="?", help="a node of the inventory, over SSH (default: this one)")
-    parser.add_argument("--no-wait", action="store_true", help="return before its addresses have moved")
-    add_far(parser)
-    add_run_dir(parser)
+class StandbyOptions(AgentOptions):
+    node: str | None = word(
+        "NODE", completes=Completion.NODES, default=None, help="a node of the inventory, over SSH (default: this one)"
+    )
+    no_wait: bool = flag("--no-wait", help="return before its addresses have moved")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.node is None:
-        stand_by(partial(request_agent, arguments), wait=not arguments.no_wait)
+def run(options: StandbyOptions) -> int:
+    if options.node is None:
+        stand_by(
+            lambda **request: ask_node_agent(options.inventory, options.run_dir, None, request), wait=not options.no_wait
+        )
     else:
-        from picluster.agent.commands.remote_agent import agent_of  # noqa: PLC0415  SSH is loaded only if needed
+        from picluster.agent.commands.remote_agent import connect_to_agent  # noqa: PLC0415  SSH is loaded only if needed
 
-        with agent_of(arguments, arguments.node) as ask:
-            stand_by(ask, wait=not arguments.no_wait)
+        with connect_to_agent(options.inventory, options.node) as ask:
+            stand_by(ask, wait=not options.no_wait)
     print("on standby; `picluster active` ends it")
     return 0
 
@@ -44,3 +46,6 @@ def stand_by(ask: Callable[..., dict[str, Any]], *, wait: bool) -> None:
         return
     with progress_line() as show:
         Agents(lambda _node, request: ask(**request)).stand_by(None, show)
+
+
+COMMAND = Command(StandbyOptions, run)

@@ -13,7 +13,6 @@ Exit code 0: a lease is recommended; 1: no lease is long enough; 2: nothing coul
 
 from __future__ import annotations
 
-import argparse
 import difflib
 import json
 import math
@@ -25,6 +24,8 @@ from pathlib import Path
 
 from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration
 from picluster.agent.requests import Measure, Reload
+from picluster.core.console.command import Command
+from picluster.core.console.options import Options, flag, option, several
 from picluster.core.console.time_arguments import length_s
 from picluster.core.model.encoding import decode
 from picluster.core.model.inventory import Inventory
@@ -36,35 +37,11 @@ from picluster.failover.tuning.gate_time import gate_holds_ms
 from picluster.failover.tuning.measurement import Measurement
 from picluster.failover.tuning.text import changes, describe_advice
 from picluster.inventory import load
-from picluster.inventory.commands.inventory_option import add_inventory_option, find_inventory
+from picluster.inventory.commands.inventory_option import find_inventory, inventory_option
 from picluster.inventory.editing import with_timers
 from picluster.inventory.files import read_document, read_inventory
 
 CONFIG = Path("/etc/picluster/agent.toml")
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--config", type=Path, default=CONFIG, help="the agent's configuration (default: %(default)s)")
-    add_inventory_option(parser, "with --from, the inventory", "on a node, that of its agent; elsewhere, the only one")
-    parser.add_argument("--seconds", type=positive, default=60.0, metavar="S", help="how long to measure (default: 60)")
-    parser.add_argument(
-        "--from",
-        dest="files",
-        type=Path,
-        nargs="+",
-        default=[],
-        metavar="FILE",
-        help="use measurements saved with --json instead of measuring",
-    )
-    parser.add_argument(
-        "--moves-a-year", type=positive, default=1.0, metavar="N", help="acceptable number of unwanted moves (default: 1)"
-    )
-    parser.add_argument("--json", action="store_true", help="print everything as JSON")
-    what = parser.add_mutually_exclusive_group()
-    what.add_argument(
-        "--apply", action="store_true", help="write it to the inventory, and have this machine's agent read it"
-    )
-    what.add_argument("--dry-run", action="store_true", help="show as a diff what --apply would write")
 
 
 def positive(word: str) -> float:
@@ -73,6 +50,25 @@ def positive(word: str) -> float:
     if not 0 < value < math.inf:
         raise ValueError(word)
     return value
+
+
+class TuneOptions(Options):
+    config: Path = option("--config", parse=Path, default=CONFIG, help="the agent's configuration (default: %(default)s)")
+    inventory: Path | None = inventory_option(
+        "with --from, the inventory", "on a node, that of its agent; elsewhere, the only one"
+    )
+    seconds: float = option("--seconds", parse=positive, default=60.0, metavar="S", help="how long to measure (default: 60)")
+    files: tuple[Path, ...] = several(
+        "--from", parse=Path, metavar="FILE", help="use measurements saved with --json instead of measuring"
+    )
+    moves_a_year: float = option(
+        "--moves-a-year", parse=positive, default=1.0, metavar="N", help="acceptable number of unwanted moves (default: 1)"
+    )
+    json: bool = flag("--json", help="print everything as JSON")
+    apply: bool = flag(
+        "--apply", exclusive="action", help="write it to the inventory, and have this machine's agent read it"
+    )
+    dry_run: bool = flag("--dry-run", exclusive="action", help="show as a diff what --apply would write")
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,45 +81,45 @@ class Subject:
     """The agent of this machine; None on a controller."""
 
 
-def run(arguments: argparse.Namespace) -> int:
-    if arguments.files:
-        subject = subject_of(arguments)
+def run(options: TuneOptions) -> int:
+    if options.files:
+        subject = subject_of(options.config, options.inventory)
         measurements = [
-            measurement for path in arguments.files for measurement in measured_before(path, subject.inventory.cluster)
+            measurement for path in options.files for measurement in measured_before(path, subject.inventory.cluster)
         ]
     else:
-        settings = read_agent(arguments)
+        settings = read_agent(options.config, options.inventory)
         subject = Subject(settings.inventory, settings.inventory_file, settings)
-        measurements = [measure(settings, arguments.seconds)]
+        measurements = [measure(settings, options.seconds)]
     try:
         adviser = Adviser(measurements, subject.inventory.configuration, gate_holds_ms)
     except ValueError as error:
         raise PiclusterError(str(error)) from error
-    advice = adviser.advise(arguments.moves_a_year)
-    print(json.dumps(plain(advice), indent=2) if arguments.json else describe_advice(advice))
-    if arguments.apply or arguments.dry_run:
-        write(subject, advice, dry=arguments.dry_run)
+    advice = adviser.advise(options.moves_a_year)
+    print(json.dumps(plain(advice), indent=2) if options.json else describe_advice(advice))
+    if options.apply or options.dry_run:
+        write(subject, advice, dry=options.dry_run)
     return 0 if advice.recommended is not None else 1
 
 
-def has_agent(arguments: argparse.Namespace) -> bool:
-    return arguments.config != CONFIG or CONFIG.exists()
+def has_agent(config: Path) -> bool:
+    return config != CONFIG or CONFIG.exists()
 
 
-def read_agent(arguments: argparse.Namespace) -> AgentConfiguration:
+def read_agent(config: Path, inventory_path: Path | None) -> AgentConfiguration:
     """Raises PiclusterError on a machine that has none."""
-    if arguments.inventory is not None or not has_agent(arguments):
-        why = "only an agent can measure" if has_agent(arguments) else "no agent is installed on this machine"
+    if inventory_path is not None or not has_agent(config):
+        why = "only an agent can measure" if has_agent(config) else "no agent is installed on this machine"
         raise PiclusterError(f"{why}. Log in to a node with `picluster ssh NODE`, and run there: sudo picluster tune")
-    return read_configuration(arguments.config)
+    return read_configuration(config)
 
 
-def subject_of(arguments: argparse.Namespace) -> Subject:
+def subject_of(config: Path, inventory_path: Path | None) -> Subject:
     """For measurements that were made before: the agent's inventory, or one that is named or found on a controller."""
-    if arguments.inventory is None and has_agent(arguments):
-        settings = read_configuration(arguments.config)
+    if inventory_path is None and has_agent(config):
+        settings = read_configuration(config)
         return Subject(settings.inventory, settings.inventory_file, settings)
-    path = find_inventory(arguments.inventory)
+    path = find_inventory(inventory_path)
     return Subject(read_inventory(path), path, None)
 
 
@@ -229,3 +225,6 @@ def roll_out(settings: AgentConfiguration) -> str:
         f"brings the old ones back. Without `up`, put {settings.inventory_file.resolve()} in the place of theirs, in any\n"
         "order, and run there: systemctl reload picluster"
     )
+
+
+COMMAND = Command(TuneOptions, run)

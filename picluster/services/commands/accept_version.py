@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import time
 from collections.abc import Sequence
 from dataclasses import replace
@@ -10,13 +9,15 @@ from dataclasses import replace
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
 from picluster.core.conditions.reasons import Code
-from picluster.core.console.dialogue import confirmed, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_message
+from picluster.core.console.options import DryRunOption, YesOption
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service, ServiceState
 from picluster.core.texts.amounts import listed
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.groups import group_of
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import alone, open_session, who
 from picluster.provision.facts import Question
@@ -24,6 +25,7 @@ from picluster.provision.nodes.node_client import Labelled, apply_steps, ask_fac
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import CONSENT, Version, stamp_name
+from picluster.services.commands.service_options import ServiceWord
 from picluster.services.commands.start_stop import change_all, finish_all, known
 from picluster.services.older_copy import find_copy_of, take_copy
 from picluster.services.updates.versions import stamps_of
@@ -31,9 +33,13 @@ from picluster.services.updates.versions import stamps_of
 ANSWER_S = 60.0
 
 
-def accept_version(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    name, group = arguments.service, group_of(inventory.services, known(inventory, arguments.service, path)[0].name)
+class AcceptOptions(ServiceWord, YesOption, DryRunOption):
+    pass
+
+
+def run(options: AcceptOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    name, group = options.service, group_of(inventory.services, known(inventory, options.service, path)[0].name)
     names, stamp = [service.name for service in group.services], stamp_name(group.services[0].name)
 
     def task(node: Node, shell: Shell) -> None:
@@ -51,10 +57,10 @@ def accept_version(arguments: argparse.Namespace) -> int:
         refusing = {one.node for one in reports if one.because(Code.UNTRIED) or (is_down and one.because(Code.OUTDATED))}
         nodes = [node for node in inventory.nodes if node.name in refusing]
         if not nodes:
-            return _accept_older_copy(cluster, group.services, arguments)
+            return _accept_older_copy(cluster, group.services, options.service, dry_run=options.dry_run, yes=options.yes)
         question = f"Let the version of {name} on {listed(node.name for node in nodes)} start without a trial?"
         question += " A later version has written that data." * any(one.because(Code.OUTDATED) for one in reports)
-        if arguments.dry_run or not confirmed(f"{question} It may change the data for good.", arguments):
+        if options.dry_run or not confirm(f"{question} It may change the data for good.", yes=options.yes):
             show_message("nothing was done")
             return 0
         for node, outcome in session.pool.each(nodes, task, ANSWER_S, quietly=True).items():
@@ -67,8 +73,7 @@ def accept_version(arguments: argparse.Namespace) -> int:
         return finish_all(change_all(cluster, "start", names), "start")
 
 
-def _accept_older_copy(cluster: Cluster, services: Sequence[Service], arguments: argparse.Namespace) -> int:
-    name = arguments.service
+def _accept_older_copy(cluster: Cluster, services: Sequence[Service], name: str, *, dry_run: bool, yes: bool) -> int:
     names = [service.name for service in services]
     copy = find_copy_of(cluster.snapshot(), services)
     if copy is None:
@@ -76,7 +81,7 @@ def _accept_older_copy(cluster: Cluster, services: Sequence[Service], arguments:
     show_message(f"{name}: {copy}. It lacks all later changes.")
     if copy.newest_on:
         show_message(f"When {copy.newest_on} returns, its data is set aside for a week: picluster services kept {name}")
-    if arguments.dry_run or not confirmed(f"Start {name} with the copy on {copy.node}?", arguments):
+    if dry_run or not confirm(f"Start {name} with the copy on {copy.node}?", yes=yes):
         show_message("nothing was done")
         return 0
     if find_copy_of(cluster.snapshot(), services) is None:
@@ -89,3 +94,6 @@ def _accept_older_copy(cluster: Cluster, services: Sequence[Service], arguments:
             cluster.ask(None, StartService(part))
         raise
     return finish_all(change_all(cluster, "start", names), "start")
+
+
+COMMAND = Command(AcceptOptions, run)

@@ -12,19 +12,20 @@ Exit code 0: done; 1: saved, but the service does not run; 2: nothing was saved.
 
 from __future__ import annotations
 
-import argparse
 import sys
 from contextlib import nullcontext
 from pathlib import Path, PurePosixPath
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.options import Completion, flag, option, word
 from picluster.core.texts.services import describe_place
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.value_reader import suggestion
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import open_session
 from picluster.services.control import change, view_of
@@ -32,28 +33,30 @@ from picluster.services.system.editor import edited
 from picluster.services.volume_files import MOST_BYTES, VolumeFile, VolumeFiles, locate
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("service", metavar="SERVICE", help="such as home-assistant")
-    parser.add_argument("file", metavar="PATH", help="below its first volume, or as the service sees it")
-    add_inventory_option(parser)
-    ways = parser.add_mutually_exclusive_group()
-    ways.add_argument("--print", action="store_true", help="write the file to standard output")
-    ways.add_argument("--from", dest="source", type=Path, metavar="FILE", help="take the new content from this file")
-    parser.add_argument("--restart", action="store_true", help="restart the service if the file has changed")
-    parser.add_argument("--node", default="", metavar="NODE", help="for a volume of which each node has its own")
+class EditOptions(InventoryOption):
+    service: str = word("SERVICE", completes=Completion.SERVICES, help="such as home-assistant")
+    file: str = word("PATH", help="below its first volume, or as the service sees it")
+    print: bool = flag("--print", exclusive="action", help="write the file to standard output")
+    source: Path | None = option(
+        "--from", exclusive="action", parse=Path, metavar="FILE", help="take the new content from this file"
+    )
+    restart: bool = flag("--restart", help="restart the service if the file has changed")
+    node: str = option(
+        "--node", completes=Completion.NODES, default="", metavar="NODE", help="for a volume of which each node has its own"
+    )
 
 
-def run(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
+def run(options: EditOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
     services = {service.name: service for service in inventory.services}
-    if (name := arguments.service) not in services:
+    if (name := options.service) not in services:
         raise PiclusterError(f"there is no service {name} in {path}. {suggestion(name, list(services))}")
-    file, given = locate(services[name], arguments.file), read_source(arguments.source)
+    file, given = locate(services[name], options.file), read_source(options.source)
     with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
         cluster = Cluster(session.pool, inventory)
-        files = VolumeFiles(session.pool, inventory, cluster, arguments.node)
+        files = VolumeFiles(session.pool, inventory, cluster, options.node)
         try:
-            changed = show(files, file) if arguments.print else edit(files, file, given)
+            changed = show(files, file) if options.print else edit(files, file, given)
         except BaseException:
             if files.stopped:
                 cluster.ask(None, StartService(name))
@@ -65,7 +68,7 @@ def run(arguments: argparse.Namespace) -> int:
         show_lines(f"✓ {file.volume.path}/{file.path} is saved on {files.node}")
         if not files.stopped and view_of(cluster.snapshot(), name).stopped:
             show_message(f"{name} is stopped, as before. To start it: picluster services start {name}")
-        elif files.stopped or arguments.restart:
+        elif files.stopped or options.restart:
             view = change(cluster, "start" if files.stopped else "restart", name)
             show_lines(f"{'✓' if view.runs_on else '✗'} {name} {describe_place(view)}")
             return 0 if view.runs_on else 1
@@ -108,3 +111,6 @@ def edit(files: VolumeFiles, file: VolumeFile, given: bytes | None) -> bool:
             return False
         files.replace(file, old, within_limit(new))
     return True
+
+
+COMMAND = Command(EditOptions, run)

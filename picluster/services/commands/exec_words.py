@@ -16,7 +16,7 @@ SWITCHES = re.compile(r"-[itT]+|--interactive|--tty")
 
 
 def with_command_apart(words: Sequence[str]) -> list[str]:
-    """The options, `exec`, the name, `--` and the command. `-i` is the inventory if one follows it, also after the name, and
+    """Return the options, the name, `--` and the command. `-i` is the inventory if one follows it, also after the name, and
     with its `.toml` at the very end."""
     options, names, rest = list[str](), list[str](), list(words)
     if "--" not in rest and len(rest) > 2 and rest[-2] in INVENTORY and rest[-1].endswith(".toml"):
@@ -31,7 +31,7 @@ def with_command_apart(words: Sequence[str]) -> list[str]:
         else:
             (options if word.startswith("-") else names).append(word)
     command = rest[1:] if rest[:1] == ["--"] else rest
-    return [*options, "exec", *names, *(["--", *command] if command else [])]
+    return [*options, *names, *(["--", *command] if command else [])]
 
 
 def _names_an_inventory(words: Sequence[str]) -> bool:

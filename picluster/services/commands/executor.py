@@ -6,19 +6,18 @@ systemd fails. It stops on SIGTERM or SIGINT. See docs/concepts/data-safety.md.
 
 from __future__ import annotations
 
-import argparse
-
+from picluster.core.console.command import Command
+from picluster.core.console.options import Options
 from picluster.errors import PiclusterError
 from picluster.services.daemon.entry import run_executor
 
 
-def add_arguments(_parser: argparse.ArgumentParser) -> None:
-    """It has no options: all settings come from the agent."""
-
-
-def run(_arguments: argparse.Namespace) -> int:
+def run(_options: Options) -> int:
     try:
         run_executor()
     except OSError as error:
         raise PiclusterError(f"the executor cannot start: {error}. It needs root and a system with systemd") from error
     return 0
+
+
+COMMAND = Command(Options, run)

@@ -2,21 +2,24 @@
 
 from __future__ import annotations
 
-import argparse
 import shlex
 import sys
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.core.console.command import Command
+from picluster.core.console.options import flag, option, repeated, words
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.processes import become
 from picluster.errors import PiclusterError
-from picluster.provision.commands.chosen_nodes import opened, target
+from picluster.provision.commands.chosen_nodes import open_inventory, target
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import WayIn, open_session
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.openssh import open_ssh_command
 from picluster.services.card.places import DROP_IN, HAS_ROOM, PROGRAMS
+from picluster.services.commands.exec_words import with_command_apart
+from picluster.services.commands.service_options import ServiceWord
 from picluster.services.commands.start_stop import known
 from picluster.services.control import view_of
 
@@ -25,10 +28,18 @@ ON_A_FULL_CARD = f'[ ! -e {DROP_IN} ] || {HAS_ROOM} || {{ shift 2; set -- {PROGR
 """Replaces the words `podman exec`, unless the node has an earlier release."""
 
 
-def run_in_container(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    name = arguments.service
-    if bare := [pair for pair in arguments.env if "=" not in pair]:
+class ExecOptions(ServiceWord):
+    command: tuple[str, ...] = words("COMMAND", help="the command and its own words (default: sh)")
+    user: str | None = option("-u", "--user", help="as this user of the container, also UID:GID")
+    workdir: str | None = option("--workdir", metavar="FOLDER", help="in this folder of the container")
+    env: tuple[str, ...] = repeated("-e", "--env", metavar="NAME=VALUE", help="with this variable")
+    no_tty: bool = flag("-T", "--no-tty", help="without a terminal")
+
+
+def run(options: ExecOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    name = options.service
+    if bare := [pair for pair in options.env if "=" not in pair]:
         raise PiclusterError(f"-e {bare[0]} has no value. Write -e {bare[0]}=VALUE")
     parts = known(inventory, name, path)
     service = next((part for part in parts if len(parts) == 1 or part.name == name), None)
@@ -44,16 +55,20 @@ def run_in_container(arguments: argparse.Namespace) -> int:
     node = next((node for node in inventory.nodes if node.name in places), None)
     if node is None:
         raise PiclusterError(f"{service.name} runs nowhere; see the reason with picluster services")
-    at_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not arguments.no_tty
-    command = ["podman", "exec", "--interactive", *["--tty"] * at_terminal, *(f"--env={pair}" for pair in arguments.env)]
-    command += [f"--{name}={value}" for name in ("user", "workdir") if (value := vars(arguments)[name])]
-    command += [service.name, *(arguments.command or ["sh"])]
-    program, *options = ssh_words(inventory, open_secrets(path), node)
+    at_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not options.no_tty
+    command = ["podman", "exec", "--interactive", *["--tty"] * at_terminal, *(f"--env={pair}" for pair in options.env)]
+    command += [f"--user={options.user}"] if options.user else []
+    command += [f"--workdir={options.workdir}"] if options.workdir else []
+    command += [service.name, *(options.command or ["sh"])]
+    program, *ssh_options = ssh_words(inventory, open_secrets(path), node)
     terminal = ["-t", "-o", "LogLevel=ERROR"] if at_terminal else []
-    become([program, *terminal, *options, shlex.join(["sh", "-c", f"{ON_A_FULL_CARD}; {AS_ROOT}", "-", *command])])
+    become([program, *terminal, *ssh_options, shlex.join(["sh", "-c", f"{ON_A_FULL_CARD}; {AS_ROOT}", "-", *command])])
 
 
 def ssh_words(inventory: Inventory, secrets: Secrets, node: Node) -> list[str]:
     """They start OpenSSH's client, with the cluster's keys."""
     way = WayIn(inventory, secrets, Prompts(Quiet([node])))
     return open_ssh_command(target(node), way.credentials.key_file, way.trust, way.configuration)
+
+
+COMMAND = Command(ExecOptions, run, only_looks=True, respell=with_command_apart)

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-import argparse
 import hashlib
 import json
 import math
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import DryRunOption, JsonOption, YesOption, flag, option
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.readable_sizes import size
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.texts.amounts import duration
 from picluster.errors import PiclusterError, ProvisionError
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, alone, open_session, who
 from picluster.provision.facts import Question
@@ -26,6 +28,7 @@ from picluster.provision.nodes.node_client import ask_facts
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.versions import Version, stamp_name
 from picluster.services.commands.data_swap import swap_data
+from picluster.services.commands.service_options import OptionalServiceWord
 from picluster.services.commands.start_stop import known
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
@@ -63,17 +66,26 @@ class Piece:
     writer: str
 
 
-def kept_data(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    services = known(inventory, arguments.service, path) if arguments.service else ()
+class KeptOptions(OptionalServiceWord, YesOption, DryRunOption, JsonOption):
+    restore: str | None = option(
+        "--restore", metavar="ID", exclusive="action", help="bring this data back; the present data is set aside"
+    )
+    delete: str | None = option("--delete", metavar="ID", exclusive="action", help="delete this data for good")
+    into: str | None = option("--into", metavar="VOLUME", help="the volume that gets it, if its own is gone")
+    any_version: bool = flag("--any-version", help="also if a later version of the service has written it")
+
+
+def run(options: KeptOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    services = known(inventory, options.service, path) if options.service else ()
     names = {name for service in services for volume in service.volumes for name in (service.name, volume.name, volume.was)}
     with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
         pieces, unseen = _listed(session)
         pieces = [piece for piece in pieces if not services or piece.volume in names]
-        if not (named := arguments.restore or arguments.delete):
+        if not (named := options.restore or options.delete):
             shown = [{key: value for key, value in plain(one).items() if key != "writer"} for one in pieces]  # type: ignore[union-attr]
-            print(json.dumps({"kept": shown, "unseen": unseen}, indent=2)) if arguments.json else None
-            show_lines(*lines_of(pieces, unseen, time.time())) if not arguments.json else None
+            print(json.dumps({"kept": shown, "unseen": unseen}, indent=2)) if options.json else None
+            show_lines(*lines_of(pieces, unseen, time.time())) if not options.json else None
             return 1 if unseen else 0
         if (piece := next((piece for piece in pieces if piece.id == named), None)) is None:
             raise PiclusterError(
@@ -83,12 +95,15 @@ def kept_data(arguments: argparse.Namespace) -> int:
             raise PiclusterError(
                 f"that is a backup, which expires. To bring it back: picluster restore {piece.volume} --id {piece.id}"
             )
-        if piece.kind == "removed" and arguments.delete:
+        if piece.kind == "removed" and options.delete:
             raise PiclusterError(
                 f"all copies of a volume have to go at once: picluster services remove {piece.volume} --delete-data"
             )
         with alone(path, "services kept"):
-            return (_restore if arguments.restore else _delete)(session, piece, arguments)
+            is_agreed = partial(_is_agreed, dry_run=options.dry_run, yes=options.yes)
+            if options.restore:
+                return _restore(session, piece, is_agreed, options.into, any_version=options.any_version)
+            return _delete(session, piece, is_agreed)
 
 
 def lines_of(pieces: Sequence[Piece], unseen: Sequence[str], now_s: float) -> Iterator[str]:
@@ -166,12 +181,12 @@ def _request(inventory: Inventory, node: str) -> dict[str, object]:
     }
 
 
-def _delete(session: Session, piece: Piece, arguments: argparse.Namespace) -> int:
+def _delete(session: Session, piece: Piece, is_agreed: Callable[[str], bool]) -> int:
     rollback = " Without it, that update cannot be rolled back there." * (piece.kind == "before-update")
     question = (
         f"Delete this data of {piece.volume} on {piece.node} for good: {_describe_piece(piece, time.time())}?{rollback}"
     )
-    if not _is_agreed(question, arguments):
+    if not is_agreed(question):
         return 0
     request = {**_request(session.inventory, piece.node), "step": "delete", "place": piece.place}
     outcome = session.pool.each(_node(session, piece), lambda _node, shell: ask(shell, request), math.inf, quietly=True)[
@@ -188,9 +203,11 @@ def _delete(session: Session, piece: Piece, arguments: argparse.Namespace) -> in
     return 0
 
 
-def _restore(session: Session, piece: Piece, arguments: argparse.Namespace) -> int:
+def _restore(
+    session: Session, piece: Piece, is_agreed: Callable[[str], bool], into: str | None, *, any_version: bool
+) -> int:
     volumes = {volume: service for service in session.inventory.services for volume in service.volumes}
-    volume = next((one for one in volumes if (arguments.into or piece.volume) in (one.name, one.was)), None)
+    volume = next((one for one in volumes if (into or piece.volume) in (one.name, one.was)), None)
     if volume is None or piece.node not in volume.nodes or not piece.folders:
         own = ", ".join(one.name for one in volumes if piece.node in one.nodes) or "it has none"
         raise PiclusterError(f"no volume of {piece.node} is known to be the place of this data. Name one with --into: {own}")
@@ -201,12 +218,12 @@ def _restore(session: Session, piece: Piece, arguments: argparse.Namespace) -> i
     if (found := facts[piece.node].value) is None:
         raise ProvisionError(f"{piece.node}: {facts[piece.node].failure}")
     installed, name = Version.read(found.stamps.get(stamp, "")), service.title
-    if is_of_later_version(piece, installed) and not arguments.any_version:
+    if is_of_later_version(piece, installed) and not any_version:
         raise PiclusterError(f"a later version of {name} has written this data. Install that first, or add --any-version")
     what = " and ".join(volume.path + folder for folder in piece.folders)
     about = _describe_piece(piece, time.time())
     question = f"Replace {what} on {piece.node} by {about}? {name} stops meanwhile; its present data is kept."
-    if not _is_agreed(question, arguments):
+    if not is_agreed(question):
         return 0
     request = {**_request(session.inventory, piece.node), "step": "stage", "place": piece.place}
     request |= {"path": volume.path, "is_copied": volume.is_copied}
@@ -226,10 +243,10 @@ def is_of_later_version(piece: Piece, installed: Version) -> bool:
     )
 
 
-def _is_agreed(question: str, arguments: argparse.Namespace) -> bool:
-    if arguments.dry_run:
+def _is_agreed(question: str, *, dry_run: bool, yes: bool) -> bool:
+    if dry_run:
         show_lines(question)
-    if arguments.dry_run or not confirmed(question, arguments):
+    if dry_run or not confirm(question, yes=yes):
         show_message("nothing was done")
         return False
     return True
@@ -237,3 +254,6 @@ def _is_agreed(question: str, arguments: argparse.Namespace) -> bool:
 
 def _node(session: Session, piece: Piece) -> list[Node]:
     return [node for node in session.inventory.nodes if node.name == piece.node]
+
+
+COMMAND = Command(KeptOptions, run)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Iterator, Mapping
 from functools import partial
+from pathlib import Path
 from typing import Any
 
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.readable_sizes import size
@@ -15,7 +15,7 @@ from picluster.core.model.serialization import rebuilt
 from picluster.core.units import MEGABYTE
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory import load
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import alone, open_session, who
 from picluster.provision.nodes.calls import NO_RESULT, ask
@@ -28,10 +28,9 @@ Holdings = Mapping[str, Answer]
 """By node, the answer of `picluster.provision.remote.edits.holdings`."""
 
 
-def delete_data(arguments: argparse.Namespace) -> int:
+def delete_data(inventory_path: Path | None, name: str | None, *, dry_run: bool, yes: bool) -> int:
     """Without a name, only the list."""
-    path, inventory = opened(arguments)
-    name = arguments.service
+    path, inventory = open_inventory(inventory_path)
     if any(name in (service.name, service.app) for service in inventory.services) or name in _volumes(inventory):
         raise PiclusterError(f"{path} still has {name}. First run picluster services remove {name}, and picluster up")
     with alone(path, "services remove"), open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
@@ -50,7 +49,7 @@ def delete_data(arguments: argparse.Namespace) -> int:
         folder = own_folder(volume, inventory)
         if not folder and not volume.is_copied and any(places(volume, holdings)):
             raise PiclusterError(f"{volume.path} may have other files too, so delete it yourself. Then run this again")
-        if arguments.dry_run or not confirmed(f"Delete the data of {name} for good? Its backups stay.", arguments):
+        if dry_run or not confirm(f"Delete the data of {name} for good? Its backups stay.", yes=yes):
             show_message("nothing was done")
             return 0
         for node in inventory.nodes:  # one voter at a time, since its replicator restarts

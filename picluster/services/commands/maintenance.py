@@ -10,44 +10,52 @@ lease, its services with run = "once" are still stopped. See docs/guides/service
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.clients.cluster import Cluster
-from picluster.agent.commands.agent_commands import add_run_dir, asks_here, own_agent
+from picluster.agent.commands.agent_commands import (
+    RunDirOption,
+    connect_to_local_agent,
+    uses_local_agent,
+)
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines
+from picluster.core.console.options import Completion, flag, word, words
 from picluster.core.model.snapshot import NodeView
-from picluster.inventory.commands.inventory_option import add_inventory_option
+from picluster.inventory.commands.inventory_option import inventory_option
 from picluster.provision.commands.console import watcher_for
 from picluster.services.maintenance_switch import maintain
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("switch", choices=("on", "off"), help="start or end maintenance")
-    parser.add_argument("nodes", nargs="*", metavar="NODE", help="which nodes (default: all)")
-    add_inventory_option(parser, "the cluster's inventory", "on a node its own agent is used; elsewhere the only one")
-    add_run_dir(parser)
-    parser.add_argument("--json", action="store_true", help="print everything as JSON")
+class MaintenanceOptions(RunDirOption):
+    switch: str = word("on|off", choices=("on", "off"), help="start or end maintenance")
+    nodes: tuple[str, ...] = words("NODE", completes=Completion.NODES, help="which nodes (default: all)")
+    inventory: Path | None = inventory_option(
+        "the cluster's inventory", "on a node its own agent is used; elsewhere the only one"
+    )
+    json: bool = flag("--json", help="print everything as JSON")
 
 
-def run(arguments: argparse.Namespace) -> int:
+def run(options: MaintenanceOptions) -> int:
     """Use the agent of this machine, or one over SSH."""
-    if asks_here(arguments):
-        return _switch(own_agent(arguments), arguments)
-    from picluster.provision.commands.chosen_nodes import opened  # noqa: PLC0415  SSH is loaded only if needed
+    if uses_local_agent(options.inventory, options.run_dir):
+        return _switch(
+            connect_to_local_agent(options.run_dir), options.nodes, on=options.switch == "on", as_json=options.json
+        )
+    from picluster.provision.commands.chosen_nodes import open_inventory  # noqa: PLC0415  SSH is loaded only if needed
     from picluster.provision.commands.ssh_session import open_session  # noqa: PLC0415  SSH is loaded only if needed
 
-    path, inventory = opened(arguments)
+    path, inventory = open_inventory(options.inventory)
     with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
-        return _switch(Cluster(session.pool, inventory), arguments)
+        return _switch(Cluster(session.pool, inventory), options.nodes, on=options.switch == "on", as_json=options.json)
 
 
-def _switch(agents: Agents, arguments: argparse.Namespace) -> int:
-    on = arguments.switch == "on"
-    nodes = maintain(agents, on=on, nodes=arguments.nodes)
-    if arguments.json:
+def _switch(agents: Agents, names: Sequence[str], *, on: bool, as_json: bool) -> int:
+    nodes = maintain(agents, on=on, nodes=names)
+    if as_json:
         print(
             json.dumps([{"node": node.name, "heard": _heard(node), "maintenance_s": node.maintenance_s} for node in nodes])
         )
@@ -72,3 +80,6 @@ def _lines(nodes: Sequence[NodeView], *, on: bool) -> Iterator[str]:
 
 def _heard(node: NodeView) -> bool:
     return node.uptime_s is not None
+
+
+COMMAND = Command(MaintenanceOptions, run)

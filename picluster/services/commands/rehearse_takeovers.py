@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -11,16 +10,19 @@ from picluster.agent.clients.agents import Agents
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Rehearse
 from picluster.core.conditions.rehearsals import Proof
+from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.options import JsonOption
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Outcome, Rehearsal
 from picluster.core.texts.services import takeover_json
 from picluster.errors import PiclusterError
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, open_session
 from picluster.provision.nodes.calls import Call, call
 from picluster.provision.nodes.shell import Shell
+from picluster.services.commands.service_options import OptionalServiceWord
 from picluster.services.commands.start_stop import known
 from picluster.services.rehearsals.records import RECORDS, Records
 from picluster.services.rehearsals.schedule import could_take_over, rehearsed
@@ -31,15 +33,19 @@ SPREAD_S = 1.0
 """Until all agents have heard of a request."""
 
 
-def rehearse_takeovers(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    services = known(inventory, arguments.service, path) if arguments.service else inventory.services
+class RehearseOptions(OptionalServiceWord, JsonOption):
+    pass
+
+
+def run(options: RehearseOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    services = known(inventory, options.service, path) if options.service else inventory.services
     names = list(dict.fromkeys(service.title for service in services if service.is_rehearsed))
     if not names:
         section = f"[{'apps' if services[0].app else 'services'}.{services[0].title}]" if services else "its section"
         raise PiclusterError(f"nothing is set to be rehearsed. Write rehearse = true in {section}, and run picluster up")
     with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
-        return rehearse_on(Cluster(session.pool, inventory), names, partial(fetch_lines, session), as_json=arguments.json)
+        return rehearse_on(Cluster(session.pool, inventory), names, partial(fetch_lines, session), as_json=options.json)
 
 
 def fetch_lines(session: Session, failure: Rehearsal) -> Sequence[str]:
@@ -95,3 +101,6 @@ def rehearse_on(agents: Agents, names: list[str], read_lines: Callable[[Rehearsa
         else:
             show_lines(f"! {name} does not run")
     return int(bool(late) or not all(verdict and verdict.proof is Proof.TRIED for verdict in verdicts.values()))
+
+
+COMMAND = Command(RehearseOptions, run)

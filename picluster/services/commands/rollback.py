@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -13,7 +12,9 @@ from typing import Any
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Move
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import DryRunOption, JsonOption, YesOption, flag
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.texts.amounts import duration
@@ -21,13 +22,14 @@ from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.apps import services_named
 from picluster.inventory.groups import Group, group_of
 from picluster.inventory.value_reader import suggestion
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import alone, open_session, who
 from picluster.provision.facts import Question
 from picluster.provision.node_context import services_of
 from picluster.provision.nodes.node_client import ask_facts
 from picluster.services.commands.container_images import container_images
+from picluster.services.commands.service_options import ServiceWord
 from picluster.services.updates.rollout import Ending, Rollout
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, Verdict, admit
 
@@ -41,44 +43,48 @@ def new_update_id() -> str:
     return time.strftime("%Y-%m-%d-%H%M%S")
 
 
-def rollback(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
+class RollbackOptions(ServiceWord, YesOption, DryRunOption, JsonOption):
+    keep_data: bool = flag("--keep-data", help="keep the present data")
+
+
+def run(options: RollbackOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
     names = [service.name for service in inventory.services]
-    parts = [service.name for service in services_named(inventory, arguments.service)]
+    parts = [service.name for service in services_named(inventory, options.service)]
     if not parts:
-        raise PiclusterError(f"there is no service {arguments.service} in {path}. {suggestion(arguments.service, names)}")
+        raise PiclusterError(f"there is no service {options.service} in {path}. {suggestion(options.service, names)}")
     whole = group_of(inventory.services, parts[0])
     with (
         alone(path, "rollback"),
-        open_session(path, inventory, watcher_for(inventory.nodes, quiet=arguments.json)) as session,
+        open_session(path, inventory, watcher_for(inventory.nodes, quiet=options.json)) as session,
     ):
-        rollout = Rollout(session.pool, inventory, who(), time.sleep, lambda question: confirmed(question, arguments))
-        places, known, others = _last_update(rollout, inventory, whole, arguments.service, parts)
+        rollout = Rollout(session.pool, inventory, who(), time.sleep, lambda question: confirm(question, yes=options.yes))
+        places, known, others = _last_update(rollout, inventory, whole, options.service, parts)
         silent = [name for name in others if name in rollout.cluster.silent]
-        node = _with_data(whole, places, known, silent, keeps_data=arguments.keep_data)
+        node = _with_data(whole, places, known, silent, keeps_data=options.keep_data)
         last = known[next((name for name in places if name in known), node)]
         units = last.get("units", [service.unit for service in whole.services if service.name in last["changed"]])
         members = tuple(service for service in whole.services if service.unit in units)
         group = Group(last.get("name", whole.name), members or whole.services)
-        left = [] if arguments.keep_data else left_out(whole, units, known[node].get("unsaved", ()))
+        left = [] if options.keep_data else left_out(whole, units, known[node].get("unsaved", ()))
         left += [f"{' and '.join(others)} is left as it is, and needs picluster up afterwards"] if others else []
-        with_data = last["uses_data"] and not arguments.keep_data
+        with_data = last["uses_data"] and not options.keep_data
         moves = with_data and node not in places
         session.watcher.leave()
-        if not arguments.json:
+        if not options.json:
             move = [f"it moves to {node} first, which has the earlier data"] if moves else []
-            show_lines(*_plan(last, group, keeps_data=arguments.keep_data), *move, *left)
-        if arguments.dry_run:
-            print(json.dumps({**last, "has_data": known[node]["has_data"]}, indent=2)) if arguments.json else None
+            show_lines(*_plan(last, group, keeps_data=options.keep_data), *move, *left)
+        if options.dry_run:
+            print(json.dumps({**last, "has_data": known[node]["has_data"]}, indent=2)) if options.json else None
             return 0
-        if not confirmed("Roll it back?", arguments):
+        if not confirm("Roll it back?", yes=options.yes):
             show_message("nothing was done")
             return 0
         if moves:
             _move(rollout.cluster, str(group.services[0].address), places[0], node)
         ending = Ending(tuple(last["changed"]), new_update_id(), app=whole.services[0].app)
         number = max(int(time.time()), *(answer.get("number", 0) + 1 for answer in known.values()))
-        words = ("stage-rollback", group.name, ending.id, *([] if arguments.keep_data else ["data"]), str(number))
+        words = ("stage-rollback", group.name, ending.id, *([] if options.keep_data else ["data"]), str(number))
         rollout.on(list(known), lambda staged, shell: rollout.call(staged, shell, *words))
         rollout.decide(group, list(known), ending, rehearses=False, follows=with_data)
         if not ending.failure:
@@ -88,7 +94,7 @@ def rollback(arguments: argparse.Namespace) -> int:
         session.watcher.leave()
     told = ending.failure or f"{ending.subject} has its earlier version again"
     told += "" if ending.failure or ending.is_tried else ", which had no trial"
-    if arguments.json:
+    if options.json:
         print(json.dumps({"well": not ending.failure, "told": told, "notes": ending.notes}, indent=2))
     else:
         first, *rest = told.splitlines()
@@ -206,3 +212,6 @@ def _keep_images(rollout: Rollout, path: Path, group: Group, node: str, previous
     if kept and all(kept) and not previous["has_files"]:
         return "picluster up stays with the earlier image, until the next picluster services update"
     return "take the change back in the inventory too, or the next picluster up makes it again"
+
+
+COMMAND = Command(RollbackOptions, run, only_looks=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
@@ -11,7 +10,9 @@ from datetime import date
 from functools import cache, partial
 from pathlib import Path
 
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import DryRunOption, JsonOption, YesOption, option
 from picluster.core.model.encoding import Document
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -23,6 +24,7 @@ from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document, read_file, read_inventory
 from picluster.inventory.value_reader import quoted, suggestion
 from picluster.services.commands.container_images import container_images
+from picluster.services.commands.service_options import OptionalServiceWord
 from picluster.services.containers.image import Reference
 from picluster.services.containers.image_choice import ContainerImages
 from picluster.services.image_tags import retagged, retagged_section, with_version
@@ -68,47 +70,51 @@ class Finding:
         return self.has_moved and self.chosen != self.tag and is_risky_step(self.image, *self.versions)
 
 
-def update_images(arguments: argparse.Namespace) -> int:
+class UpdateOptions(OptionalServiceWord, YesOption, DryRunOption, JsonOption):
+    to: str | None = option("--to", metavar="TAG", help="a tag, or `newest` of each major version in use")
+
+
+def run(options: UpdateOptions) -> int:
     """All services, or those with the given name."""
-    path = find_inventory(arguments.inventory)
+    path = find_inventory(options.inventory)
     inventory = read_inventory(path)
-    images, services = container_images(path, show_message), _named(inventory, path, arguments)
+    images, services = container_images(path, show_message), _named(inventory, path, options.service, options.to)
     findings = [_look_up(service, service.container.image, images) for service in services if service.container]
     for finding in findings:
-        if not arguments.json:
+        if not options.json:
             show_lines(*_describe_finding(finding))
-        finding.chosen = _choice(finding, arguments)
+        finding.chosen = _choice(finding, options.to, yes=options.yes, dry_run=options.dry_run, as_json=options.json)
     digests = {found.image: found.latest for found in findings if found.before != found.latest and not found.is_held_back}
     written: dict[Path, None] = {}
-    if not arguments.dry_run:
+    if not options.dry_run:
         for finding in findings:
             if finding.chosen not in ("", finding.tag):
                 written |= dict.fromkeys(_write_tag(path, finding, images))
                 digests.pop(finding.image, None)
         images.choose(digests)
-    if arguments.json:
+    if options.json:
         print(
             json.dumps({found.service.name: _fields(found) for found in findings if found.latest or found.newer}, indent=2)
         )
-    elif (written or digests) and not arguments.dry_run:
+    elif (written or digests) and not options.dry_run:
         show_lines(*(f"✓ {file} has the new tag" for file in written), "Next:", "  picluster up     brings them to the Pis")
     return 0
 
 
-def _named(inventory: Inventory, path: Path, arguments: argparse.Namespace) -> Sequence[Service]:
+def _named(inventory: Inventory, path: Path, name: str | None, to: str | None) -> Sequence[Service]:
     names = tuple(service.name for service in inventory.services if service.container)
-    named = inventory.services if arguments.service is None else services_named(inventory, arguments.service)
+    named = inventory.services if name is None else services_named(inventory, name)
     images = {service.name: service.container.image for service in named if service.container}
-    if arguments.service is not None and not images:
-        fix = suggestion(arguments.service, names) if names else "docs/guides/services.md shows how to write one"
-        raise PiclusterError(f"{path} has no service {arguments.service} with an image. {fix}")
-    if arguments.to in (None, NEWEST):
+    if name is not None and not images:
+        fix = suggestion(name, names) if names else "docs/guides/services.md shows how to write one"
+        raise PiclusterError(f"{path} has no service {name} with an image. {fix}")
+    if to in (None, NEWEST):
         return named
-    if not TAG.fullmatch(arguments.to):
-        raise PiclusterError(f"--to {quoted(arguments.to)} is not a tag. Write one such as 2.14.3, or {NEWEST}")
-    own = [service for service in named if service.name == arguments.service]
-    if arguments.service is None or not (own or len(set(images.values())) == 1):
-        raise PiclusterError(f"--to {arguments.to} is for one image. Name one of these services: {', '.join(images)}")
+    if not TAG.fullmatch(to):
+        raise PiclusterError(f"--to {quoted(to)} is not a tag. Write one such as 2.14.3, or {NEWEST}")
+    own = [service for service in named if service.name == name]
+    if name is None or not (own or len(set(images.values())) == 1):
+        raise PiclusterError(f"--to {to} is for one image. Name one of these services: {', '.join(images)}")
     return own or named
 
 
@@ -163,17 +169,17 @@ def _describe_finding(finding: Finding) -> Iterator[str]:
         yield f"! {name}: newer tags are not known, since {finding.problem}"
 
 
-def _choice(finding: Finding, arguments: argparse.Namespace) -> str:
+def _choice(finding: Finding, to: str | None, *, yes: bool, dry_run: bool, as_json: bool) -> str:
     """The tag to write; empty: none. Only a tag that the owner has typed leads to another major version."""
     name, newest = finding.service.name, finding.newer.same_major
-    if arguments.to == NEWEST:
+    if to == NEWEST:
         return newest
-    if arguments.to is None:
-        asks = newest and has_keyboard() and not (arguments.yes or arguments.json or arguments.dry_run)
-        return newest if asks and confirmed(f"Take {newest} for {name}?", arguments) else ""
-    is_risky = is_database(finding.image) and is_other_major(finding.image, finding.tag, arguments.to)
-    question = f"{name} is a database. {CONVERSION}. Take {arguments.to}?"
-    return arguments.to if not is_risky or arguments.dry_run or confirmed(question, arguments) else ""
+    if to is None:
+        asks = newest and has_keyboard() and not (yes or as_json or dry_run)
+        return newest if asks and confirm(f"Take {newest} for {name}?", yes=yes) else ""
+    is_risky = is_database(finding.image) and is_other_major(finding.image, finding.tag, to)
+    question = f"{name} is a database. {CONVERSION}. Take {to}?"
+    return to if not is_risky or dry_run or confirm(question, yes=yes) else ""
 
 
 def _write_tag(path: Path, finding: Finding, images: ContainerImages) -> list[Path]:
@@ -225,3 +231,6 @@ def _fields(finding: Finding) -> dict[str, object]:
         "held_back": finding.is_held_back,
         "chosen": finding.chosen or None,
     }
+
+
+COMMAND = Command(UpdateOptions, run, only_looks=True)

@@ -1,7 +1,5 @@
 """`picluster move`, with a real agent on the workbench."""
 
-from argparse import Namespace
-
 import pytest
 
 from picluster.controller.commands.move import move
@@ -14,7 +12,7 @@ def typed(agent, to, *, no_wait=False):
             raise PiclusterError(answer["error"])
         return answer
 
-    move(Namespace(address="web", to=to, force=False, no_wait=no_wait), ask)
+    move("web", to, ask, force=False, no_wait=no_wait)
 
 
 @pytest.mark.parametrize("no_wait", [False, True])

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from picluster.agent.clients.agents import Agents
-from picluster.apps.commands.services import show
 from picluster.cli.main import main
 from picluster.controller.commands.balance import balance_apps
 from picluster.core.balance import count_apps, plan_moves
@@ -25,6 +24,7 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.errors import ControlError
+from picluster.services.commands.service_lines import show
 from tests.agent.support.workbench import inventory
 
 PIS = ("pi1", "pi2", "pi3")

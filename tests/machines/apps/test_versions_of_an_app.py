@@ -4,7 +4,8 @@ import json
 import re
 import time
 
-from picluster.apps.commands.services import VERB_PARTS
+from picluster.cli.command_line import list_subcommands
+from picluster.core.console.options import Completion, list_declarations
 from tests.docker_judge import images
 from tests.machines.apps.test_data_of_an_app import APP, begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
@@ -170,7 +171,12 @@ SHOW_PARTS = ("logs", "update", "remove")
 
 def test_every_verb_that_takes_a_name_is_tried():
     assert {line.split()[1] for line in VERBS} >= {
-        name for name, part in VERB_PARTS.items() if re.search("NAME|APP", part.words)
+        name
+        for name, subcommand in list_subcommands("services").items()
+        if any(
+            declaration.completes is Completion.SERVICES
+            for declaration in list_declarations(subcommand.load().options).values()
+        )
     }
 
 

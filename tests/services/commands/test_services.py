@@ -14,7 +14,6 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.control import Control
 from picluster.agent.reloads import Reloads
 from picluster.agent.system.control import ControlSocket
-from picluster.apps.commands.services import lines_of, show
 from picluster.cli.main import main
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import plain
@@ -24,6 +23,7 @@ from picluster.provision.commands.console import Prefixed
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from picluster.services.commands.logs import print_logs
+from picluster.services.commands.service_lines import lines_of, show
 from picluster.services.commands.start_stop import finish
 from tests.agent.support.workbench import Bench
 from tests.controller.shells import Answering, inventory_of, nodes_of

@@ -7,7 +7,6 @@ import pytest
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.requests import Rehearsed
-from picluster.apps.commands.services import lines_of
 from picluster.core.model.events import Severity
 from picluster.core.requests import as_line
 from picluster.core.system.request_socket import LONGEST_REQUEST
@@ -16,6 +15,7 @@ from picluster.monitoring.web.counters import MoveCounters
 from picluster.monitoring.web.metrics import families
 from picluster.notifications.rules.upkeep import rehearsals
 from picluster.services.commands.rehearse_takeovers import rehearse_on
+from picluster.services.commands.service_lines import lines_of
 from picluster.services.rehearsals.records import Machine, screened
 from picluster.services.rehearsals.schedule import DAY_S, WEEK_S
 from tests.core.conditions.snapshots import NAMES

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import shutil
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from picluster.apps.commands.add_app import PROXIES, Added, Known, added_app, answers_of
+from picluster.apps.commands.add_app import PROXIES, Added, Known, added_app, check_answers
 from picluster.apps.commands.import_services import notes_of
 from picluster.apps.compose.apps import DOCKER_TOOLS
 from picluster.apps.compose.draft import joined
@@ -32,7 +31,6 @@ from picluster.core.system.files import replace_file
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import Weight, apps_of, services_named
-from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.survival import describe_survival, program_of, survives
 from picluster.services.containers.limits import megabytes
@@ -59,7 +57,7 @@ class _Survey:
 
     path: Path
     text: str
-    arguments: argparse.Namespace
+    answers: Mapping[str, str]
     host: DockerHost | None = None
     projects: Sequence[OldProject] = ()
     traefiks: Sequence[TraefikSettings] = ()
@@ -81,7 +79,8 @@ class _Survey:
                     )
                 project, known = self._read[name]
                 known = replace(known, nodes=spread(load(text, str(self.path)), self.memory_mb), ssd_nodes=self.ssd_nodes)
-                given = {**answers_of(self.arguments), "name": name} if len(sources) == 1 else {"name": name}
+                given = {**self.answers, "name": name} if len(sources) == 1 else {"name": name}
+                check_answers(given)
                 added = added_app(project, text, self.path, given, known, asks=False)
             except PiclusterError as error:
                 yield _Found(name, why_not=str(error.mistakes[0] if isinstance(error, InventoryError) else error))
@@ -139,38 +138,47 @@ def _read_in_container(host: DockerHost, project: OldProject, part: str, path: s
     return ""
 
 
-def add_apps(arguments: argparse.Namespace) -> int:
-    path = find_inventory(arguments.inventory)
+def add_apps(
+    path: Path,
+    docker_host: str | None,
+    selection: str,
+    given: Mapping[str, str],
+    *,
+    asks: bool,
+    dry_run: bool,
+    as_json: bool,
+) -> int:
+    """Add the projects of a Docker, or only the one that `selection` names. Without a host, that is a folder of stacks."""
     document = read_document(path)
-    survey, taken = _Survey(path, document.text, arguments), list[_Found]()
+    survey = _Survey(path, document.text, given)
+    taken: list[_Found] = []
     with ExitStack() as stack:
-        stack.callback(lambda: _tidy(survey, [] if arguments.dry_run else [one.name for one in taken]))
-        sources = _sources(survey, stack)
+        stack.callback(lambda: _tidy(survey, [] if dry_run else [one.name for one in taken]))
+        sources = _sources(survey, stack, docker_host, selection)
         survey.ssd_nodes = find_ssd_nodes(load(document.text, str(path)), path)
         found = list(survey.of(sources))
-        show_lines(*_table(found), *_loose(survey.projects)) if not arguments.json else None
-        wanted = _chosen([one.name for one in found if one.added], arguments)
+        show_lines(*_table(found), *_loose(survey.projects)) if not as_json else None
+        wanted = _chosen([one.name for one in found if one.added], asks=asks)
         chosen = [one for one in survey.of([one for one in sources if joined(one.name, "") in wanted]) if one.added]
-        if chosen and not arguments.dry_run:
+        if chosen and not dry_run:
             assert chosen[-1].added is not None
             replace_file(path, document.encode(chosen[-1].added.text))
         taken += chosen
-    if arguments.json:
+    if as_json:
         print(json.dumps([_fields(next((own for own in taken if own.name == one.name), one)) for one in found], indent=2))
     elif taken:
-        show_lines(*_describe_projects(taken, path, arguments))
+        show_lines(*_describe_projects(taken, path, docker_host, dry_run=dry_run))
     return 0 if taken or any(one.added for one in found) else 1
 
 
-def _sources(survey: _Survey, stack: ExitStack) -> Sequence[OldProject | Path]:
+def _sources(survey: _Survey, stack: ExitStack, docker_host: str | None, selection: str) -> Sequence[OldProject | Path]:
     """Proxies come first, since other apps may have to share their address; then those with the most memory."""
-    arguments = survey.arguments
-    if not arguments.source:
-        folders = stacks_in(Path(arguments.service))
+    if not docker_host:
+        folders = stacks_in(Path(selection))
         return sorted(folders, key=lambda folder: not any(word in folder.name for word in ("proxy", "npm", *PROXIES)))
-    name, only = host_and_rest(arguments.source)
+    name, only = host_and_rest(docker_host)
     host = survey.host = stack.enter_context(logged_in(name, load(survey.text, str(survey.path)), survey.path))
-    survey.projects, only = host.projects(), only or arguments.service
+    survey.projects, only = host.projects(), only or selection
     projects = [project for project in survey.projects if project.name and (not only or project.name == only)]
     if not projects:
         names = ", ".join(project.name for project in survey.projects if project.name) or "none"
@@ -194,8 +202,8 @@ def _sources(survey: _Survey, stack: ExitStack) -> Sequence[OldProject | Path]:
     return sorted(projects, key=order)
 
 
-def _chosen(names: Sequence[str], arguments: argparse.Namespace) -> Sequence[str]:
-    if arguments.yes or arguments.dry_run or arguments.json or not names:
+def _chosen(names: Sequence[str], *, asks: bool) -> Sequence[str]:
+    if not asks or not names:
         return names
     while True:
         answer = typed("Which of them? Names, or none [all]: ", secret=False).replace(",", " ").split()
@@ -227,14 +235,14 @@ def _loose(projects: Sequence[OldProject]) -> Iterator[str]:
         yield f"Without a Compose file, and so left with Docker: {', '.join(names)}"
 
 
-def _describe_projects(taken: Sequence[_Found], path: Path, arguments: argparse.Namespace) -> Iterator[str]:
+def _describe_projects(taken: Sequence[_Found], path: Path, docker_host: str | None, *, dry_run: bool) -> Iterator[str]:
     apps = [one.added for one in taken if one.added]
     for added in apps:
         yield from ("", *(f"    {line}" for line in added.sections.splitlines()), *notes_of(added.imported), *added.notes)
-    yield from ("", f"{path}  {'would get' if arguments.dry_run else 'has'} {', '.join(one.name for one in taken)}")
+    yield from ("", f"{path}  {'would get' if dry_run else 'has'} {', '.join(one.name for one in taken)}")
     yield from describe_keep(part for app in apps if app.is_keep_chosen for part in services_named(app.after, app.name))
-    if not arguments.dry_run:
-        how = "copies their data while they run, asks, and moves them in" if arguments.source else "brings them to the Pis"
+    if not dry_run:
+        how = "copies their data while they run, asks, and moves them in" if docker_host else "brings them to the Pis"
         yield from ("Next:", f"  picluster up     {how}")
     yield from (describe_survival(apps[-1].after, one.name, services_named(apps[-1].after, one.name)) for one in taken)
 

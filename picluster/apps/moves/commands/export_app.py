@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import io
 import math
 import posixpath
@@ -20,13 +19,16 @@ from picluster.apps.moves.commands.move_in import FORGET, old_project
 from picluster.apps.moves.commands.transfer import Transfer
 from picluster.apps.moves.folders import paired_folders, parts_with_data, unfit_data
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.core.console.dialogue import confirmed, show_lines, show_message
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import Completion, DryRunOption, YesOption, option, word
 from picluster.core.model.containers import VOLUME_CLIENT
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, apps_of, services_named
+from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.value_reader import suggestion
-from picluster.provision.commands.chosen_nodes import opened
+from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import Session, alone, open_session
 from picluster.provision.nodes.shell import Shell
@@ -44,21 +46,26 @@ code=$?; rm -rf "$new"; pwd; exit $code"""
 PIN = 'docker image inspect "$1" >/dev/null 2>&1 || docker pull --quiet "$1" || exit; docker tag "$1" "$2"'
 
 
-def export_app(arguments: argparse.Namespace) -> int:
-    path, inventory = opened(arguments)
-    if (app := apps_of(inventory).get(arguments.service)) is None or app.origin:
-        fix = suggestion(arguments.service, [name for name, one in apps_of(inventory).items() if not one.origin] or ["ps"])
-        raise PiclusterError(f"the Pis run no app {arguments.service}. {fix}")
-    if not arguments.to:
+class ExportOptions(InventoryOption, YesOption, DryRunOption):
+    service: str = word("APP", completes=Completion.SERVICES, if_missing="which app?", help="its name in the inventory")
+    to: str | None = option("--to", metavar="USER@HOST[:FOLDER]", help="the machine with Docker")
+
+
+def run(options: ExportOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    if (app := apps_of(inventory).get(options.service)) is None or app.origin:
+        fix = suggestion(options.service, [name for name, one in apps_of(inventory).items() if not one.origin] or ["ps"])
+        raise PiclusterError(f"the Pis run no app {options.service}. {fix}")
+    if not options.to:
         raise PiclusterError(f"where to? Name a machine with Docker: picluster services export {app.name} --to USER@HOST")
-    name, folder = host_and_rest(arguments.to)
+    name, folder = host_and_rest(options.to)
     with logged_in(name, inventory, path) as host:
         known = [one for one in host.projects() if one.name in (app.name, app.project) or (folder and one.folder == folder)]
         if running := [one.name for project in known for one in project.containers if one.is_running]:
             raise PiclusterError(f"{running[0]} runs on {name}. Run docker compose stop there")
         folder = folder or next((project.folder for project in known), app.name)
         show_lines(f"{app.name} stops on the Pis, and starts on {name} in {folder}. What it replaces there is kept.")
-        if arguments.dry_run or not confirmed("Go on?", arguments):
+        if options.dry_run or not confirm("Go on?", yes=options.yes):
             return 0
         with alone(path, "services export"), open_session(path, inventory, Quiet(inventory.nodes)) as session:
             suffix = _Export(replace(app, without=()), host, session, known[0].name if known else app.name).run(folder)
@@ -167,3 +174,6 @@ def _files_of(app: AppSource) -> bytes:
             if file.is_relative_to(folder) and not file.is_relative_to(folder / OUTSIDE):
                 archive.add(file, file.relative_to(folder).as_posix())
     return buffer.getvalue()
+
+
+COMMAND = Command(ExportOptions, run)

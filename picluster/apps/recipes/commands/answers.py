@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import base64
 import os
 from collections.abc import Mapping, Sequence
@@ -25,6 +24,7 @@ from picluster.apps.recipes.question import (
 )
 from picluster.apps.recipes.recipe import ServiceRecipe
 from picluster.core.console.dialogue import show_message, typed
+from picluster.core.console.options import DryRunOption, flag, repeated
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import high_addresses
 from picluster.core.portable.console import has_keyboard
@@ -46,12 +46,18 @@ RANDOM_BYTES = 10
 """Of a password that is made up: sixteen letters and digits."""
 
 
-def given_answers(arguments: argparse.Namespace) -> dict[str, str]:
-    return dict(word.partition("=")[::2] for word in arguments.set)
+def parse_answer(text: str) -> tuple[str, str]:
+    name, _, answer = text.partition("=")
+    return name, answer
 
 
-def may_ask(arguments: argparse.Namespace) -> bool:
-    return not (arguments.yes or arguments.json or arguments.dry_run)
+class AnswerOptions(DryRunOption):
+    """Answers the questions of a recipe or an app in advance."""
+
+    answers: tuple[tuple[str, str], ...] = repeated(
+        "--set", parse=parse_answer, metavar="NAME=ANSWER", help="answer a question"
+    )
+    yes: bool = flag("-y", "--yes", help="do not ask; accept all defaults")
 
 
 def collect_answers(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
@@ -33,12 +32,12 @@ def read_recipe(file: Path, source: str) -> ServiceRecipe:
     return parse_service_recipe(text_of(file), source, lambda name: text_of(file.parent / name))
 
 
-def listed(arguments: argparse.Namespace) -> Mapping[str, ServiceRecipe]:
+def listed(inventory_path: Path | None) -> Mapping[str, ServiceRecipe]:
     """All that can be named; one's own only where an inventory is found."""
     try:
-        return {**recipes(), **own_recipes(find_inventory(arguments.inventory))}
+        return {**recipes(), **own_recipes(find_inventory(inventory_path))}
     except PiclusterError:
-        if arguments.inventory is not None:
+        if inventory_path is not None:
             raise
         return recipes()
 

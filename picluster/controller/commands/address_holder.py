@@ -1,0 +1,39 @@
+"""Reaches the agent that holds a floating address, over SSH."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from picluster.agent.clients.cluster import Cluster
+from picluster.agent.commands.remote_agent import ask_in
+from picluster.core.model.inventory import Inventory
+from picluster.core.texts.reasons import by_reason
+from picluster.errors import PiclusterError
+from picluster.inventory.apps import services_named
+from picluster.provision.commands.console import watcher_for
+from picluster.provision.commands.ssh_session import open_session
+
+
+def find_address(path: Path, inventory: Inventory, name: str) -> str:
+    """Return the floating address with this name, or that of the app or service with it. Raises PiclusterError."""
+    if inventory.configuration.floating(name) is not None:
+        return name
+    if address := next((service.address for service in services_named(inventory, name)), None):
+        return address
+    raise PiclusterError(f"there is no floating address {name} in {path}")
+
+
+@contextmanager
+def connect_to_holder(path: Path, inventory: Inventory, name: str) -> Iterator[Callable[..., dict[str, Any]]]:
+    """Yield a function that sends a request to the holder of this address. Raises PiclusterError if it has none."""
+    with open_session(path, inventory, watcher_for(inventory.nodes)) as session:
+        cluster = Cluster(session.pool, inventory)
+        holder = cluster.health().holders[name]
+        if holder is None:
+            silent = "".join(f"\n  {line}" for line in by_reason(cluster.silent))
+            raise PiclusterError(f"{name} is held by nobody, as the reached agents report{silent}")
+        yield partial(ask_in, session, holder)

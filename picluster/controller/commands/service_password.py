@@ -1,0 +1,35 @@
+"""`picluster services password`: changes the password of a service from a recipe, in the secrets and on the Pis."""
+
+from __future__ import annotations
+
+from picluster.apps.commands.change_password import store_password
+from picluster.controller.commands.up_run import UpSettings, set_up
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import show_lines
+from picluster.core.console.options import flag
+from picluster.core.portable.console import has_keyboard
+from picluster.errors import PiclusterError
+from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.services.commands.service_options import ServiceWord
+
+
+class PasswordOptions(ServiceWord):
+    yes: bool = flag("-y", "--yes", help="make up a password, and do not ask for confirmation")
+
+
+def run(options: PasswordOptions) -> int:
+    if not (options.yes or has_keyboard()):
+        raise PiclusterError("there is no terminal to type a password in. With --yes one is made up")
+    path = find_inventory(options.inventory)
+    file = store_password(path, options.service, typed=not options.yes)
+    show_lines(f"✓ {file} has the new password")
+    code = 2
+    try:
+        code = set_up(path, UpSettings(only=("services",), yes=options.yes))
+    finally:
+        if code:
+            show_lines("✗ not all Pis have it yet. When that is fixed, run: picluster up")
+    return code
+
+
+COMMAND = Command(PasswordOptions, run)

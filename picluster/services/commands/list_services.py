@@ -1,0 +1,74 @@
+"""`picluster services` and `picluster ps`: asks the cluster for its services, once or every second."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import NoReturn
+
+from picluster.agent.commands.agent_commands import (
+    RunDirOption,
+    read_local_status,
+    uses_local_agent,
+)
+from picluster.agent.commands.observer_session import (
+    ObserverOptions,
+    observe_cluster,
+    open_feed,
+)
+from picluster.core.console.command import Command
+from picluster.core.console.options import JsonOption, flag
+from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.dashboard.commands.status import unheard
+from picluster.errors import PiclusterError
+from picluster.services.commands.service_lines import show
+from picluster.services.commands.service_options import OptionalServiceWord
+
+WATCH_S = 1.0
+
+
+class ListOptions(ObserverOptions, RunDirOption, JsonOption):
+    watch: bool = flag("-w", "--watch", help="refresh every second until Ctrl-C")
+
+
+class PsOptions(ListOptions, OptionalServiceWord):
+    pass
+
+
+def run_list(options: ListOptions) -> int:
+    return list_services(options, options.run_dir, None, watch=options.watch, as_json=options.json)
+
+
+def run_ps(options: PsOptions) -> int:
+    return list_services(options, options.run_dir, options.service, watch=options.watch, as_json=options.json)
+
+
+def list_services(observer: ObserverOptions, run_dir: Path, name: str | None, *, watch: bool, as_json: bool) -> int:
+    """Raises PiclusterError if no node answers."""
+    is_local = uses_local_agent(observer.inventory, run_dir)
+    if watch and is_local:
+        _watch_services(lambda: read_local_status(run_dir).cluster, name, as_json=as_json)
+    if watch:
+        with closing(open_feed(observer)) as feed:
+            _watch_services(feed.latest, name, as_json=as_json)
+    snapshot = read_local_status(run_dir).cluster if is_local else observe_cluster(observer, strangers=False)[0]
+    if problem := unheard(snapshot):
+        raise PiclusterError(problem)
+    return show(snapshot, as_json=as_json, name=name)
+
+
+def _watch_services(read_snapshot: Callable[[], ClusterSnapshot], name: str | None, *, as_json: bool) -> NoReturn:
+    """Redraw the list until Ctrl-C. Without a terminal, each list is printed below the one before."""
+    while True:
+        snapshot = read_snapshot()
+        if sys.stdout.isatty() and not as_json:
+            print("\x1b[H\x1b[2J", end="")
+        show(snapshot, as_json=as_json, name=name)
+        time.sleep(WATCH_S)
+
+
+LIST = Command(ListOptions, run_list, only_looks=True)
+PS = Command(PsOptions, run_ps, only_looks=True)

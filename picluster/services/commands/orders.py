@@ -1,0 +1,70 @@
+"""`picluster start`, `stop` and `restart`: sends the owner's order to this node's agent, or to one over SSH."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+
+from picluster.agent.clients.agents import Agents
+from picluster.agent.commands.agent_commands import (
+    RunDirOption,
+    connect_to_local_agent,
+    uses_local_agent,
+)
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import show_lines
+from picluster.core.console.options import Completion, DryRunOption, words
+from picluster.core.model.inventory import Inventory
+from picluster.errors import InventoryError
+from picluster.inventory.apps import services_named
+from picluster.inventory.commands.inventory_option import InventoryOption
+from picluster.inventory.files import read_inventory
+from picluster.services.commands.start_stop import carry_out_order
+
+NODE_INVENTORY = Path("/etc/picluster/cluster.toml")
+
+
+class OrderOptions(InventoryOption, DryRunOption, RunDirOption):
+    services: tuple[str, ...] = words(
+        "NAME", required=True, completes=Completion.SERVICES, if_missing="which service?", help="apps or services"
+    )
+
+
+def run(order: str, options: OrderOptions) -> int:
+    if uses_local_agent(options.inventory, options.run_dir):
+        agents = connect_to_local_agent(options.run_dir)
+        return give_order(agents, _read_node_inventory(), order, options.services, dry_run=options.dry_run)
+    from picluster.agent.clients.cluster import Cluster  # noqa: PLC0415  nodes need no SSH
+    from picluster.provision.commands.chosen_nodes import open_inventory  # noqa: PLC0415  SSH is loaded where it is wanted
+    from picluster.provision.commands.console import watcher_for  # noqa: PLC0415  SSH is loaded where it is wanted
+    from picluster.provision.commands.ssh_session import open_session  # noqa: PLC0415  SSH is loaded where it is wanted
+
+    path, inventory = open_inventory(options.inventory)
+    with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
+        return give_order(Cluster(session.pool, inventory), inventory, order, options.services, dry_run=options.dry_run)
+
+
+def _read_node_inventory() -> Inventory | None:
+    """Return this node's copy of the inventory, or None if the user may not read it."""
+    try:
+        return read_inventory(NODE_INVENTORY)
+    except InventoryError:
+        return None
+
+
+def give_order(agents: Agents, inventory: Inventory | None, order: str, targets: Sequence[str], *, dry_run: bool) -> int:
+    """Start, stop or restart these apps and services, and return the exit code."""
+    code = 0
+    for target in targets:
+        names = [service.name for service in (services_named(inventory, target) if inventory else ())] or [target]
+        if dry_run:
+            show_lines(f"this would {order} {', '.join(names)}")
+        else:
+            code = max(code, carry_out_order(agents, order, names, target))
+    return code
+
+
+START = Command(OrderOptions, partial(run, "start"), only_looks=True)
+STOP = Command(OrderOptions, partial(run, "stop"), only_looks=True)
+RESTART = Command(OrderOptions, partial(run, "restart"), only_looks=True)
