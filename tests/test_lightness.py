@@ -23,7 +23,7 @@ READ_INVENTORY = f"from picluster.inventory import load; load({INVENTORY!r}, 'ho
 
 def loaded_by(verb: str, *statements: str) -> set[str]:
     """The modules of a process that has prepared this verb, and then run these statements."""
-    start = f"import sys; from picluster.cli.main import parser_of; parser_of({verb!r})"
+    start = f"import sys; from picluster.cli.main import parse_line; parse_line({verb!r}, [])"
     program = "\n".join([start, *statements, "print(*(name for name, module in sys.modules.items() if module))"])
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, env=environment())  # noqa: PLW1510  the next line shows why
     assert done.returncode == 0, done.stderr

@@ -10,14 +10,17 @@ Generate the script again after you upgrade picluster.
 
 from __future__ import annotations
 
-import argparse
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
 
+from picluster.cli.command_line import list_subcommands
 from picluster.cli.docs import pages
-from picluster.cli.main import parser_of, parts_of
+from picluster.cli.main import refusal
 from picluster.cli.verbs import COMPOSE_WORDS, VERBS
-from picluster.core.console import parts
+from picluster.core.console.command import Command
+from picluster.core.console.options import Completion, Declaration, Options, list_declarations, word
 
 FILES = "find . inventory -maxdepth 1 -name '[!.]*.toml' -exec grep -ls '^[^!-~]*\\[cluster\\]' '{}' + 2>/dev/null"
 INVENTORIES = f"{FILES} | sed 's|.*/||; s|\\.toml$||' | sort -u"
@@ -33,8 +36,6 @@ FUNCTIONS = {
     "_picluster_services": SERVICES,
 }
 NAMES, NODE_NAMES, ADDRESS_NAMES, SERVICE_NAMES = (f"$({function})" for function in FUNCTIONS)
-NEW = ("new", "lab")
-"""Verbs whose Pis are not those of an inventory."""
 
 BASH = """{functions}
 _picluster_some() {{
@@ -45,24 +46,28 @@ _picluster_some() {{
 _picluster() {{
     local word="${{COMP_WORDS[COMP_CWORD]}}"
     if [ "$COMP_CWORD" -eq 1 ]; then COMPREPLY=($(compgen -W "{verbs}" -- "$word")); return; fi
-    [[ "$word" == -* ]] || case "${{COMP_WORDS[1]}} ${{COMP_WORDS[COMP_CWORD-1]}}" in
+    local command="${{COMP_WORDS[1]}}" position=$((COMP_CWORD - 2))
+    [ "$position" -gt 0 ] && case "$command ${{COMP_WORDS[2]}}" in
+        {subcommands}) command="$command ${{COMP_WORDS[2]}}" position=$((position - 1)) ;;
+    esac
+    [[ "$word" == -* ]] || case "$command ${{COMP_WORDS[COMP_CWORD-1]}}" in
 {values}
     esac
-    [[ "$word" == -* ]] || case "$COMP_CWORD ${{COMP_WORDS[1]}}" in
+    [[ "$word" == -* ]] || case "$position $command" in
 {positions}
     esac
-    case "${{COMP_WORDS[1]}}" in
+    case "$command" in
 {cases}
     esac
     [[ "$word" == -* ]] && return
-    case "${{COMP_WORDS[1]}}" in
+    case "$command" in
         {node_takers}) COMPREPLY=($(_picluster_some "$word" "{nodes}")) ;;
         {address_takers}) COMPREPLY=($(compgen -W "{addresses}" -- "$word")) ;;
         {takers}) [ -n "$word" ] || COMPREPLY=($(compgen -W "{names}")) ;;
     esac
     [ "${{#COMPREPLY[@]}}" -gt 0 ] && return
     COMPREPLY=($(compgen -f -- "$word"))
-    case "${{COMP_WORDS[1]}}" in {takers}) COMPREPLY+=($(compgen -W "{names}" -- "$word")) ;; esac
+    case "$command" in {takers}) COMPREPLY+=($(compgen -W "{names}" -- "$word")) ;; esac
 }}
 complete -o filenames -F _picluster picluster"""
 
@@ -70,154 +75,146 @@ ZSH = """#compdef picluster
 {functions}
 local -a verbs=({verbs})
 if (( CURRENT == 2 )); then _describe verb verbs; return; fi
-[[ "$PREFIX" == -* ]] || case "$words[2] ${{words[CURRENT-1]}}" in
+local command="$words[2]" position=$((CURRENT - 3))
+(( position > 0 )) && case "$command $words[3]" in
+    {subcommands}) command="$command $words[3]" position=$((position - 1)) ;;
+esac
+[[ "$PREFIX" == -* ]] || case "$command ${{words[CURRENT-1]}}" in
 {values}
 esac
-[[ "$PREFIX" == -* ]] || case "$CURRENT $words[2]" in
+[[ "$PREFIX" == -* ]] || case "$position $command" in
 {positions}
 esac
-case "$words[2]" in
+case "$command" in
 {cases}
 esac
-case "$words[2]" in
+case "$command" in
     {node_takers}) compset -P '*,'; compadd -- {nodes} ;;
     {address_takers}) compadd -- {addresses} ;;
 esac
-case "$words[2]" in {takers}) compadd -- {names} ;; esac
+case "$command" in {takers}) compadd -- {names} ;; esac
 _files"""
 
+FISH = """function _picluster_at --argument-names wanted position
+    set -l typed (commandline -opc)
+    set -l length 2
+    contains -- "$typed[2] $typed[3]" {subcommands}; and set length 3
+    test "$typed[2..$length]" = "$wanted"; or return 1
+    test -z "$position"; or test (math (count $typed) - $length) -eq "$position"
+end"""
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("shell", choices=("bash", "zsh", "fish"))
+
+class CompletionOptions(Options):
+    shell: str = word("bash|zsh|fish", choices=("bash", "zsh", "fish"), help="your shell")
 
 
-def run(arguments: argparse.Namespace) -> int:
-    print({"bash": bash, "zsh": zsh, "fish": fish}[arguments.shell]())
+def run(options: CompletionOptions) -> int:
+    print({"bash": bash, "zsh": zsh, "fish": fish}[options.shell](collect_offers()))
     return 0
 
 
 # ── what there is to complete ───────────────────────────────────────────────────────────────────────────────────────────
 
 
+@dataclass
+class Offers:
+    """What the shell offers after one command. An offer is a list of words, or a call of one of `FUNCTIONS`."""
+
+    options: dict[str, str] = field(default_factory=lambda: dict.fromkeys(("-h", "--help"), "show the help"))
+    """The help text of each option."""
+    values: dict[str, str] = field(default_factory=dict)
+    """The offer after each option that has one."""
+    positions: dict[int, str] = field(default_factory=dict)
+    """The offers for positional words, counted from 0."""
+    anywhere: set[str] = field(default_factory=set)
+    """The offers for positional words that may follow options, too."""
+
+
 def first_words() -> dict[str, str]:
-    """With their help lines."""
-    return {**VERBS, **{word: parts_of("services")[word].summary for word in COMPOSE_WORDS}}
+    """Return the words that may follow `picluster`, with their help lines."""
+    return {**VERBS, **{name: list_subcommands("services")[name].summary for name in COMPOSE_WORDS}}
 
 
-def actions_of(parser: argparse.ArgumentParser) -> Iterator[argparse.Action]:
-    """All that a parser and those within it take."""
-    for action in parser._actions:
-        yield action
-        if isinstance(action.choices, dict):
-            for within in action.choices.values():
-                yield from actions_of(within)
+def collect_offers() -> dict[str, Offers]:
+    """Return the offers for all commands of this system, such as `up` and `node add`."""
+    commands: dict[str, Offers] = {}
+    for verb in VERBS:
+        subcommands = {} if refusal(verb) else list_subcommands(verb)
+        commands[verb] = Offers()
+        for name, subcommand in subcommands.items():
+            commands[f"{verb} {name}".rstrip()] = _derive_offers(subcommand.load().options)
+        if names := " ".join(filter(None, subcommands)):
+            commands[verb].positions.setdefault(0, names)
+    return commands | {name: commands[f"services {name}"] for name in COMPOSE_WORDS}
 
 
-def options_of(verb: str) -> dict[str, str]:
-    """Every option of a verb and its help."""
-    actions = (
-        parts.options_of(parser_of("services"), parts_of("services")[verb])
-        if verb in COMPOSE_WORDS
-        else actions_of(parser_of(verb))
-    )
-    return {option: action.help or "" for action in actions for option in action.option_strings}
+def _derive_offers(options: type[Options]) -> Offers:
+    offers = Offers()
+    for position, declaration in enumerate(list_declarations(options).values()):
+        offer = _find_offer(declaration)
+        for name in declaration.names if declaration.help else ():
+            offers.options[name] = declaration.describe()
+            if offer:
+                offers.values[name] = offer
+        if declaration.names and not declaration.also_word:
+            continue
+        if offer in (NAMES, NODE_NAMES, ADDRESS_NAMES):
+            offers.anywhere.add(offer)
+        elif offer or declaration.parse is Path:
+            offers.positions[position] = offer
+    return offers
 
 
-def choices_of(verb: str) -> dict[str, str]:
-    """What may stand after an option, one space between two."""
-    if verb in COMPOSE_WORDS:
-        return dict.fromkeys(("-i", "--inventory"), NAMES)
-    choices: dict[str, str] = {}
-    for action in actions_of(parser_of(verb)):
-        for option in action.option_strings:
-            if action.choices:
-                choices.setdefault(option, " ".join(map(str, action.choices)))
-            elif action.dest == "inventory":
-                choices.setdefault(option, NAMES)
-            elif verb not in NEW and action.dest in ("limit", "to"):
-                choices.setdefault(option, NODE_NAMES)
-            elif verb in ("availability", "drill") and action.dest == "address":
-                choices.setdefault(option, ADDRESS_NAMES)
-    return choices
-
-
-def positions(verb: str) -> Iterator[tuple[int, str]]:
-    """Where a choice stands for itself, counted from 0 after the verb, and its words."""
-    if verb in COMPOSE_WORDS:
-        yield 0, SERVICE_NAMES
-        return
-    words = [action for action in parser_of(verb)._actions if not action.option_strings]
-    yield from ((number, " ".join(map(str, action.choices))) for number, action in enumerate(words) if action.choices)
-    if verb == "docs":
-        yield 0, " ".join(pages())
-    yield from ((number, SERVICE_NAMES) for number, action in enumerate(words) if action.dest in ("service", "services"))
-
-
-IMPORT = "services import"
-"""A file follows it, and no service."""
-EITHER = ("drill", "up")
-"""Their word is an inventory or a service."""
-
-
-def takers() -> list[str]:
-    """The verbs that take an inventory as a word of its own."""
-    return [
-        verb
-        for verb in VERBS
-        if verb in EITHER
-        or any(action.dest == "inventory" and not action.option_strings for action in actions_of(parser_of(verb)))
-    ]
-
-
-def takers_of(*names: str) -> list[str]:
-    """The verbs that take such a word for itself, of what an inventory has."""
-    return [
-        verb
-        for verb in VERBS
-        if verb not in NEW
-        and any(action.dest in names and not action.option_strings for action in actions_of(parser_of(verb)))
-    ]
-
-
-def shared() -> dict[str, str]:
-    """What the scripts of bash and zsh are filled with."""
+def _find_offer(declaration: Declaration) -> str:
+    """Return an empty offer if only files can be proposed."""
+    if declaration.completes is None:
+        return " ".join(declaration.choices or ())
+    if declaration.completes is Completion.PAGES:
+        return " ".join(pages())
     return {
-        "functions": "\n".join(f"{name}() {{ {command}; }}" for name, command in FUNCTIONS.items()),
-        "takers": "|".join(takers()),
-        "names": NAMES,
-        "node_takers": "|".join(takers_of("node", "nodes")),
-        "nodes": NODE_NAMES,
-        "address_takers": "|".join(takers_of("address")),
-        "addresses": ADDRESS_NAMES,
-    }
-
-
-def values() -> list[tuple[str, str]]:
-    """For bash and zsh: the verb and the word before, in quotes, and what to offer after these; nothing: files."""
-    found = [(f'"{verb} {option}"', words) for verb in first_words() for option, words in choices_of(verb).items()]
-    return [(f'"{IMPORT}"', ""), *found]
+        Completion.INVENTORIES: NAMES,
+        Completion.NODES: NODE_NAMES,
+        Completion.ADDRESSES: ADDRESS_NAMES,
+        Completion.SERVICES: SERVICE_NAMES,
+    }[declaration.completes]
 
 
 # ── scripts ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def bash() -> str:
-    offers = [f"        {before}) COMPREPLY=({bash_offer(words)}); return ;;" for before, words in values()]
-    places = [
-        f'        "{2 + number} {verb}") COMPREPLY=({bash_offer(words)}); return ;;'
-        for verb in first_words()
-        for number, words in positions(verb)
-    ]
-    cases = [
-        f'        {verb}) COMPREPLY=($(compgen -W "{" ".join(options_of(verb))}" -- "$word")) ;;' for verb in first_words()
-    ]
-    return BASH.format(
-        verbs=" ".join(first_words()),
-        values="\n".join(offers),
-        positions="\n".join(places),
+def _fill_script(script: str, commands: Mapping[str, Offers], verbs: str, write_reply: Callable[[str], str]) -> str:
+    """Fill the script of bash or zsh. `write_reply` returns the shell's statement that proposes an offer."""
+
+    def match_takers(offer: str) -> str:
+        return "|".join(f'"{command}"' for command, offers in commands.items() if offer in offers.anywhere)
+
+    values: list[str] = []
+    positions: list[str] = []
+    cases: list[str] = []
+    for command, offers in commands.items():
+        values += (f'        "{command} {name}") {write_reply(offer)}; return ;;' for name, offer in offers.values.items())
+        positions += (
+            f'        "{number} {command}") {write_reply(offer)}; return ;;' for number, offer in offers.positions.items()
+        )
+        cases.append(f'        "{command}") {write_reply(" ".join(offers.options))} ;;')
+    return script.format(
+        functions="\n".join(f"{name}() {{ {command}; }}" for name, command in FUNCTIONS.items()),
+        verbs=verbs,
+        subcommands="|".join(f'"{command}"' for command in commands if " " in command),
+        values="\n".join(values),
+        positions="\n".join(positions),
         cases="\n".join(cases),
-        **shared(),
+        takers=match_takers(NAMES),
+        names=NAMES,
+        node_takers=match_takers(NODE_NAMES),
+        nodes=NODE_NAMES,
+        address_takers=match_takers(ADDRESS_NAMES),
+        addresses=ADDRESS_NAMES,
     )
+
+
+def bash(commands: Mapping[str, Offers]) -> str:
+    return _fill_script(BASH, commands, " ".join(first_words()), lambda offer: f"COMPREPLY=({bash_offer(offer)})")
 
 
 def bash_offer(words: str) -> str:
@@ -230,54 +227,39 @@ def bash_offer(words: str) -> str:
     return f'$(compgen -W "{words}" -- "$word"){files}'
 
 
-def zsh() -> str:
+def zsh(commands: Mapping[str, Offers]) -> str:
     verbs = " ".join(shlex.quote(f"{verb}:{text.replace(':', ' -')}") for verb, text in first_words().items())
-    before_words, after_words = {NODE_NAMES: "compset -P '*,'; "}, {NAMES: " _files;"}
-    offers = [
-        f"    {before}) {before_words.get(words, '')}compadd -- {words};{after_words.get(words, '')} return ;;"
-        if words
-        else f"    {before}) _files; return ;;"
-        for before, words in values()
-    ]
-    places = [
-        f'    "{3 + number} {verb}") compadd -- {words}; return ;;'
-        for verb in first_words()
-        for number, words in positions(verb)
-    ]
-    cases = [f"    {verb}) compadd -- {' '.join(options_of(verb))} ;;" for verb in first_words()]
-    return ZSH.format(
-        verbs=verbs,
-        values="\n".join(offers),
-        positions="\n".join(places),
-        cases="\n".join(cases),
-        **shared(),
-    )
+    return _fill_script(ZSH, commands, verbs, zsh_reply)
 
 
-def fish() -> str:
+def zsh_reply(offer: str) -> str:
+    reply = f"compadd -- {offer}"
+    return {"": "_files", NODE_NAMES: f"compset -P '*,'; {reply}", NAMES: f"{reply}; _files"}.get(offer, reply)
+
+
+def fish(commands: Mapping[str, Offers]) -> str:
     lines = [f"function {name}; {command}; end" for name, command in FUNCTIONS.items()]
     lines += [
         f"complete -c picluster -n __fish_use_subcommand -f -a {verb} -d {fish_quoted(text)}"
         for verb, text in first_words().items()
     ]
-    taking, taking_nodes, taking_addresses = takers(), takers_of("node", "nodes"), takers_of("address")
-    for verb in first_words():
-        seen = f"complete -c picluster -n '__fish_seen_subcommand_from {verb}'"
-        choices = choices_of(verb)
-        for number, words in positions(verb):
-            there = f"__fish_seen_subcommand_from {verb}; and test (count (commandline -opc)) -eq {2 + number}"
-            if words == SERVICE_NAMES:
-                there += "; and not __fish_seen_subcommand_from import"
-            lines.append(f"complete -c picluster -n '{there}' -f -a {fish_quoted(words.removeprefix('$'))}")
-        if verb in taking:
+    lines.append(FISH.format(subcommands=" ".join(f'"{command}"' for command in commands if " " in command)))
+    for command, offers in commands.items():
+        condition = f'_picluster_at "{command}"'
+        seen = f"complete -c picluster -n '{condition}'"
+        for number, offer in offers.positions.items():
+            if offer:
+                lines.append(f"complete -c picluster -n '{condition} {number}' -f -a {fish_quoted(offer.removeprefix('$'))}")
+        if NAMES in offers.anywhere:
             lines.append(f"{seen} -a '(_picluster_inventories)' -d inventory")
-        if verb in taking_nodes:
+        if NODE_NAMES in offers.anywhere:
             lines.append(f"{seen} -f -a '(__fish_complete_list , _picluster_nodes)' -d node")
-        if verb in taking_addresses:
+        if ADDRESS_NAMES in offers.anywhere:
             lines.append(f"{seen} -f -a '(_picluster_addresses)' -d address")
-        for option, text in options_of(verb).items():
+        for option, text in offers.options.items():
             name = f"-l {option[2:]}" if option.startswith("--") else f"-s {option[1:]}"
-            lines.append(f"{seen} {name}{fish_offer(choices.get(option))} -d {fish_quoted(text.partition(' (')[0])}")
+            value = fish_offer(offers.values.get(option))
+            lines.append(f"{seen} {name}{value} -d {fish_quoted(text.partition(' (')[0])}")
     return "\n".join(lines)
 
 
@@ -288,6 +270,7 @@ def fish_offer(words: str | None) -> str:
     listed = {
         NAMES: " -r -a '(_picluster_inventories)'",
         NODE_NAMES: " -x -a '(__fish_complete_list , _picluster_nodes)'",
+        SERVICE_NAMES: " -x -a '(_picluster_services)'",
         ADDRESS_NAMES: " -x -a '(_picluster_addresses)'",
     }
     return listed.get(words, f" -x -a {fish_quoted(words)}")
@@ -295,4 +278,7 @@ def fish_offer(words: str | None) -> str:
 
 def fish_quoted(text: str) -> str:
     """Within single quotes fish knows two escapes (fish-doc, "Quotes")."""
-    return "'" + text.replace("\\", "\\\\").replace("'", "\\'").replace("%(default)s", "") + "'"
+    return "'" + text.replace("\\", "\\\\").replace("'", "\\'") + "'"
+
+
+COMMAND = Command(CompletionOptions, run)

@@ -7,24 +7,18 @@ Exit codes: 0 done (or healthy), 1 failed (or degraded), 2 down, or used wrongly
 
 from __future__ import annotations
 
-import argparse
 import atexit
 import gc
 import importlib
 import importlib.util
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
-from itertools import takewhile
-from typing import Protocol
 
 from picluster import __version__
-from picluster.cli.command_line import list_subcommands, load_verb, parse_line, readable
-from picluster.cli.verbs import ANOTHER_WORD, COMPOSE_WORDS, EVERYDAY, GROUPS, VERBS, module_of, only_looks
-from picluster.core.console.options import Options
-from picluster.core.console.parser import _build_parser
-from picluster.core.console.parts import Part, described, part_help
+from picluster.cli.command_line import parse_line, readable
+from picluster.cli.verbs import ANOTHER_WORD, COMPOSE_WORDS, EVERYDAY, GROUPS, VERBS
 from picluster.core.portable.console import prepare_output
 from picluster.core.portable.host import NAME, WINDOWS, drop_closed_folders
 from picluster.errors import InventoryError, PiclusterError
@@ -63,46 +57,6 @@ def refusal(verb: str, system: str = NAME) -> str:
     """Why the verb cannot work on this system, as the end of a sentence; empty where it can."""
     systems, advice = LIMITED.get(verb, ((system,), ""))
     return "" if system in systems else f"this does not work on {system}; {advice}"
-
-
-class Verb(Protocol):
-    def add_arguments(self, parser: argparse.ArgumentParser) -> None: ...
-    def run(self, arguments: argparse.Namespace) -> int: ...
-
-
-def load(verb: str) -> Verb:
-    gc.disable()  # modules bring many objects, and almost no garbage
-    try:
-        module: Verb = importlib.import_module(module_of(verb))
-    finally:
-        gc.enable()
-    return module
-
-
-def parts_of(verb: str) -> Mapping[str, Part]:
-    return {} if refusal(verb) else getattr(load(verb), "VERB_PARTS", {})
-
-
-def parser_of(verb: str) -> argparse.ArgumentParser:
-    if why_not := refusal(verb):
-        return argparse.ArgumentParser(prog=f"picluster {verb}", description=readable(f"{VERBS[verb]}. But {why_not}"))
-    module = load(verb)
-    if hasattr(module, "COMMAND"):
-        parsers = {
-            name: _build_parser(subcommand.load().options, f"picluster {verb} {name}".rstrip(), readable(load_verb(verb)[1]))
-            for name, subcommand in list_subcommands(verb).items()
-        }
-        outer = parsers.pop("", None) or _build_parser(Options, f"picluster {verb}", readable(load_verb(verb)[1]))
-        if parsers:
-            outer.add_subparsers().choices.update(parsers)
-        return outer
-    parser = argparse.ArgumentParser(
-        prog=f"picluster {verb}",
-        description=readable(described(verb, module.__doc__ or "", parts_of(verb))),
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    module.add_arguments(parser)
-    return parser
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -167,11 +121,12 @@ def dispatch(words: Sequence[str]) -> int:
     if verb not in VERBS:
         print(f"picluster: there is no verb {verb!r}. {meant(verb)}", file=sys.stderr)
         return 2
-    if (why_not := refusal(verb)) and not {"-h", "--help"} & set(words):
-        raise PiclusterError(why_not)
-    if not why_not and hasattr(load(verb), "COMMAND"):
-        return run_command(verb, words[1:])
-    return run_undeclared(verb, words, why_not)
+    if why_not := refusal(verb):
+        if not {"-h", "--help"} & set(words):
+            raise PiclusterError(why_not)
+        print(f"usage: picluster {verb}\n\n{VERBS[verb]}. But {why_not}")
+        return 0
+    return run_command(verb, words[1:])
 
 
 def run_command(verb: str, line: Sequence[str]) -> int:
@@ -185,28 +140,6 @@ def run_command(verb: str, line: Sequence[str]) -> int:
 
     with tolerating_mistakes(partial(warn_once, set())):
         return command.run(options)
-
-
-def run_undeclared(verb: str, words: Sequence[str], why_not: str) -> int:
-    parser, parts = parser_of(verb), parts_of(verb)
-    if respelled := getattr(load(verb), "respelled", None) if not why_not else None:
-        words = [verb, *respelled(words[1:])]
-    own = list(takewhile("--".__ne__, words[1:]))
-    if parts and {"-h", "--help"} & set(own):
-        name = next((word for word in own if word in parts), "")
-        print(readable(part_help(parser, name, parts[name])), end="")
-        return 0
-    try:
-        # An option may stand between a part and its name. Python before 3.12 cannot combine that with `--`.
-        parsed = parser.parse_intermixed_args(own) if parts and "--" not in words else parser.parse_args(words[1:])
-    except SystemExit as stop:  # argparse has printed its help or its error
-        return stop.code if isinstance(stop.code, int) else 2
-    if not only_looks(verb, vars(parsed)):
-        return load(verb).run(parsed)
-    from picluster.inventory.files import tolerating_mistakes  # noqa: PLC0415  the agent has to start quickly
-
-    with tolerating_mistakes(partial(warn_once, set())):
-        return load(verb).run(parsed)
 
 
 def warn_once(warned: set[str], error: InventoryError) -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 VERBS = {
     "demo": "run virtual Pis on this machine: pull a plug, and watch the address move",
     "lab": "run virtual Pis that boot, and stay up between commands (root)",
@@ -154,17 +152,7 @@ ANOTHER_WORD = {
 """Names that other programs use for these verbs."""
 
 
-def only_looks(verb: str, arguments: Mapping[str, object]) -> bool:
-    """Whether the command installs no inventory, so that a mistake in that must not stop it."""
-    if verb == "services" and arguments.get("do") in COMPOSE_WORDS:
-        return True
-    if verb in ("services", "notify", "vpn", "volumes"):
-        return arguments.get("do") in (None, "logs", "show")
-    looking = ("status", "watch", "logs", "events", "availability", "discover", "ssh", "doctor")
-    return verb in looking or (verb, True) in (("backup", arguments.get("list")), ("drill", arguments.get("history")))
-
-
 def module_of(verb: str) -> str:
-    """The verb's module, which has `add_arguments(parser)` and `run(arguments) -> int`."""
+    """Return the name of the module that has the verb's `COMMAND`."""
     package = next((f"{name}.commands" for name, verbs in PACKAGES.items() if verb in verbs), "cli")
     return f"picluster.{package}.{verb.replace('-', '_')}"

@@ -151,3 +151,10 @@ def test_any_shell_finds_the_inventories_that_are_there_and_nothing_else(shell: 
     (tmp_path / "inventory").mkdir()
     (tmp_path / "inventory" / "home.toml").write_text("[cluster]\n")
     assert found() == ["cabin", "home"]
+
+
+@pytest.mark.needs("bash", "fish")
+def test_a_subcommand_is_offered_only_its_own_options() -> None:
+    assert completed("services", "stop", "--d") == shown_by_fish("picluster services stop --dr") == ["--dry-run"]
+    assert completed("services", "remove", "--de") == shown_by_fish("picluster services remove --del") == ["--delete-data"]
+    assert completed("services", "exec", "--d") == shown_by_fish("picluster services exec --dry") == []

@@ -8,7 +8,7 @@ import pytest
 from picluster.cli.command_line import parse_line
 from picluster.cli.main import main, meant
 from picluster.cli.verbs import COMPOSE_WORDS, VERBS
-from picluster.monitoring.commands.logs import journal
+from picluster.monitoring.commands.logs import StreamLog
 from tests.apps.compose.test_apps import Desk
 
 OF_COMPOSE = """attach build config cp create down events exec images kill logs ls pause port ps pull push restart rm
@@ -63,7 +63,7 @@ def test_the_words_of_exec(line, meaning):
     ],
 )
 def test_the_options_of_logs(line, options):
-    assert journal(parse_line("logs", line.split())[1], ["A=b"]).endswith(f"{options} A=b")
+    assert StreamLog(("A=b",), parse_line("logs", line.split())[1]).command().endswith(f"{options} A=b")
 
 
 @pytest.mark.parametrize("line", ["exec nwes sh", "logs -f --tail 3 nwes", "up nwes", "up -d home nwes"])

@@ -17,8 +17,9 @@ from pathlib import Path
 import pytest
 
 from picluster.agent.system.control import ControlSocket
+from picluster.cli.command_line import load_verb, parse_line
 from picluster.cli.docs import FORMER_NAMES
-from picluster.cli.main import load, main, parser_of, readable
+from picluster.cli.main import main, readable
 from picluster.cli.verbs import EVERYDAY, GROUPS, VERBS, module_of
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
@@ -59,18 +60,21 @@ def picluster(*words: str, cwd: Path = ROOT) -> subprocess.CompletedProcess[str]
 
 @pytest.mark.parametrize("verb", VERBS)
 def test_every_verb_explains_itself(verb: str) -> None:
-    parser = parser_of(verb)
-    assert parser.prog == f"picluster {verb}"
-    assert parser.description, "the module's docstring is the description"
-    # Not through a terminal: the help has to have a line for each option.
-    assert all(action.help for action in parser._actions if action.option_strings), f"{verb} has an option without help"
-    assert parser.format_help()
-    assert sys.modules[load(verb).run.__module__].__doc__
+    shown = call(verb, "--help")
+    assert (shown.returncode, shown.stderr) == (0, "")
+    assert shown.stdout.startswith(f"usage: picluster {verb}")
+    assert readable(load_verb(verb)[1].splitlines()[0]) in shown.stdout, "the module's docstring is the description"
 
 
 def test_every_module_of_the_command_line_is_a_verb() -> None:
     modules = {path.stem for path in (ROOT / "picluster" / "cli").glob("*.py")} - {"__init__"}
-    assert modules - {verb.replace("-", "_") for verb in VERBS} == {"inspection", "main", "verbs"}
+    assert modules - {verb.replace("-", "_") for verb in VERBS} == {
+        "command_line",
+        "inspection",
+        "main",
+        "released_options",
+        "verbs",
+    }
 
 
 def test_help_is_on_the_output_and_complaints_are_not() -> None:
@@ -388,8 +392,8 @@ def test_a_step_that_is_not_its_turn_is_refused(tmp_path: Path, taken: tuple[str
 
 
 def test_own_addresses_are_taken_in_any_spelling() -> None:
-    parsed = parser_of("watch").parse_args(["--host", "FD77:0::0009", "--host", "10.77.0.9"])
-    assert parsed.host == ["fd77::9", "10.77.0.9"]
+    parsed = parse_line("watch", ["--host", "FD77:0::0009", "--host", "10.77.0.9"])[1]
+    assert list(parsed.hosts) == ["fd77::9", "10.77.0.9"]
 
 
 # ── the agent of this machine ───────────────────────────────────────────────────────────────────────────────────────────

@@ -1,15 +1,15 @@
 """docs/reference/commands.md is generated from the help texts. After changing one: pytest tests/cli --rewrite-verbs"""
 
-import argparse
 import re
 from collections import Counter
 from functools import cache
 from pathlib import Path
 
-from picluster.cli.completion import actions_of
-from picluster.cli.main import load, parser_of, parts_of
+from picluster.cli.command_line import list_subcommands, load_verb
 from picluster.cli.verbs import GROUPS, VERBS
-from picluster.core.console.parts import options_of
+from picluster.core.console.options import Arity
+from picluster.core.console.parser import describe_value
+from tests.cli.declared import declarations_of
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/reference/commands.md"
@@ -33,36 +33,27 @@ SHARED_BY = 3
 EVERYWHERE = {"--help", "--inventory"}
 
 
-def shown(actions):
-    return [
-        action
-        for action in actions
-        if action.option_strings and action.help != argparse.SUPPRESS and not EVERYWHERE & {*action.option_strings}
-    ]
+def shown(declarations):
+    return [option for option in declarations if option.names and option.help and not EVERYWHERE & {*option.names}]
 
 
-def words_of(parser):
-    positional = argparse.ArgumentParser(prog="", add_help=False)
-    positional._actions = [action for action in parser._actions if not action.option_strings]
-    return " ".join(positional.format_usage().split()[1:])
+def words_of(declarations):
+    for word in declarations:
+        if not word.names or word.also_word:
+            text = describe_value(word) + (" ..." if word.arity is Arity.SEVERAL else "")
+            yield text if word.is_required else f"[{text}]"
 
 
 def commands(verb):
-    """The verb and each of its parts: the line, a summary, and the options."""
-    parser, parts = parser_of(verb), parts_of(verb)
-    for name, part in parts.items():
-        yield f"{verb} {name} {part.words}", part.summary if name else "", shown(options_of(parser, part))
-    inner = next((action for action in parser._actions if isinstance(action.choices, dict)), None)
-    if not parts:
-        yield f"{verb} {'' if inner else words_of(parser)}", "", shown(parser._actions)
-    summaries = {action.dest: action.help for action in inner._choices_actions} if inner else {}
-    for name, within in inner.choices.items() if inner else ():
-        yield f"{verb} {name} {words_of(within)}", summaries.get(name, ""), shown(within._actions)
+    """The verb and each of its subcommands: the line, a summary, and the options."""
+    for name, subcommand in list_subcommands(verb).items():
+        declarations = declarations_of(f"{verb} {name}".rstrip())
+        yield " ".join([verb, name, *words_of(declarations)]), subcommand.summary, shown(declarations)
 
 
-def row(action):
-    value = "" if action.nargs == 0 else f" {action.metavar or ','.join(map(str, action.choices or [action.dest.upper()]))}"
-    return f"- `{', '.join(action.option_strings)}{value}` {action.help % vars(action)}\n"
+def row(option):
+    value = "" if option.arity is Arity.NONE else f" {describe_value(option).strip('{}')}"
+    return f"- `{', '.join(option.names)}{value}` {option.describe()}\n"
 
 
 @cache
@@ -70,15 +61,13 @@ def shared_rows():
     rows = Counter(
         line
         for verb in VERBS
-        for line in {
-            row(action) for _, _, actions in commands(verb) for action in actions if action.option_strings[-1] not in COMMON
-        }
+        for line in {row(option) for _, _, options in commands(verb) for option in options if option.names[-1] not in COMMON}
     )
     return sorted(line for line, count in rows.items() if count >= SHARED_BY)
 
 
 def guides_of(verb):
-    return list(dict.fromkeys(re.findall(r"(?:docs/)?((?:[a-z]+/)?[a-z-]+\.md)", load(verb).__doc__)))
+    return list(dict.fromkeys(re.findall(r"(?:docs/)?((?:[a-z]+/)?[a-z-]+\.md)", load_verb(verb)[1])))
 
 
 def described(verb):
@@ -87,10 +76,10 @@ def described(verb):
     pages = {page: "../../" if page == "hardware.md" else "../" for page in guides_of(verb)}
     guides = " ".join((PAGE.parent / folder / page).read_text(encoding="utf-8") for page, folder in pages.items())
     known = {*COMMON, *re.findall(r"--[a-z-]+", guides)}
-    for line, summary, actions in commands(verb):
-        new = [action for action in actions if action.option_strings[-1] not in known and row(action) not in explained]
+    for line, summary, options in commands(verb):
+        new = [option for option in options if option.names[-1] not in known and row(option) not in explained]
         explained.update(map(row, new))
-        usage = " ".join([*line.split(), *(f"[{action.option_strings[-1]}]" for action in actions if action not in new)])
+        usage = " ".join([*line.split(), *(f"[{option.names[-1]}]" for option in options if option not in new)])
         if usage != verb or new:
             text += f"\n`{usage}`{f': {summary}' if summary else ''}\n" + "".join(["\n" if new else "", *map(row, new)])
     links = ", ".join(f"[{Path(page).stem}]({folder}{page})" for page, folder in pages.items())
@@ -107,7 +96,7 @@ def page():
 def test_the_page_has_every_option_of_every_verb():
     for verb in VERBS:
         text = described(verb)
-        assert [action for action in shown(actions_of(parser_of(verb))) if action.option_strings[-1] not in text] == []
+        assert [option for _, _, options in commands(verb) for option in options if option.names[-1] not in text] == []
 
 
 def test_the_page_of_verbs_is_the_programs_own_help(request):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -14,7 +13,6 @@ from picluster.core.model.status import AgentStatus, read_status
 from picluster.errors import ControlError, PiclusterError
 from picluster.inventory.commands.inventory_option import (
     InventoryOption,
-    add_inventory_option,
     find_inventory,
     inventory_option,
 )
@@ -23,37 +21,6 @@ if TYPE_CHECKING:
     from picluster.agent.clients.agents import Agents
 
 RUN_DIR = Path("/run/picluster")
-
-
-def add_run_dir(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--run-dir", type=Path, default=RUN_DIR, help="where the agent's control socket is (default: %(default)s)"
-    )
-
-
-def add_far(parser: argparse.ArgumentParser) -> None:
-    add_inventory_option(parser, "for a node that is not this one, the inventory")
-
-
-def asks_here(arguments: argparse.Namespace) -> bool:
-    if uses_local_agent(arguments.inventory, arguments.run_dir):
-        return True
-    arguments.inventory = find_inventory(arguments.inventory)
-    return False
-
-
-def request_agent(arguments: argparse.Namespace, node: str | None = None, **request: str) -> dict[str, Plain]:
-    if node is not None or "node" in arguments:
-        return ask_node_agent(arguments.inventory, arguments.run_dir, node, request)
-    return ask_local_agent(arguments.run_dir, request)
-
-
-def agent_status(arguments: argparse.Namespace) -> AgentStatus:
-    return read_local_status(arguments.run_dir)
-
-
-def own_agent(arguments: argparse.Namespace) -> Agents:
-    return connect_to_local_agent(arguments.run_dir)
 
 
 class RunDirOption(Options):

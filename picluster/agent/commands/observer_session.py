@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import ipaddress
 import time
 from collections.abc import Callable
@@ -18,7 +17,7 @@ from picluster.core.console.time_arguments import length_s
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
 from picluster.core.texts.links import AWAY
-from picluster.inventory.commands.inventory_option import ONLY_ONE, InventoryOption, add_inventory, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_inventory
 
 STEP_S = 0.02
@@ -28,29 +27,13 @@ ARRIVAL_S = 1.5
 """How long the first snapshot of a running cluster takes at most: agents send to an observer as soon as mDNS finds it."""
 
 
-def add_cluster(parser: argparse.ArgumentParser, default: str = ONLY_ONE) -> None:
-    """`default` describes what happens without an inventory."""
-    add_inventory(parser, "the cluster's inventory", default)
-    add_observing(parser)
-
-
-def add_observing(parser: argparse.ArgumentParser) -> None:
-    """Add the options for joining."""
-    parser.add_argument(
-        "--key-file", type=Path, help="the cluster's key (default: NAME.secrets/cluster.key, or NAME.key, beside NAME.toml)"
-    )
-    parser.add_argument(
-        "--host", type=address, action="append", default=[], help="listen and announce only on this address of this machine"
-    )
-
-
 def address(word: str) -> str:
-    """An IP address in its canonical form. Raises ValueError, which argparse reports."""
+    """An IP address in its canonical form. Raises ValueError."""
     return str(ipaddress.ip_address(word))
 
 
 def seconds(word: str) -> float:
-    """A time to wait. ValueError, which argparse reports, for what is none."""
+    """A time to wait. Raises ValueError."""
     value = length_s(word)
     if not 0 <= value <= 3_600:
         raise ValueError(word)
@@ -69,20 +52,6 @@ class ObserverOptions(InventoryOption):
     wait_s: float = option(
         "--wait", parse=seconds, default=3.0, metavar="S", help="how long to listen as an observer at most (default: 3)"
     )
-
-
-def _declared(old: argparse.Namespace) -> ObserverOptions:
-    return ObserverOptions(inventory=old.inventory, key_file=old.key_file, hosts=old.host, wait_s=old.wait)
-
-
-def joined(arguments: argparse.Namespace) -> Feed:
-    return open_feed(_declared(arguments))
-
-
-def observed(
-    arguments: argparse.Namespace, *, strangers: bool = True, meanwhile: Callable[[], object] = lambda: None
-) -> tuple[ClusterSnapshot, Plain]:
-    return observe_cluster(_declared(arguments), strangers=strangers, meanwhile=meanwhile)
 
 
 def join_cluster(options: ObserverOptions) -> Observer:

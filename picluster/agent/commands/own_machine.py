@@ -6,7 +6,6 @@ node's name, typed or given with `--own-machine`; `--yes` is not enough.
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -18,12 +17,6 @@ from picluster.errors import AccessError, InventoryError, PiclusterError
 
 AGENT = Path("/etc/picluster/agent.toml")
 SERIAL_FILE = Path("/proc/device-tree/serial-number")
-
-
-def add_own_machine(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "--own-machine", metavar="NODE", help="confirm that this machine's own node may be affected; --yes is not enough"
-    )
 
 
 class OwnMachineOption(Options):
@@ -60,10 +53,6 @@ def _serial(file: Path) -> str:
         return file.read_text(encoding="ascii", errors="replace").strip("\0\n ").lstrip("0").lower()
     except OSError:
         return ""
-
-
-def own_agreed(inventory: Inventory, nodes: Iterable[str], arguments: argparse.Namespace, action: str) -> bool:
-    return confirm_own_machine(inventory, nodes, getattr(arguments, "own_machine", None), action)
 
 
 def confirm_own_machine(inventory: Inventory, nodes: Iterable[str], own_machine: str | None, action: str) -> bool:

@@ -101,7 +101,7 @@ def back_up_here(service_names: Sequence[str], *, also: bool, new_repository: bo
             except BackupError as error:
                 say(str(error))
         for service in node.services(service_names):
-            say(f"{service.title}: begins")
+            say(f"{service.app_name}: begins")
             results.append(node.job.back_up(service))
         about = {"place": node.job.place} if node.backup.also else {}
         told += [{**data, **about} for result in results if isinstance(data := plain(result), dict)]
@@ -227,7 +227,7 @@ def damage_in(answers: Answers) -> list[str]:
 
 def _by_app(inventory: Inventory, entries: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
     """Under the names of their apps. A backup has all parts of an app, so of those that went well one is enough."""
-    titles = {service.name: service.title for service in inventory.services}
+    titles = {service.name: service.app_name for service in inventory.services}
     found: dict[object, Mapping[str, Any]] = {}
     for entry in entries:
         title = titles.get(entry["service"], entry["service"])

@@ -84,7 +84,7 @@ def rehearse_here(choice: VersionChoice, *, as_json: bool) -> int:
     check = "passed its check" if service.check else "ran; it has no health check"
     came = f"did not run with its restored data: {problem}" if problem else f"{check} {ready_s:.0f} s after its start"
     age = ", ".join([f"{duration(age_s)} old", *version.marks])
-    text = f"{service.title}: a second copy {came}. The data was {age}, and the rehearsal took {took_s:.0f} s"
+    text = f"{service.app_name}: a second copy {came}. The data was {age}, and the rehearsal took {took_s:.0f} s"
     for part in parts_of(node.place.inventory, service):
         record = replace(node.records.read(part.name), rehearsed_s=began_s, rehearsal=text, rehearsed_well=not problem)
         node.records.write(part.name, record)
@@ -107,15 +107,17 @@ def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, floa
         part for part in group if part.name == service.name or (not part.devices and {*part.volumes} <= {*service.volumes})
     ]
     if lack := lack_of_memory(able):
-        raise BackupError(f"{service.title}: {lack}. Stop something else on {node.name} first")
+        raise BackupError(f"{service.app_name}: {lack}. Stop something else on {node.name} first")
     try:
         targets = node.restoring.plan(service, version).targets
     except DoesNotFitError as error:
         return f"a restore would be refused: {error}", 0.0
     if any(volume.path not in targets for volume in service.volumes):
-        raise BackupError(f"this version is from before the volumes of {service.title} changed. Run picluster backup first")
+        raise BackupError(
+            f"this version is from before the volumes of {service.app_name} changed. Run picluster backup first"
+        )
     try:
-        say(f"restoring {service.title}")
+        say(f"restoring {service.app_name}")
         node.restoring.extract(version, place := node.data.empty(SPARE))
         say(f"starting a second copy of {' and '.join(part.name for part in able)}")
         with stage() as reserved:

@@ -52,7 +52,8 @@ class Replacement:
                     else:
                         change(self._agent, "start", name)
             if is_half:
-                fix = f"{service.title} does not start until a restore has finished. Run picluster restore {service.title}"
+                app = service.app_name
+                fix = f"{app} does not start until a restore has finished. Run picluster restore {app}"
                 raise BackupError(f"{error}. {fix}") from error
             raise
         closed(service)
@@ -61,7 +62,7 @@ class Replacement:
         for name in self._users:
             say(f"starting {name}")
             views.append(change(self._agent, "start", name))
-        done = f"{service.title} has its data of {describe_version(self._version)}"
+        done = f"{service.app_name} has its data of {describe_version(self._version)}"
         if service.name not in self._users:
             return True, f"✓ {done}, and is stopped, as before."
         well = all(view.runs_on for view in views)
@@ -85,11 +86,14 @@ class Replacement:
         plan = node.restoring.plan(service, self._version, self._into)
         if not plan.beside:
             check_copies(service)
-            say(f"there is no room for this version beside the present data, so {service.title} is away while it is fetched")
+            say(
+                f"there is no room for this version beside the present data, "
+                f"so {service.app_name} is away while it is fetched"
+            )
         else:
             if not node.restoring.is_out_of_reach(plan):
                 self._stop()
-            say(f"fetching {service.title} of {describe_version(self._version)}")
+            say(f"fetching {service.app_name} of {describe_version(self._version)}")
             node.restoring.fetch(plan)
         self._stop()
         is_kept, lacking = self._has_data(), ""
@@ -102,7 +106,7 @@ class Replacement:
             self._refill(plan, node.restoring.way_back(service, plan) if is_kept else None)
         if lacking:
             return f" Of its data from before, {lacking}."
-        return f" To undo it, run picluster restore {service.title} again." if is_kept else ""
+        return f" To undo it, run picluster restore {service.app_name} again." if is_kept else ""
 
     def _has_data(self) -> bool:
         """Neither nothing nor half of a restore is worth a version."""
@@ -133,7 +137,7 @@ class Replacement:
         restoring, service, failure = self._node.restoring, self._service, ""
         for attempt in filter(None, (plan, way_back)):
             try:
-                say(f"emptying its volumes, and fetching {service.title} of {describe_version(attempt.version)}")
+                say(f"emptying its volumes, and fetching {service.app_name} of {describe_version(attempt.version)}")
                 restoring.clear(attempt)
                 closed(service)  # the other nodes get the empty volume at once, and the snapshots that hold the space can go
                 opened(service)
@@ -142,6 +146,6 @@ class Replacement:
                 failure = failure or str(error)
             else:
                 if failure:
-                    raise BackupError(f"{failure}. {service.title} has its data as before")
+                    raise BackupError(f"{failure}. {service.app_name} has its data as before")
                 return
         raise BackupError(failure)

@@ -185,7 +185,7 @@ def question(service: Service, version: Version, node: str, into: Mapping[str, s
     """Raises DoesNotFitError."""
     whose = "that" if version.service == service.name else f"that of {version.service}"
     return (
-        f"Replace the data of {service.title} on {node} by {whose} of {describe_version(version)}?"
+        f"Replace the data of {service.app_name} on {node} by {whose} of {describe_version(version)}?"
         f"{describe_paths(service, version, into)} It stops meanwhile. "
         "Its present data becomes a version of its own, as far as it can be read."
     )
@@ -219,7 +219,7 @@ def restore_here(choice: VersionChoice, destination: Destination, *, then_start:
         return 0
     service, into = service_of(inventory, choice.service), dict(destination.volumes)
     if not node.services([service.name]):
-        raise BackupError(f"{service.title} does not run here, so its data is in use elsewhere. See picluster services")
+        raise BackupError(f"{service.app_name} does not run here, so its data is in use elsewhere. See picluster services")
     version = found_version(versions, choice, former, replaces=True)
     untried = node.stamps.check_restore(service, version, is_agreed=destination.any_version)
     if not confirm(question(service, version, node.name, into), yes=yes):

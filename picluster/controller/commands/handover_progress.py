@@ -43,4 +43,4 @@ def await_services(agents: Agents, address: str, node: str) -> list[str]:
     services = [view.name for view in views if not view.is_side_part]
     for name, why in agents.until_answering(node, services, patience_s=START_S, address=address).items():
         raise ControlError(f"{name} does not answer on {node} ({why}). See picluster services logs {name}")
-    return list(dict.fromkeys(view.app or view.name for view in views if view.name in services))
+    return list(dict.fromkeys(view.app_name for view in views if view.name in services))

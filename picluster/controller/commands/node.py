@@ -21,6 +21,7 @@ from pathlib import Path
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import spared
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
+from picluster.cards.commands.replacement_card import write_replacement_card
 from picluster.controller.cluster.config_push import Dispatch
 from picluster.controller.cluster.installed_inventory import Installed, installed_on
 from picluster.controller.cluster.membership import Membership
@@ -28,7 +29,6 @@ from picluster.controller.commands.set_up_options import WheelsOption, parse_wai
 from picluster.controller.commands.up_run import UpRun, UpSettings, set_up
 from picluster.controller.edits.guard import ANSWER_S, ask_holdings
 from picluster.controller.plan.up import STEPS_S
-from picluster.controller.recovery.system.own_verbs import run_verb
 from picluster.controller.recovery.text import replacement
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
@@ -115,7 +115,7 @@ def run_replace(options: ReplaceOptions) -> int:
     if not options.wait_s:
         if options.yes or not ask_yes_or_no(f"Write the new card of {name} now?"):
             return code
-        if run_verb("image", "flash", name, "-i", str(path)) != 0:
+        if not write_replacement_card(path, name):
             return 1
     show_message(f"Put the new card into {name}, and switch it on.")
     up_settings = UpSettings(yes=True, limit=(name,), wheels=options.wheels)

@@ -45,7 +45,7 @@ CONFIG = Path("/etc/picluster/agent.toml")
 
 
 def positive(word: str) -> float:
-    """A number above zero. ValueError, which argparse reports, for what is none."""
+    """A number above zero. Raises ValueError."""
     value = length_s(word)
     if not 0 < value < math.inf:
         raise ValueError(word)
@@ -53,7 +53,7 @@ def positive(word: str) -> float:
 
 
 class TuneOptions(Options):
-    config: Path = option("--config", parse=Path, default=CONFIG, help="the agent's configuration (default: %(default)s)")
+    config: Path | None = option("--config", parse=Path, help=f"the agent's configuration (default: {CONFIG})")
     inventory: Path | None = inventory_option(
         "with --from, the inventory", "on a node, that of its agent; elsewhere, the only one"
     )
@@ -102,22 +102,22 @@ def run(options: TuneOptions) -> int:
     return 0 if advice.recommended is not None else 1
 
 
-def has_agent(config: Path) -> bool:
-    return config != CONFIG or CONFIG.exists()
+def has_agent(config: Path | None) -> bool:
+    return config not in (None, CONFIG) or CONFIG.exists()
 
 
-def read_agent(config: Path, inventory_path: Path | None) -> AgentConfiguration:
+def read_agent(config: Path | None, inventory_path: Path | None) -> AgentConfiguration:
     """Raises PiclusterError on a machine that has none."""
     if inventory_path is not None or not has_agent(config):
         why = "only an agent can measure" if has_agent(config) else "no agent is installed on this machine"
         raise PiclusterError(f"{why}. Log in to a node with `picluster ssh NODE`, and run there: sudo picluster tune")
-    return read_configuration(config)
+    return read_configuration(config or CONFIG)
 
 
-def subject_of(config: Path, inventory_path: Path | None) -> Subject:
+def subject_of(config: Path | None, inventory_path: Path | None) -> Subject:
     """For measurements that were made before: the agent's inventory, or one that is named or found on a controller."""
     if inventory_path is None and has_agent(config):
-        settings = read_configuration(config)
+        settings = read_configuration(config or CONFIG)
         return Subject(settings.inventory, settings.inventory_file, settings)
     path = find_inventory(inventory_path)
     return Subject(read_inventory(path), path, None)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import getpass
 import os
 import re
@@ -32,11 +31,6 @@ def typed(question: str, *, secret: bool) -> str:
         return sys.stdin.readline().strip()
     except EOFError as error:
         raise AccessError("nobody answered") from error
-
-
-def confirmed(question: str, arguments: argparse.Namespace) -> bool:
-    """Whether `--yes` is given or the user agrees. Raises PiclusterError without a terminal."""
-    return arguments.yes or ask_yes_or_no(question)
 
 
 def confirm(question: str, *, yes: bool) -> bool:

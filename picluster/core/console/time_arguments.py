@@ -6,11 +6,10 @@ a duration   90, 90s, 10m, 10 minutes, 1h30m, 1 day
 
 from __future__ import annotations
 
-import argparse
 import re
 from datetime import datetime, time, timedelta
 
-from picluster.core.console.options import Options, flag, option
+from picluster.core.console.options import InvalidValueError, Options, flag, option
 
 FORMS = "2h, 1d, yesterday, 14:00, 2026-12-10"
 UNITS_S = {
@@ -26,20 +25,20 @@ DAYS_BACK = {"today": 0, "yesterday": 1}
 
 
 def length_s(word: str) -> float:
-    """A duration in seconds. A plain number means seconds. Raises ValueError, which argparse reports."""
+    """A duration in seconds. A plain number means seconds. Raises ValueError."""
     found = _pieces_s(word.strip().lower())
     return float(word) if found is None else found
 
 
 def moment(word: str, now: datetime | None = None) -> datetime:
     """A time in the past, in local time. A time of day means today, or yesterday if it is still to come. Raises
-    ArgumentTypeError, which argparse reports."""
+    InvalidValueError."""
     now = now or datetime.now().astimezone()
     found = _found(word.strip().lower(), now)
     if found is None:
-        raise argparse.ArgumentTypeError(f'cannot read the time "{word}"; write {FORMS}, or "2026-12-10 14:00"')
+        raise InvalidValueError(f'cannot read the time "{word}"; write {FORMS}, or "2026-12-10 14:00"')
     if found > now:
-        raise argparse.ArgumentTypeError(f"{word} is in the future; name a past time")
+        raise InvalidValueError(f"{word} is in the future; name a past time")
     return found
 
 
@@ -84,7 +83,7 @@ def _local(given: datetime) -> datetime:
 
 
 def count(word: str) -> int:
-    """A number from 0 on. Raises ValueError, which argparse reports."""
+    """A number from 0 on. Raises ValueError."""
     value = int(word)
     if value < 0:
         raise ValueError(word)
@@ -109,16 +108,3 @@ class LogOptions(Options):
     )
     since: datetime | None = option("--since", parse=moment, metavar="TIME", help=f"all since then: {FORMS}")
     all: bool = flag("--all", help="for a container, also the lines of systemd and Podman")
-
-
-def add_log_options(parser: argparse.ArgumentParser) -> None:
-    """With the spellings of Docker."""
-
-    def count_or_all(word: str) -> int | str:
-        return word if word == "all" else count(word)
-
-    parser.add_argument("-f", "--follow", action="store_true", help="also show new lines")
-    lines = "lines for each node, or all (default: 50, or all --since)"
-    parser.add_argument("-n", "--tail", "--lines", dest="lines", type=count_or_all, metavar="N", help=lines)
-    parser.add_argument("--since", type=moment, metavar="TIME", help=f"all since then: {FORMS}")
-    parser.add_argument("--all", action="store_true", help="for a container, also the lines of systemd and Podman")

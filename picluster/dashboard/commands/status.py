@@ -11,7 +11,6 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 from picluster.agent.commands.agent_commands import (
     RunDirOption,
@@ -92,7 +91,3 @@ def drawing() -> Callable[[ClusterSnapshot], str]:
 
 
 COMMAND = Command(StatusOptions, run, only_looks=True)
-
-
-def fetch_status(arguments: Any) -> tuple[ClusterSnapshot]:
-    return (read_local_status(arguments.run_dir).cluster,)

@@ -10,7 +10,6 @@ The choice is not stored: the same command in the same directory always means th
 
 from __future__ import annotations
 
-import argparse
 import os
 from collections.abc import Sequence
 from contextlib import suppress
@@ -27,7 +26,7 @@ ONLY_ONE = "the only one, here or in inventory/"
 
 
 def named(word: str) -> Path:
-    """The file that a word on the command line means; a parser's `type`. Raises PiclusterError if there is none."""
+    """The file that a word on the command line means. Raises PiclusterError if there is none."""
     is_bare = Path(word).name == word
     for place in PLACES if is_bare else PLACES[:1]:
         for path in (place / word, place / f"{word}.toml"):
@@ -60,39 +59,6 @@ class InventoryWord(InventoryOption):
     """Accepts the inventory as the last positional word, too."""
 
     inventory: Path | None = inventory_option(also_word=True)
-
-
-class _Once(argparse.Action):
-    """Accepts the inventory as a word or as an option, but not two different ones."""
-
-    def __call__(
-        self,
-        parser: argparse.ArgumentParser,
-        namespace: argparse.Namespace,
-        values: object,
-        _option: str | None = None,
-    ) -> None:
-        if values is None:
-            return  # no word; the option may be given
-        if getattr(namespace, self.dest, None) not in (None, values):
-            parser.error("two inventories are named; name one")
-        setattr(namespace, self.dest, values)
-
-
-def add_inventory(parser: argparse.ArgumentParser, what: str = "the inventory", default: str = ONLY_ONE) -> None:
-    """Add the inventory as a positional word, and as the option that all verbs have."""
-    help_text = f"{what}: {FORMS} (default: {default})"
-    parser.add_argument("inventory", type=named, nargs="?", action=_Once, metavar="INVENTORY", help=help_text)
-    _add_option(parser, "the same, as an option")
-
-
-def add_inventory_option(parser: argparse.ArgumentParser, what: str = "the inventory", default: str = ONLY_ONE) -> None:
-    """Add only the option, for verbs with other positional words."""
-    _add_option(parser, f"{what}: {FORMS} (default: {default})")
-
-
-def _add_option(parser: argparse.ArgumentParser, help_text: str) -> None:
-    parser.add_argument("-i", "--inventory", type=named, action=_Once, metavar="INVENTORY", help=help_text)
 
 
 def find_inventory(given: Path | None) -> Path:

@@ -188,9 +188,9 @@ def run_versions(options: VersionsOptions) -> int:
 
 
 def update_nodes(path: Path, *, yes: bool) -> int:
-    from picluster.controller.commands import up  # noqa: PLC0415  loads all of provisioning
+    from picluster.controller.commands.up_run import UpSettings, set_up  # noqa: PLC0415  loads all of provisioning
 
-    return up.set_up(path, up.UpOptions(yes=yes, only=("packages", "agent")))
+    return set_up(path, UpSettings(yes=yes, only=("packages", "agent")))
 
 
 def check(path: Path, inventory: Inventory, settings: Settings, *, test: bool, as_json: bool) -> int:

@@ -5,7 +5,6 @@ Without what logs in to many nodes at once: `picluster spread` begins to connect
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -18,10 +17,6 @@ from picluster.inventory.value_reader import suggestion
 from picluster.provision.secrets import Secrets
 from picluster.provision.ssh.host_keys import Confirm, Trust
 from picluster.provision.ssh.user_config import Target
-
-
-def add_limit(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("-l", "--limit", type=names, default=(), metavar="NODES", help="only these nodes, such as pi1,pi2")
 
 
 def names(word: str) -> tuple[str, ...]:
@@ -41,11 +36,6 @@ class LimitOption(Options):
     )
 
 
-def command_of(words: Sequence[str]) -> list[str]:
-    """The words after `--`."""
-    return list(words[1:] if words[:1] == ["--"] else words)
-
-
 def chosen(inventory: Inventory, limit: Sequence[str]) -> list[Node]:
     """The named nodes, in the inventory's order; all if none is named. Raises PiclusterError for unknown names."""
     for name in limit:
@@ -54,11 +44,6 @@ def chosen(inventory: Inventory, limit: Sequence[str]) -> list[Node]:
                 raise PiclusterError(f"{name} is an inventory, not a node; name it with -i {name}")
             raise PiclusterError(f"there is no node {name} in the inventory. {suggestion(name, inventory.node_names)}")
     return [node for node in inventory.nodes if not limit or node.name in limit]
-
-
-def opened(arguments: argparse.Namespace) -> tuple[Path, Inventory]:
-    path = find_inventory(arguments.inventory)
-    return path, read_inventory(path)
 
 
 def open_inventory(given: Path | None) -> tuple[Path, Inventory]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import getpass
 import platform
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
@@ -30,10 +29,6 @@ if TYPE_CHECKING:
 SUDO_S = 60.0
 TYPED_PASSWORDS: dict[Path, list[Password]] = {}
 """By the cluster's key file, until the program ends: a command that logs in twice asks once."""
-
-
-def add_yes(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
 
 
 def who() -> str:

@@ -42,7 +42,7 @@ def swap_data(
     what was staged stays after a failure. Returns the exit code. Raises PiclusterError."""
     inventory, cluster = session.inventory, Cluster(session.pool, session.inventory)
     user = next(service for service in inventory.services if volume in service.volumes)
-    name, words = user.app or user.name, shlex.join([volume.name, user.name])
+    name, words = user.app_name, shlex.join([volume.name, user.name])
     aside = f".replaced-{'all-' * (list(folders) == [''])}{time.strftime('%Y-%m-%d-%H%M%S')}"
     place = {"do": "kept", "who": who(), "path": volume.path, "is_copied": volume.is_copied}
 

@@ -217,7 +217,7 @@ def _restore(
     )
     if (found := facts[piece.node].value) is None:
         raise ProvisionError(f"{piece.node}: {facts[piece.node].failure}")
-    installed, name = Version.read(found.stamps.get(stamp, "")), service.title
+    installed, name = Version.read(found.stamps.get(stamp, "")), service.app_name
     if is_of_later_version(piece, installed) and not any_version:
         raise PiclusterError(f"a later version of {name} has written this data. Install that first, or add --any-version")
     what = " and ".join(volume.path + folder for folder in piece.folders)

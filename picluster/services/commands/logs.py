@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.core.console.command import Command
@@ -89,7 +88,3 @@ def _matches(units: Sequence[str], *, is_whole: bool) -> Iterator[str]:
 
 COMMAND = Command(LogsOptions, run, only_looks=True)
 SERVICE_LOGS = Command(ServiceLogsOptions, run_service_logs, only_looks=True)
-
-
-def show_logs(arguments: Any) -> int:
-    return show_service_logs(*open_inventory(arguments.inventory), arguments.service, arguments)

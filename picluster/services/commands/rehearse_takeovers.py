@@ -40,9 +40,9 @@ class RehearseOptions(OptionalServiceWord, JsonOption):
 def run(options: RehearseOptions) -> int:
     path, inventory = open_inventory(options.inventory)
     services = known(inventory, options.service, path) if options.service else inventory.services
-    names = list(dict.fromkeys(service.title for service in services if service.is_rehearsed))
+    names = list(dict.fromkeys(service.app_name for service in services if service.is_rehearsed))
     if not names:
-        section = f"[{'apps' if services[0].app else 'services'}.{services[0].title}]" if services else "its section"
+        section = f"[{'apps' if services[0].app else 'services'}.{services[0].app_name}]" if services else "its section"
         raise PiclusterError(f"nothing is set to be rehearsed. Write rehearse = true in {section}, and run picluster up")
     with open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
         return rehearse_on(Cluster(session.pool, inventory), names, partial(fetch_lines, session), as_json=options.json)

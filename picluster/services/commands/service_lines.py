@@ -40,7 +40,7 @@ def _named(snapshot: ClusterSnapshot, name: str | None) -> Sequence[ServiceView]
     """All, without a name. Raises PiclusterError."""
     views = [view for view in snapshot.services if not name or name.replace("/", "-") in (view.app, view.name)]
     if name and not views:
-        names = list(dict.fromkeys(view.app or view.name for view in snapshot.services))
+        names = list(dict.fromkeys(view.app_name for view in snapshot.services))
         raise PiclusterError(f"the Pis have no service {name}. {suggestion(name, names) if names else 'Run picluster up'}")
     return views
 
@@ -65,7 +65,7 @@ def lines_of(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str
         yield "✗ the voters have no majority, so no address is held. See picluster status"
     entries = list(entries_of(_named(snapshot, only)))
     width = max((len(name) for name, _ in entries), default=0)
-    lasts = {view.app or view.name: view for _, view in entries}.values()
+    lasts = {view.app_name: view for _, view in entries}.values()
     failovers, shared = Counter(_failover_of(snapshot, view) for view in lasts), dict[tuple[str, ...], list[str]]()
     for number, (name, service) in enumerate(entries):
         yield f"{SIGNS[severity_of(service, snapshot)]} {name:<{width}}  {describe_place(service)}"

@@ -8,10 +8,11 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from picluster.agent.commands.own_machine import own_node
-from picluster.cli.main import main, parser_of
+from picluster.cli.main import main
 from picluster.inventory import load
 from tests.failover.system.scene import Scene
 from tests.support.isolation import isolated
+from tests.support.verbs import call
 
 TEXT = """
 [cluster]
@@ -67,4 +68,4 @@ def test_it_is_spared_even_with_yes_until_its_name_is_given():
 
 @pytest.mark.parametrize("verb", ["reboot", "shutdown", "reset", "power", "up"])
 def test_every_verb_that_may_hit_it_knows_the_word(verb):
-    assert "--own-machine NODE" in parser_of(verb).format_help()
+    assert "--own-machine NODE" in call(verb, "--help").stdout

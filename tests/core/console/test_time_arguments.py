@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import argparse
 from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
+from picluster.core.console.options import InvalidValueError
 from picluster.core.console.time_arguments import length_s, moment
 
 NOW = datetime(2026, 12, 10, 14, 30, tzinfo=UTC).astimezone()
@@ -58,7 +58,7 @@ def test_a_date_may_have_a_time_and_a_zone() -> None:
 
 @pytest.mark.parametrize("word", ["", "soon", "2", "2 fortnights", "25:00", "2026-13-01", "tomorrow"])
 def test_what_is_no_time_is_told_what_one_looks_like(word: str) -> None:
-    with pytest.raises(argparse.ArgumentTypeError, match="write 2h, 1d, yesterday"):
+    with pytest.raises(InvalidValueError, match="write 2h, 1d, yesterday"):
         moment(word, NOW)
 
 
@@ -76,5 +76,5 @@ def test_what_is_no_length_of_time_is_refused(word: str) -> None:
 
 
 def test_what_is_still_to_come_has_no_events() -> None:
-    with pytest.raises(argparse.ArgumentTypeError, match="is in the future"):
+    with pytest.raises(InvalidValueError, match="is in the future"):
         moment("2027-01-01", NOW)

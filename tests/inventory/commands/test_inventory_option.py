@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 from collections.abc import Iterator
 from contextlib import chdir
 from pathlib import Path
@@ -10,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from picluster.agent.commands import agent_commands
-from picluster.cli.completion import actions_of
-from picluster.cli.main import main, parser_of
-from picluster.cli.verbs import VERBS
+from picluster.cli.main import main
+from picluster.core.console.options import Options, list_declarations
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import add_inventory, find_inventory, inventories, named
+from picluster.inventory.commands.inventory_option import find_inventory, inventories, inventory_option, named
+from tests.cli.declared import COMMANDS
 from tests.provision.commands.test_ssh_session import in_directory
 
 CLUSTER = '[cluster]\nname = "home"\n[nodes.pi1]\n'
@@ -78,19 +77,11 @@ def test_a_name_that_means_none_is_told_those_that_are_there() -> None:
         named("elsewhere/home.toml")
 
 
-def test_every_verb_finds_its_inventory_by_this_rule() -> None:
-    """Whatever is called an inventory on a command line is one of `finding`."""
-    found = {(verb, action.type) for verb in VERBS for action in actions_of(parser_of(verb)) if action.dest == "inventory"}
-    assert {kind for _, kind in found} == {named}
-    assert len(found) >= 20
-
-
-def test_every_verb_that_takes_an_inventory_knows_the_option() -> None:
-    parsers = [parser_of(verb) for verb in VERBS]
-    taking = [one for one in parsers if any(action.dest == "inventory" for action in actions_of(one))]
-    assert len(taking) >= 20
-    for parser in taking:
-        assert any("-i" in action.option_strings for action in actions_of(parser)), parser.prog
+def test_every_command_finds_its_inventory_by_this_rule_and_knows_the_option() -> None:
+    declarations = [list_declarations(command.options).get("inventory") for command in COMMANDS.values()]
+    forms = [(declaration.parse, declaration.names) for declaration in declarations if declaration]
+    assert set(forms) == {(named, ("-i", "--inventory"))}
+    assert len(forms) >= 20
 
 
 @pytest.mark.usefixtures("here")
@@ -188,8 +179,8 @@ def test_a_byte_order_mark_hides_no_inventory(encoding: str) -> None:
 
 
 def test_help_says_how_to_name_one() -> None:
-    parser = argparse.ArgumentParser()
-    add_inventory(parser, "of which cluster", "all of them")
-    assert "of which cluster: its name, such as home, or its file (default: all of them)" in " ".join(
-        parser.format_help().split()
-    )
+    class ClusterOptions(Options):
+        inventory: Path | None = inventory_option("of which cluster", "all of them")
+
+    text = list_declarations(ClusterOptions)["inventory"].describe()
+    assert text == "of which cluster: its name, such as home, or its file (default: all of them)"

@@ -8,8 +8,8 @@ from urllib.parse import quote
 import pytest
 
 from picluster.backup.system.service_data import ServiceData
+from picluster.cli.command_line import parse_line
 from picluster.cli.main import main
-from picluster.cli.verbs import only_looks
 from picluster.controller.commands.up_run import backup_secrets, volume_key
 from picluster.core.conditions.cluster import conditions
 from picluster.core.conditions.reasons import Code, reason
@@ -117,7 +117,8 @@ def test_with_an_invalid_inventory_it_has_no_sentences_since_some_secrets_are_un
     evidence = Evidence([ExaminedNode("pi1", TRIXIE)], read_inventory(inventory_path))
     text = report_text(broken, evidence, [Diagnosis(Check("a check", "boards", "why", list), findings)], {})
     assert ("✗ a check node=pi1: left out" in text, "failed with" in text) == (True, False)
-    assert only_looks("doctor", {"report": True})
+    command, options = parse_line("doctor", ["--report"])
+    assert command.tolerates_mistakes(options)
 
 
 def test_no_sentence_about_services_is_in_it(inventory_path):

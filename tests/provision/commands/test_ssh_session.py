@@ -16,12 +16,13 @@ from typing import cast
 
 import pytest
 
+from picluster.cli.command_line import parse_line
 from picluster.core.console.dialogue import painted, typed
 from picluster.core.model.inventory import Access, Node
 from picluster.errors import AccessError, PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import environment
-from picluster.provision.commands.chosen_nodes import chosen, command_of, names, target
+from picluster.provision.commands.chosen_nodes import chosen, names, target
 from picluster.provision.commands.console import LogWatcher, Prefixed
 from picluster.provision.commands.run import as_json, failures, line_of
 from picluster.provision.commands.ssh_session import WayIn, outcome_lines, success
@@ -104,8 +105,8 @@ def test_what_the_inventory_does_not_say_is_left_to_the_user_s_own_configuration
 
 
 def test_one_word_is_a_line_of_shell_and_several_are_taken_as_they_are() -> None:
-    assert line_of(command_of(["--", "df -h | tail -1"])) == "df -h | tail -1"
-    assert line_of(command_of(["ls", "my file"])) == "ls 'my file'"
+    assert line_of(parse_line("run", ["--", "df -h | tail -1"])[1].command) == "df -h | tail -1"
+    assert line_of(parse_line("run", ["ls", "my file"])[1].command) == "ls 'my file'"
 
 
 def test_what_commands_said_and_how_they_ended_is_json() -> None:

@@ -3,7 +3,6 @@
 import json
 import select
 import tempfile
-from argparse import Namespace
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -15,6 +14,7 @@ from picluster.agent.control import Control
 from picluster.agent.reloads import Reloads
 from picluster.agent.system.control import ControlSocket
 from picluster.cli.main import main
+from picluster.core.console.time_arguments import LogOptions
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, ServiceOrder, ServiceReport, ServiceState
@@ -160,13 +160,7 @@ def test_its_log_is_read_where_it_runs(capsys, service, unit, places):
 
     nodes = nodes_of("pi1", "pi2", "pi3", "pi4")
     with NodePool(enter, Prompts(Prefixed(nodes))) as pool:
-        assert (
-            print_logs(
-                Cluster(pool, replace(inventory_of("pi1"), nodes=nodes)),
-                Namespace(service=service, lines=7, follow=False, since=None, all=False),
-            )
-            == 0
-        )
+        assert print_logs(Cluster(pool, replace(inventory_of("pi1"), nodes=nodes)), [service], LogOptions(lines=7)) == 0
     assert [name for name in sorted(shells) if any(f"--unit={unit}" in line for line in shells[name].commands)] == places
     assert sorted(capsys.readouterr().out.splitlines()) == [f"{name} │ hello" for name in places]
 
