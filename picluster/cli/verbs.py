@@ -86,7 +86,7 @@ PACKAGES = {
         *("new", "up", "upgrade", "node", "key", "reset", "inventory", "tune", "move", "standby", "active"),
         *("vpn", "recover", "services"),
     ),
-    "dashboard": ("status", "watch"),
+    "dashboard": ("status",),
     "discovery": ("discover",),
     "inventory": ("check",),
     "jobs": ("spread",),

@@ -8,7 +8,6 @@ that it prints plain lines.
 from __future__ import annotations
 
 import os
-import sys
 import time
 from collections.abc import Callable, Sequence
 
@@ -17,17 +16,14 @@ from picluster.core.portable.children import Child, PipedChild
 Ask = Callable[[str, bool], str]
 """Asks the user; True: the answer must not be shown. Raises AccessError without an answer."""
 
-PROGRAM = (sys.executable, "-m", "picluster.cli.main")
 LOOK_S = 0.1
 
 
 class ChildCommand:
     """Starts the command. All methods except `wait` return at once."""
 
-    def __init__(
-        self, words: Sequence[str], program: Sequence[str] = PROGRAM, kind: type[Child | PipedChild] = Child
-    ) -> None:
-        """`words` are a command of picluster and its arguments."""
+    def __init__(self, words: Sequence[str], program: Sequence[str], kind: type[Child | PipedChild] = Child) -> None:
+        """`words` are the arguments of the `program`."""
         environment = {**os.environ, "PYTHONUNBUFFERED": "1", "PYTHONIOENCODING": "utf-8", "TERM": "dumb"}
         self._child = kind([*program, *words], environment)
         self._heard = self._asked = b""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from picluster.cli.watch import PROGRAM
 from picluster.core.system.child_command import ChildCommand
 
 
@@ -14,14 +15,14 @@ def nobody(question: str, secret: bool) -> str:
 
 def test_it_says_what_it_is_told_and_how_it_ended() -> None:
     told: list[str] = []
-    errand = ChildCommand(["--version"])
+    errand = ChildCommand(["--version"], PROGRAM)
     assert errand.wait(told.append, nobody) == 0 == errand.code
     assert [line.split()[0] for line in told] == ["picluster"] == [line.split()[0] for line in errand.said()]
 
 
 def test_errors_are_told_too() -> None:
     told: list[str] = []
-    assert ChildCommand(["standby", "--run-dir", "/nowhere"]).wait(told.append, nobody) == 2
+    assert ChildCommand(["standby", "--run-dir", "/nowhere"], PROGRAM).wait(told.append, nobody) == 2
     assert "standby" in told[-1]
 
 

@@ -14,6 +14,7 @@ docs/guides/dashboard.md.
 from __future__ import annotations
 
 import json
+import sys
 import time
 from contextlib import ExitStack
 from dataclasses import replace
@@ -48,6 +49,8 @@ from picluster.errors import ControlError, PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory, inventory_option
 
 EVERY_S = 1.0
+PROGRAM = (sys.executable, "-m", "picluster.cli.main")
+"""A key of the dashboard enters a command line for the user, which is why this verb belongs to `picluster.cli`."""
 
 
 class WatchOptions(ObserverOptions, RunDirOption):
@@ -75,7 +78,7 @@ def run(options: WatchOptions) -> int:
         tape = None
         if options.record:
             tape = Recording(undo.enter_context(options.record.open("w", encoding="utf-8")), "picluster watch")
-        actions = ClusterActions(lambda words: ChildCommand(command(words, path, options.run_dir)))
+        actions = ClusterActions(lambda words: ChildCommand(command(words, path, options.run_dir), PROGRAM))
         show(source, actions, tape)
     if actions.busy and isinstance(actions.command, ChildCommand):
         show_message("waiting for the last command:")
