@@ -104,6 +104,21 @@ def packages_of(container: Container) -> tuple[str, ...]:
     return (*PACKAGES, INIT) if container.has_init else PACKAGES
 
 
+@dataclass(frozen=True, slots=True)
+class UnitFile:
+    """The settings of a unit, by section."""
+
+    unit: tuple[str, ...] = ()
+    service: tuple[str, ...] = ()
+    install: tuple[str, ...] = ()
+    comment: str = ""
+
+    def format(self) -> str:
+        sections = {"Unit": self.unit, "Service": self.service, "Install": self.install}
+        texts = ("\n".join((f"[{name}]", *settings, "")) for name, settings in sections.items() if settings)
+        return HEADING + "\n".join(texts) + (f"{self.comment}\n" if self.comment else "")
+
+
 def unit_text(
     service: Service,
     container: Container,
@@ -112,6 +127,17 @@ def unit_text(
     health: Sequence[str] = (),
     log: str = "",
 ) -> str:
+    return build_unit(service, container, number, declared, health, log).format()
+
+
+def build_unit(
+    service: Service,
+    container: Container,
+    number: str,
+    declared: Sequence[str] = (),
+    health: Sequence[str] = (),
+    log: str = "",
+) -> UnitFile:
     """The unit that runs the container. `number` is the ID of its image, which declares volumes at the paths `declared`, and
     has the health check `health`. `log` is a file that takes its output in place of the journal."""
     mounts = mounts_of(service, container, declared)
@@ -121,8 +147,7 @@ def unit_text(
     docker_settings = docker_defaults.unit_settings(container) if container.like_docker else ()
     ready = health if container.ready == IMAGE_CHECK else container.ready
     everywhere = service.run is Run.EVERYWHERE
-    lines = [
-        "[Unit]",
+    relations = (
         f"Description={service.name} ({container.image})",
         # Podman copies resolv.conf only at the start. Services that run once start on a node that holds an address.
         *(["Wants=network-online.target", "After=network-online.target"] if everywhere else []),
@@ -130,8 +155,8 @@ def unit_text(
         *(f"After={unit_of(name)}" for name in service.after if container.like_docker and name != container.network_of),
         *(["StartLimitIntervalSec=0"] if service.restart else []),
         *(f"{key}={' '.join(mount_units(container.shares))}" for key in ("Wants", "After") if container.shares),
-        "",
-        "[Service]",
+    )
+    settings = (
         "Type=notify",
         "NotifyAccess=all",
         "Environment=PODMAN_SYSTEMD_UNIT=%n",
@@ -145,9 +170,8 @@ def unit_text(
         f"TimeoutStopSec={service.stop_s}",
         f"SuccessExitStatus={STOPPED}",
         *dict.fromkeys((*build_limit_settings(container.limits), *docker_settings)),
-        *(["", "[Install]", "WantedBy=multi-user.target"] if everywhere else []),
-    ]
-    return HEADING + "".join(f"{line}\n" for line in lines)
+    )
+    return UnitFile(relations, settings, ("WantedBy=multi-user.target",) if everywhere else ())
 
 
 def start_limit(service: Service) -> str:
