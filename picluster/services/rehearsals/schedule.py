@@ -23,7 +23,7 @@ def rehearsed(snapshot: ClusterSnapshot) -> dict[str, list[ServiceView]]:
     found: dict[str, list[ServiceView]] = {}
     for view in snapshot.services:
         if view.is_rehearsed:
-            found.setdefault(view.app or view.name, []).append(view)
+            found.setdefault(view.app_name, []).append(view)
     return found
 
 

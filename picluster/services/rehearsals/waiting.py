@@ -39,7 +39,7 @@ def until_rehearsed(agents: Agents, names: Collection[str], report: Callable[[st
 
 def takeovers(snapshot: ClusterSnapshot) -> Iterator[tuple[str, ServiceView, Succession]]:
     """Of each app that runs, and of other services that are rehearsed: its name, a main part, and what would happen."""
-    mains = {view.app or view.name: view for view in snapshot.services if view.runs_on and not view.is_side_part}
+    mains = {view.app_name: view for view in snapshot.services if view.runs_on and not view.is_side_part}
     return ((name, view, succession(snapshot, view)) for name, view in mains.items() if view.is_rehearsed is not None)
 
 

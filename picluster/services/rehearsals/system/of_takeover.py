@@ -48,14 +48,18 @@ def main() -> int:
     with stage(is_awaited=False) as reserved:
         place, subject = read_place(CONFIGURATION), Path(REQUEST).read_text(encoding="utf-8")
         parts = rehearsed(_snapshot()).get(subject)
-        if parts and holder_of(parts) and any(one.title == subject and one.is_rehearsed for one in place.inventory.services):
+        if (
+            parts
+            and holder_of(parts)
+            and any(one.app_name == subject and one.is_rehearsed for one in place.inventory.services)
+        ):
             _rehearse_and_record(reserved, place.inventory, place.node.name, parts)
     return 0
 
 
 def _rehearse_and_record(reserved: Stage, inventory: Inventory, node: str, parts: Sequence[ServiceView]) -> None:
-    subject, records, machine = parts[0].app or parts[0].name, read_records(), this_machine()
-    subjects, last = {service.title for service in inventory.services}, records.of(subject)
+    subject, records, machine = parts[0].app_name, read_records(), this_machine()
+    subjects, last = {service.app_name for service in inventory.services}, records.of(subject)
     version, ran_here, now_s = reported_version(parts[0].name)[1], holder_of(parts) == node, time.time()
     result = Rehearsal(subject, Outcome.SKIPPED, version, cause="its rehearsal was interrupted", ran_here=ran_here)
     meanwhile = last if last and last.rehearsal.version == version else Record(result, machine, now_s, now_s)
