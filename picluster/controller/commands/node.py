@@ -27,7 +27,8 @@ from picluster.controller.cluster.installed_inventory import Installed, installe
 from picluster.controller.cluster.membership import Membership
 from picluster.controller.commands.set_up_options import WheelsOption, parse_wait
 from picluster.controller.commands.up_run import UpRun, UpSettings, set_up
-from picluster.controller.edits.guard import ANSWER_S, ask_holdings
+from picluster.controller.edits.guard import ANSWER_S
+from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.up import STEPS_S
 from picluster.controller.recovery.text import replacement
 from picluster.core.conditions.cluster import of_kind
@@ -47,6 +48,7 @@ from picluster.inventory.toml.editor import Setting
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.forget_host import forget
 from picluster.provision.commands.ssh_session import Session, alone, open_session, who
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import Applied, undo
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import make_secrets, open_secrets
@@ -259,7 +261,9 @@ class Place:
         there = self.session
         if there.inventory.node(name) is None:
             return False
-        asked = there.pool.each(there.inventory.nodes, lambda _node, shell: ask_holdings(shell), ANSWER_S, quietly=True)
+        asked = there.pool.each(
+            there.inventory.nodes, lambda _node, shell: send(shell, GetHoldings()), ANSWER_S, quietly=True
+        )
         seen = [outcome.value for outcome in asked.values() if outcome.value and outcome.value.inventory]
         is_known = any(has.inventory and has.inventory.node(name) for has in seen)
         if is_known and not with_edits:
