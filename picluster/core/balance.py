@@ -10,10 +10,12 @@ from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from picluster.core.conditions.fitness import ServiceFitness, judge_fitness
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof, verdict_on
-from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.services import Run
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeView, ServiceView
+from picluster.core.placement import USUAL_MB, NodeLoad, rank_nodes
 
 BALANCE = "picluster move --balance"
 UNSETTLED = (Code.ONE_COPY, Code.COPY_UNDER_WAY, Code.HANDOVER)
@@ -45,11 +47,17 @@ def plan_moves(snapshot: ClusterSnapshot, staying: Collection[str] = ()) -> list
         fits = move.target not in free_mb or move.memory_mb < free_mb[move.target]
         return fits and move.address not in (*planned, *staying) and counts[move.source] - counts[move.target] > 1
 
-    def rank(move: PlannedMove) -> tuple[int, int, str, str]:
-        """An app with few possible nodes goes first, since the others can still go elsewhere."""
-        return counts[move.target] - counts[move.source], choices[move.address], move.address, move.target
+    def choose_move(address: str) -> PlannedMove | None:
+        """All apps weigh the same here, since their memory varies, and each move interrupts one."""
+        moves = {move.target: move for move in possible if move.address == address and is_useful(move)}
+        targets = rank_nodes({target: NodeLoad(memory_mb=counts[target] * USUAL_MB) for target in sorted(moves)})
+        return moves[targets[0]] if targets else None
 
-    while best := min(filter(is_useful, possible), key=rank, default=None):
+    def rank(move: PlannedMove) -> tuple[int, int, str]:
+        """An app with few possible nodes goes first, since the others can still go elsewhere."""
+        return counts[move.target] - counts[move.source], choices[move.address], move.address
+
+    while best := min(filter(None, map(choose_move, choices)), key=rank, default=None):
         planned[best.address] = best
         counts[best.source] -= 1
         counts[best.target] += 1
@@ -96,7 +104,7 @@ def _possible_moves(snapshot: ClusterSnapshot, floating: FloatingView) -> list[P
         PlannedMove(floating.name, apps, holder, target, memory_mb)
         for target in floating.successors
         if target in nodes and priorities[target] >= priorities[holder]
-        if all(_can_run(service, nodes[target]) for service in _wanted(snapshot, floating))
+        if all(_is_safe_target(service, nodes[target]) for service in _wanted(snapshot, floating))
     ]
 
 
@@ -105,12 +113,7 @@ def _is_settled(service: ServiceView, holder: str) -> bool:
     return runs and not any(reason.code in UNSETTLED for reason in service.running_reasons)
 
 
-def _can_run(service: ServiceView, node: NodeView) -> bool:
-    """A node without current data reports the service as missing."""
-    report = next((report for report in service.nodes if report.node == node.name), None)
-    if report is None or report.because(Code.OUTDATED) or node.because(Code.LINK_LOSSY):
-        return False
+def _is_safe_target(service: ServiceView, node: NodeView) -> bool:
     verdict = verdict_on(service, node.name)
-    if verdict and verdict.proof is Proof.FAILED:
-        return False
-    return report.state is (ServiceState.STOPPED if service.run is Run.ONCE else ServiceState.RUNNING)
+    is_doubtful = node.because(Code.LINK_LOSSY) or (verdict is not None and verdict.proof is Proof.FAILED)
+    return judge_fitness(service, node.name) is ServiceFitness.READY and not is_doubtful

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
+from picluster.core.conditions.fitness import judge_fitness
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, Verdict, verdict_on
-from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.services import Run
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 
 LAST_MAJORITY = Reason(Code.LAST_MAJORITY)
@@ -74,7 +75,7 @@ def keeps_majority(snapshot: ClusterSnapshot, node: str, dead: str) -> bool:
 
     quorum = snapshot.quorum
     reached = [voter for voter in quorum.alive if voter == node or (hears(node, voter) and hears(voter, node))]
-    return len(set(reached) - {dead}) + quorum.tie_breaker >= quorum.needed
+    return quorum.is_held_by(set(reached) - {dead})
 
 
 def _hindrance(snapshot: ClusterSnapshot, floating: FloatingView, service: ServiceView) -> Succession | None:
@@ -83,19 +84,13 @@ def _hindrance(snapshot: ClusterSnapshot, floating: FloatingView, service: Servi
     heir = next(iter(floating.successors), "")
     if service.run is Run.ONCE and any(node.name == heir and node.maintenance_s is not None for node in snapshot.nodes):
         return Succession("", f"{heir} is in maintenance")
-    if heir in reports and _is_ready(service, reports[heir]):
+    if judge_fitness(service, heir).allows_takeover:
         copies = [found for found in service.running_reasons if found.code in (Code.ONE_COPY, Code.COPY_UNDER_WAY)]
         return Succession("", describe_reasons(copies), tuple(copies)) if copies else None
     others = [name for name in floating.candidates if name != floating.holder]
     texts = dict.fromkeys(_why_not(snapshot, floating, name, reports.get(name)) for name in others)
     reasons = dict.fromkeys(found for name in others if name in reports for found in reports[name].reasons)
     return Succession("", "; ".join(texts) or f"{floating.name} has no other candidate", tuple(reasons))
-
-
-def _is_ready(service: ServiceView, report: ServiceNodeView) -> bool:
-    """A service that runs everywhere is not started by a takeover."""
-    is_able = report.state is ServiceState.RUNNING if service.run is Run.EVERYWHERE else report.state.able
-    return is_able and not report.because(Code.OUTDATED)
 
 
 def _why_not(snapshot: ClusterSnapshot, floating: FloatingView, name: str, report: ServiceNodeView | None) -> str:

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import enum
 import ipaddress
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeVar
 
+from picluster.core.majority import GATEWAY, electorate_of, is_majority, votes_needed
 from picluster.core.model.backup import Backup
 from picluster.core.model.power import Power
 from picluster.core.model.services import Run, Service
@@ -143,7 +145,15 @@ class Configuration:
     @cached_property
     def majority(self) -> int:
         """How many votes a holder needs. The gateway counts as a voter where it breaks the tie."""
-        return (len(self.voters) + self.tie_breaker) // 2 + 1
+        return votes_needed(self.electorate)
+
+    @cached_property
+    def electorate(self) -> frozenset[str]:
+        return electorate_of(self.voters, tie_breaker=self.tie_breaker)
+
+    def has_quorum(self, nodes: Iterable[str]) -> bool:
+        """Tell whether these nodes can hold an address, provided that the gateway answers them."""
+        return is_majority({*nodes, GATEWAY}, self.electorate)
 
     def floating(self, name: str) -> FloatingAddress | None:
         return next((floating for floating in self.addresses if floating.name == name), None)

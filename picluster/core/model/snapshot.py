@@ -6,10 +6,12 @@ Ages count back from the time of the snapshot, so that drawing needs no clock. N
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from picluster.core.conditions.notes import Noted, reasons_in
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.majority import GATEWAY, electorate_of, is_majority
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import OrderStorage, Rehearsal, Run, ServiceState
@@ -242,6 +244,9 @@ class ServiceView:
         """Return the name of the service's app. A lone service is an app of one."""
         return self.app or self.name
 
+    def report_of(self, node: str) -> ServiceNodeView | None:
+        return next((report for report in self.nodes if report.node == node), None)
+
     @property
     def running_reasons(self) -> tuple[Reason, ...]:
         """What to know of it where it runs, such as that its data has one copy."""
@@ -282,7 +287,11 @@ class QuorumView:
 
     @property
     def held(self) -> bool:
-        return len(self.alive) + self.tie_breaker >= self.needed
+        return self.is_held_by(self.alive)
+
+    def is_held_by(self, nodes: Iterable[str]) -> bool:
+        """Tell whether these nodes can hold an address, provided that the gateway answers them."""
+        return is_majority({*nodes, GATEWAY}, electorate_of(self.voters, tie_breaker=self.tie_breaker))
 
     @property
     def may_fail(self) -> int:

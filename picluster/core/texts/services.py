@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from picluster.core.conditions.fitness import judge_fitness
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.successors import Succession, succession
 from picluster.core.model.serialization import Plain
@@ -104,11 +105,10 @@ def describe_refusal(snapshot: ClusterSnapshot, address: str, heir: str) -> str:
     """Why that node could not run the services of the address; empty if nothing is known against it. An old copy is no
     reason, since a planned move sends the data first."""
     for service in snapshot.services:
-        there = next((report for report in service.nodes if report.node == heir), None)
+        there = service.report_of(heir)
         if service.address != address or service.stopped or there is None:
             continue
-        is_absent = service.run is Run.EVERYWHERE and there.state is ServiceState.STOPPED
-        if is_absent or not (there.state.able or there.because(Code.DATA_ELSEWHERE)):
+        if not judge_fitness(service, heir).allows_move:
             return f"{heir} cannot run {service.name}: {there.note or f'it is {there.state.value} there'}"
     return ""
 

@@ -1,0 +1,50 @@
+"""Whether a node could run a service if it got the service's address, by that node's own report."""
+
+from __future__ import annotations
+
+import enum
+
+from picluster.core.conditions.reasons import Code
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import ServiceView
+
+
+class ServiceFitness(enum.Enum):
+    """Work that nobody waits for, such as a rehearsal or a move for balance, goes only to a node that is `READY`."""
+
+    READY = enum.auto()
+    BUSY = enum.auto()
+    """The service runs once, and still has processes there."""
+    CHANGING = enum.auto()
+    """The service runs everywhere, and starts or stops there."""
+    OUTDATED = enum.auto()
+    NEEDS_DATA = enum.auto()
+    """Its copy is old. A planned move sends the data first."""
+    UNREPORTED = enum.auto()
+    UNABLE = enum.auto()
+
+    @property
+    def allows_takeover(self) -> bool:
+        """Tell whether the service would answer there if its present node died now."""
+        return self in (ServiceFitness.READY, ServiceFitness.BUSY)
+
+    @property
+    def allows_move(self) -> bool:
+        """Tell whether the owner may move the address there without `--force`."""
+        return self is not ServiceFitness.UNABLE
+
+
+def judge_fitness(service: ServiceView, node: str) -> ServiceFitness:
+    report = service.report_of(node)
+    if report is None:
+        return ServiceFitness.UNREPORTED
+    if not report.state.able:
+        return ServiceFitness.NEEDS_DATA if report.because(Code.DATA_ELSEWHERE) else ServiceFitness.UNABLE
+    is_stopped = report.state is ServiceState.STOPPED
+    if service.run is Run.EVERYWHERE and is_stopped:  # a takeover does not start such a service
+        return ServiceFitness.UNABLE
+    if report.because(Code.OUTDATED):
+        return ServiceFitness.OUTDATED
+    if service.run is Run.EVERYWHERE:
+        return ServiceFitness.READY if report.state is ServiceState.RUNNING else ServiceFitness.CHANGING
+    return ServiceFitness.READY if is_stopped and not report.because(Code.PAUSED) else ServiceFitness.BUSY

@@ -1,0 +1,45 @@
+"""On which nodes an app should run and keep its data, whether it is new, comes from Docker, or moves for balance."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from picluster.core.model.inventory import Inventory, Role
+
+USUAL_MB = 200
+"""An app whose memory is unknown is taken to use so much."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeLoad:
+    memory_mb: int = 0
+    """The apps that run on the node use so much."""
+    reserved_mb: int = 0
+    """Volumes reserve so much of its card."""
+    volumes: int = 0
+
+
+def rank_nodes(loads: Mapping[str, NodeLoad]) -> list[str]:
+    """Return the node that should run one more app, followed by the others in the order in which they should get copies.
+
+    Running costs memory, and a copy only space. Equal nodes keep their order.
+    """
+    by_space = sorted(loads, key=lambda node: (loads[node].reserved_mb, loads[node].volumes))
+    runner = min(by_space, key=lambda node: loads[node].memory_mb, default=None)
+    return sorted(by_space, key=lambda node: node != runner)
+
+
+def estimate_loads(inventory: Inventory, memory_mb: Mapping[str, int]) -> dict[str, NodeLoad]:
+    """Return the load of each member while apps run on the first node of their data. `memory_mb` has the measured apps."""
+    volumes = {volume for service in inventory.services for volume in service.volumes}
+    runners = {service.app_name: volume.nodes[0] for service in inventory.services for volume in service.volumes}
+    loads = {}
+    for name in (node.name for node in inventory.nodes if node.role is Role.MEMBER):
+        stored = [volume for volume in volumes if name in volume.nodes]
+        loads[name] = NodeLoad(
+            memory_mb=sum(memory_mb.get(app) or USUAL_MB for app, runner in runners.items() if runner == name),
+            reserved_mb=sum(volume.reserved_mb for volume in stored if not volume.disk_on(name)),
+            volumes=len(stored),
+        )
+    return loads

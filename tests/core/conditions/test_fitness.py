@@ -1,0 +1,33 @@
+"""One rule says whether a node could run a service, for takeovers, moves, balance and rehearsals."""
+
+import pytest
+
+from picluster.core.conditions.fitness import ServiceFitness, judge_fitness
+from picluster.core.conditions.reasons import Code, reason
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.model.snapshot import ServiceNodeView, ServiceView
+
+
+@pytest.mark.parametrize(
+    ("state", "reasons", "once", "everywhere"),
+    [
+        ("stopped", (), "READY", "UNABLE"),
+        ("starting", (), "BUSY", "CHANGING"),
+        ("running", (), "BUSY", "READY"),
+        ("stopping", (), "BUSY", "CHANGING"),
+        ("unwell", (), "UNABLE", "UNABLE"),
+        ("failed", (), "UNABLE", "UNABLE"),
+        ("missing", (), "UNABLE", "UNABLE"),
+        ("missing", (reason(Code.DATA_ELSEWHERE, "pi1"),), "NEEDS_DATA", "NEEDS_DATA"),
+        ("stopped", (reason(Code.PAUSED),), "BUSY", "UNABLE"),
+        ("stopped", (reason(Code.OUTDATED),), "OUTDATED", "UNABLE"),
+        ("running", (reason(Code.OUTDATED),), "OUTDATED", "OUTDATED"),
+        ("failed", (reason(Code.OUTDATED),), "UNABLE", "UNABLE"),
+    ],
+)
+def test_the_report_of_a_node_decides(state, reasons, once, everywhere):
+    reports = (ServiceNodeView("pi2", ServiceState(state), reasons=reasons),)
+    for run, expected in ((Run.ONCE, once), (Run.EVERYWHERE, everywhere)):
+        service = ServiceView("wiki", "wiki.service", run, "web", reports)
+        assert judge_fitness(service, "pi2") is ServiceFitness[expected]
+        assert judge_fitness(service, "pi3") is ServiceFitness.UNREPORTED
