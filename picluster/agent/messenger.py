@@ -368,7 +368,7 @@ class Messenger:
     def _vacancies(self, now_ns: int, held_here: Collection[str]) -> Iterator[Event]:
         """Who hears no majority cannot know, since somebody may hold it on the other side."""
         configuration = self.inventory.configuration
-        if len(self.voters_heard(now_ns)) + configuration.tie_breaker < configuration.majority:
+        if not configuration.has_quorum(self.voters_heard(now_ns)):
             self._vacant.clear()
             return
         held = {*held_here, *(address for _, address in self._holdings)}

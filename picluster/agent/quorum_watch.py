@@ -16,7 +16,7 @@ class QuorumWatch:
     def change(self, configuration: Configuration, voters: Collection[str], *, arriving: bool) -> Event | None:
         """The event to report, if there is one. `voters` are those that are heard; while this node is `arriving`, it may not
         have heard all of them yet."""
-        quorum = len(voters) + configuration.tie_breaker >= configuration.majority
+        quorum = configuration.has_quorum(voters)
         if quorum == self._quorum or (arriving and not quorum):
             return None
         self._quorum = quorum  # the first time either is news

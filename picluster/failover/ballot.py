@@ -11,8 +11,6 @@ from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
 NEVER_NS = 1 << 62
-GATEWAY = "the gateway"
-"""The name under which the gateway's answers count as a vote; no node's can be like it."""
 LONGEST_GAP = 0.6
 """Of a lease: questions that are answered so soon one after the other show that this node was connected all the time."""
 CLAIMS_KEPT = 256

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from picluster.core.majority import GATEWAY
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Claim, Grant, Refusal
-from picluster.failover.ballot import GATEWAY, Ballot
+from picluster.failover.ballot import Ballot
 from picluster.failover.candidacy_context import CandidacyContext
 from picluster.failover.effects import AskGateway, Send
 from picluster.failover.lease_term import Term

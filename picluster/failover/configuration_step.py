@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from picluster.core.model.inventory import Configuration
 from picluster.errors import TransitionError
-from picluster.failover.ballot import GATEWAY
 
 RECOVERY_LEAP = 100
 LATEST_RECOVERY_S = 4_000_000_000
@@ -30,13 +29,9 @@ def check_step(old: Configuration, new: Configuration) -> None:
     less (the gateway counts as one), so that every majority of the one meets every majority of the other."""
     if new.epoch not in (old.epoch, old.epoch + 1):
         raise TransitionError(f"epoch {old.epoch} is in force and {new.epoch} is not the next: restart the agent")
-    changed = _electorate(old) ^ _electorate(new)
+    changed = old.electorate ^ new.electorate
     if changed and new.epoch == old.epoch:
         raise TransitionError(f"the voters changed ({', '.join(sorted(changed))}), so the epoch must grow by one")
     if len(changed) > 1:
         names = ", ".join(sorted(changed))
         raise TransitionError(f"voters may come or go one at a time, and these changed at once: {names}")
-
-
-def _electorate(configuration: Configuration) -> frozenset[str]:
-    return frozenset(configuration.voters) | ({GATEWAY} if configuration.tie_breaker else frozenset())

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Protocol
 
+from picluster.core.majority import is_majority
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import Configuration, FloatingAddress
 from picluster.core.model.messages import Dead, FencingMessage, Refusal, RefusalReason, Unheard
@@ -143,7 +144,7 @@ class Fencing:
     def _is_agreed(self, now_ns: int, node: str) -> bool:
         said, configuration = self._said_ns.get(node, {}), self._ward.configuration
         fresh = [voter for voter in configuration.voters if voter in said and now_ns < said[voter] + FRESH_NS]
-        return len(fresh) >= configuration.majority
+        return is_majority(fresh, configuration.electorate)
 
     def _is_due(self, now_ns: int, node: str, rank: int) -> bool:
         agreed = self._is_agreed(now_ns, node) and self._ordered_lately(now_ns, node) is None

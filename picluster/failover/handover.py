@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from picluster.core.model.inventory import Configuration
 from picluster.core.model.messages import Cause
 
 PATIENCE_NS = 20_000_000
@@ -31,8 +30,3 @@ class Handover:
     until_ns: int
     voluntary: bool = False
     """Whether the holder could keep the address, whatever the cause says. Then it is cancelled like a move."""
-
-
-def decide_alone(configuration: Configuration, *nodes: str) -> bool:
-    """Whether the votes of these nodes are a majority."""
-    return len(set(nodes).intersection(configuration.voters)) >= configuration.majority

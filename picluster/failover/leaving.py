@@ -17,14 +17,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from picluster.core.majority import GATEWAY, is_majority
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Cause, Claim, Offer, Release
 from picluster.failover import event_text
-from picluster.failover.ballot import GATEWAY, NEVER_NS
+from picluster.failover.ballot import NEVER_NS
 from picluster.failover.candidacy_context import CandidacyContext
 from picluster.failover.claims import Claims
 from picluster.failover.effects import Answer, CopyData, Emit, EndRequests, LetGo, ResumeServices, Send, StopServices
-from picluster.failover.handover import PATIENCE_NS, Handover, decide_alone
+from picluster.failover.handover import PATIENCE_NS, Handover
 from picluster.failover.lease import Lease
 from picluster.failover.previous_holder import PreviousHolder
 from picluster.failover.retry_limits import BARRED_NS, UNFIT_NS
@@ -186,7 +187,7 @@ class Leaving:
             self.ending = Handover(heir, cause, until_ns)
             return
         self.ending = None
-        if not heir or not decide_alone(self._member.configuration, self._member.me.node, heir):
+        if not heir or not is_majority((self._member.me.node, heir), self._member.configuration.electorate):
             self.stand_down(now_ns, cause, heir)
             return
         self.offer = Handover(heir, cause, now_ns + PATIENCE_NS)

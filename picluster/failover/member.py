@@ -478,9 +478,7 @@ class Member:
         return answer
 
     def _is_majority_with(self, peers: Collection[str]) -> bool:
-        configuration = self.configuration
-        heard = sum(voter == self.me.node or voter in peers for voter in configuration.voters)
-        return heard + configuration.tie_breaker >= configuration.majority
+        return self.configuration.has_quorum((self.me.node, *peers))
 
     def _follow_holders(self, now_ns: int, peers: Mapping[str, PeerView]) -> None:
         """Decide whether the last holders are waited for. `peers` are about to replace the known ones."""

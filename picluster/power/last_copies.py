@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from picluster.agent.clients.agents import Agents
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
+from picluster.core.majority import is_majority
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
@@ -35,11 +36,11 @@ def last_copies_made(cluster: Cluster, going: Collection[str]) -> Iterator[set[s
     start the services again. Raises PiclusterError if a service does not stop, or its data is not copied in time."""
     inventory, off = cluster.inventory, set[str]()
     configuration = inventory.configuration
-    staying = sum(voter not in going for voter in configuration.voters)
+    staying = {*configuration.voters} - {*going}
     services = [service for service in inventory.services if service.moving_volumes]
     stopped: list[str] = []
     try:
-        if services and staying < configuration.majority:
+        if services and not is_majority(staying, configuration.voters):
             hosts = stop_running(cluster, inventory.node_names, services, stopped)
             volumes = [volume for service in services if service.name in stopped for volume in service.volumes]
             await_copies(cluster.pool, (node for node in inventory.nodes if node.name in hosts), volumes)

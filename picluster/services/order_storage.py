@@ -47,7 +47,6 @@ def judge_storage(snapshot: ClusterSnapshot, services: Collection[str]) -> Store
     lacking = _lacking(snapshot, services)
     older = [node.name for node in lacking if node.order_storage is None]
     having = set(quorum.alive) - {node.name for node in lacking}
-    needed = quorum.needed - quorum.tie_breaker
     warnings = [
         f"{node.name} has not stored this order ({node.order_storage.problem or 'its card does not answer'}), and keeps "
         "trying. See picluster doctor"
@@ -57,12 +56,12 @@ def judge_storage(snapshot: ClusterSnapshot, services: Collection[str]) -> Store
     if older:
         warnings.append(f"the release on {listed(older)} does not store orders. Run picluster upgrade")
     absent = [name for name in quorum.voters if name not in quorum.alive]
-    is_safe = len(having) >= needed
+    is_safe = quorum.is_held_by(having)
     if absent and (not is_safe or quorum.tie_breaker):
         warnings.append(f"this order has not reached {listed(absent)}. See picluster status")
     if not is_safe:
         warnings.append("too few cards have this order, so it may be forgotten if all Pis are off")
-    return Stored(is_safe, len(having.union(older).intersection(quorum.voters)) < needed, tuple(warnings))
+    return Stored(is_safe, not quorum.is_held_by(having.union(older)), tuple(warnings))
 
 
 def _lacking(snapshot: ClusterSnapshot, services: Collection[str]) -> list[NodeView]:

@@ -2,10 +2,10 @@
 
 import pytest
 
+from picluster.core.majority import is_majority
 from picluster.core.model.inventory import Configuration
 from picluster.errors import TransitionError
 from picluster.failover.configuration_step import check_step, recovered_epoch, supersedes
-from picluster.failover.handover import decide_alone
 
 
 def configuration(voters, epoch=5):
@@ -52,8 +52,8 @@ def test_the_later_of_two_recoveries_counts():
 
 
 @pytest.mark.parametrize(
-    ("voters", "nodes", "is_majority"),
+    ("voters", "nodes", "expected"),
     [("abc", "ab", True), ("abc", "ax", False), ("abcd", "ab", False), ("ab+", "ab", True)],
 )
-def test_whether_holder_and_successor_are_a_majority(voters, nodes, is_majority):
-    assert decide_alone(configuration(voters), *nodes) is is_majority
+def test_whether_holder_and_successor_are_a_majority(voters, nodes, expected):
+    assert is_majority(nodes, configuration(voters).electorate) is expected

@@ -23,6 +23,7 @@ from picluster.agent.clients.agents import CHANGE_S, NOTICE_S, Agents
 from picluster.agent.clients.health import Account, ClusterHealth, abandoned, account_of, judge, spared
 from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.agent.requests import Activate, GetStatus
+from picluster.core.majority import is_majority
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Run, Service
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView
@@ -241,7 +242,7 @@ class Cluster(Agents):
                     self.pause(left_s)
                 break
             # With too few agents for a majority, others have to be set up first: waiting does not help.
-            is_hopeless = sum(voter in accounts or (returning and voter in names) for voter in voters) < health.needed
+            is_hopeless = not is_majority({*accounts, *names} if returning else accounts, voters)
             if is_hopeless and wait.waited_s > START_S:
                 break
         return health
@@ -326,7 +327,7 @@ class Cluster(Agents):
         waited = f"after {self.now_s() - began_s:.0f} s"
         voters = self.inventory.configuration.voters
         missing = [voter for voter in voters if voter != node.name and (voter in self.silent or voter in self._lost)]
-        if len(voters) - len(missing) < health.needed:
+        if not is_majority({*voters} - {*missing}, voters):
             names, does = " and ".join(missing), "does" if len(missing) == 1 else "do"
             own = f"its agent does not answer {waited}, and" if node.name in self.silent else "it is back, but"
             return f"{own} no majority is possible while {names} {does} not answer; bring back {names} first"

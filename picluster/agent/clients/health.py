@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
+from picluster.core.majority import is_majority, votes_needed
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 
@@ -63,14 +64,11 @@ def account_of(node: str, cluster: ClusterSnapshot) -> Account:
 def judge(inventory: Inventory, accounts: Mapping[str, Account]) -> ClusterHealth:
     """`accounts` by node, of those whose agents have answered."""
     configuration = inventory.configuration
-    needed = min(configuration.majority, len(configuration.voters))
     heard = {name: _heard_by(configuration, accounts, name) for name in inventory.node_names}
     return ClusterHealth(
-        unheard={name: count for name, count in heard.items() if count < needed},
-        holders={
-            floating.name: _holder(configuration, accounts, floating.name, needed) for floating in configuration.addresses
-        },
-        needed=needed,
+        unheard={name: len(hearers) for name, hearers in heard.items() if not is_majority(hearers, configuration.voters)},
+        holders={floating.name: _holder(configuration, accounts, floating.name) for floating in configuration.addresses},
+        needed=votes_needed(configuration.voters),
         accounts=len(accounts),
     )
 
@@ -87,8 +85,7 @@ def spared(inventory: Inventory, accounts: Mapping[str, Account], missing: Colle
     configuration, standing = inventory.configuration, judge(inventory, accounts)
     there = [voter for voter in configuration.voters if voter not in standing.unheard]
     left = [voter for voter in there if voter not in missing]
-    had, has = (len(some) + configuration.tie_breaker >= configuration.majority for some in (there, left))
-    if has or not had:
+    if configuration.has_quorum(left) or not configuration.has_quorum(there):
         return ""
     names, others = " and ".join(voter for voter in there if voter in missing), ", ".join(left) or "nobody"
     needed = configuration.majority
@@ -106,17 +103,17 @@ def abandoned(inventory: Inventory, accounts: Mapping[str, Account], node: str) 
     return ""
 
 
-def _heard_by(configuration: Configuration, accounts: Mapping[str, Account], name: str) -> int:
-    """How many voters receive its heartbeats."""
-    return sum(voter in accounts and name in accounts[voter].hears for voter in configuration.voters)
+def _heard_by(configuration: Configuration, accounts: Mapping[str, Account], name: str) -> list[str]:
+    """Return the voters that receive its heartbeats."""
+    return [voter for voter in configuration.voters if voter in accounts and name in accounts[voter].hears]
 
 
-def _holder(configuration: Configuration, accounts: Mapping[str, Account], address: str, needed: int) -> str | None:
+def _holder(configuration: Configuration, accounts: Mapping[str, Account], address: str) -> str | None:
     """The holder on which it and a majority of the voters agree."""
     for name, account in accounts.items():
         if account.holders.get(address) != name:
             continue
-        agreeing = sum(voter in accounts and accounts[voter].holders.get(address) == name for voter in configuration.voters)
-        if agreeing >= needed:
+        agreeing = [node for node, other in accounts.items() if other.holders.get(address) == name]
+        if is_majority(agreeing, configuration.voters):
             return name
     return None

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from picluster.agent.hosting.manual_orders import Orders
+from picluster.core.majority import is_majority
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import OrderStorage, ServiceOrder, ServiceReport, ServiceState
 from picluster.core.ports import BootRecord, OrderCard
@@ -75,7 +76,7 @@ class KeptOrders(Orders):
         if not self._is_informed:
             now_ns = self._boot.uptime_ns()
             self._waits_since_ns = self._waits_since_ns or now_ns
-            has_majority = 2 * len(self._heard.intersection(voters)) > len(voters)
+            has_majority = is_majority(self._heard, voters)
             self._is_informed = has_majority or now_ns >= self._waits_since_ns + LONGEST_WAIT_NS
         return self._is_informed
 

@@ -365,9 +365,7 @@ class _Looker:
         return max(waited_us) >= max(ARRIVAL_US, self.silent_us)
 
     def _hears_majority(self, name: str) -> bool:
-        heard = {*self.hearings[name], name}
-        configuration = self.inventory.configuration
-        return len(heard.intersection(self.voters)) + configuration.tie_breaker >= configuration.majority
+        return self.inventory.configuration.has_quorum((name, *self.hearings[name]))
 
     def _holder(self, address: str) -> tuple[str, Held, int] | None:
         """The node that took the address last according to the heartbeats, with the age of its heartbeat in microseconds."""

@@ -27,9 +27,9 @@ from picluster.agent.requests import Reload
 from picluster.controller.cluster.epoch_order import waves
 from picluster.controller.edits.holdings import read_installed
 from picluster.controller.edits.verdict import needs_up
-from picluster.core.model.inventory import Configuration, Inventory, Node
+from picluster.core.majority import electorate_of
+from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ControlError, ProvisionError
-from picluster.failover.ballot import GATEWAY
 from picluster.provision import steps
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import AgentFact, Facts
@@ -75,10 +75,6 @@ class CheckInventory(CommandRequest[str | None]):
         if reply.code != REFUSED:
             return None
         return reply.lines[0].partition("/dev/stdin:")[2] if reply.lines else ""
-
-
-def electorate(configuration: Configuration) -> Electorate:
-    return frozenset(configuration.voters) | ({GATEWAY} if configuration.tie_breaker else frozenset())
 
 
 @dataclass(frozen=True, slots=True)
@@ -292,7 +288,7 @@ def _what_is_else(digest: str, shell: Shell) -> str:
 
 def _electorate_of(agent: AgentFact) -> Electorate | None:
     """The voters that the agent reports; None if it reports none."""
-    return frozenset(agent.voters) | ({GATEWAY} if agent.tie_breaker else frozenset()) or None
+    return electorate_of(agent.voters, tie_breaker=agent.tie_breaker) or None
 
 
 def _is_there(file: TextFile, facts: Facts) -> bool:

@@ -15,8 +15,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from picluster.controller.cluster.config_push import Arrival, Dispatch, Electorate, PushedFiles, electorate
+from picluster.controller.cluster.config_push import Arrival, Dispatch, Electorate, PushedFiles
 from picluster.controller.cluster.installed_inventory import Installed
+from picluster.core.majority import is_majority
 from picluster.core.model.inventory import Configuration, Inventory, Node, Role
 from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
 from picluster.core.texts.reasons import by_reason
@@ -45,7 +46,7 @@ class Edition:
 
     @property
     def electorate(self) -> Electorate:
-        return electorate(self.configuration)
+        return self.configuration.electorate
 
 
 class Membership:
@@ -178,7 +179,7 @@ class Membership:
 
 def is_final(living: Collection[str], electorates: Iterable[Electorate]) -> bool:
     """Whether a majority of each electorate runs with the newest epoch, or does not vote any more."""
-    return all(2 * len(voters.intersection(living)) > len(voters) for voters in electorates)
+    return all(is_majority(living, voters) for voters in electorates)
 
 
 # ── edits of the inventory ──────────────────────────────────────────────────────────────────────────────────────────────

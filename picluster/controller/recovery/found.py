@@ -14,6 +14,7 @@ from picluster.controller.cluster.installed_inventory import Installed
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.needs import FolderNeeds
 from picluster.controller.edits.requests import GetHoldings
+from picluster.core.majority import is_majority
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Run, Service
@@ -23,7 +24,7 @@ from picluster.inventory.value_reader import suggestion
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown
 from picluster.volumes.rules.folders import Folder
 from picluster.volumes.rules.lineage import is_same
-from picluster.volumes.rules.record import Record, is_majority
+from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import is_before
 
 NOT_YET = "no node can list the backups before it is set up"
@@ -84,7 +85,7 @@ class Found:
     def has_majority(self) -> bool:
         configuration = self.inventory.configuration
         voters = [name for name in configuration.voters if name in self.nodes and name not in self.fresh]
-        return len(voters) + configuration.tie_breaker >= configuration.majority
+        return configuration.has_quorum(voters)
 
     @property
     def has_backups(self) -> bool:
@@ -124,7 +125,7 @@ class Found:
     def has_record(self, volume: Volume) -> bool:
         """Whether a majority has one. Otherwise the volume waits for all voters."""
         voters = self.inventory.configuration.voters
-        return is_majority(sum(volume.name in has.records for name, has in self.nodes.items() if name in voters), voters)
+        return is_majority([name for name, has in self.nodes.items() if volume.name in has.records], voters)
 
     def copy(self, volume: Volume, node: str) -> Source:
         """What the node has of the volume."""
@@ -171,7 +172,7 @@ class Found:
         has_copies = any(isinstance(seen, Stamp) and seen is not FIRST_DATA for seen in copies)
         if not record.had_data and not has_copies:
             has_first_data = node == volume.nodes[0] and node not in self.fresh
-            return None if has_first_data and is_majority(len(knowing), voters) and not is_awaited else Need()
+            return None if has_first_data and is_majority(knowing, voters) and not is_awaited else Need()
         is_certain = not is_awaited and (self.has_record(volume) or {*voters} <= {*knowing})
         return Need(record.identity, tuple(name for name in self.nodes if is_certain and self.is_current(volume, name)))
 

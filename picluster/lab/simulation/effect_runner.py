@@ -8,11 +8,11 @@ from functools import partial
 from typing import Protocol
 
 from picluster.agent.hosting.executor_requests import Requests
+from picluster.core.majority import GATEWAY
 from picluster.core.model.events import Event, EventKind
 from picluster.core.model.executor_messages import Request, Task
 from picluster.core.model.messages import FencingMessage, Grant, LeaseMessage, Release
 from picluster.core.units import NS_PER_MS
-from picluster.failover.ballot import GATEWAY
 from picluster.failover.effects import (
     Answer,
     AskGateway,

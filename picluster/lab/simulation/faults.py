@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 
-from picluster.failover.ballot import GATEWAY
+from picluster.core.majority import GATEWAY
 from picluster.failover.effects import Effect
 from picluster.failover.member import Member
 from picluster.lab.simulation.fault_plan import Plan

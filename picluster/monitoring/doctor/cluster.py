@@ -153,8 +153,11 @@ def common_fate(evidence: Evidence) -> Iterator[Finding]:
         for node in voters:
             if of(node):
                 groups[f"the {what} {of(node)}"].append(node.name)
-    votes = len(voters) + configuration.tie_breaker
-    fatal = {what: those for what, those in groups.items() if len(those) > 1 and votes - len(those) < configuration.majority}
+    fatal = {
+        what: those
+        for what, those in groups.items()
+        if len(those) > 1 and not configuration.has_quorum({*configuration.voters} - {*those})
+    }
     for what, those in fatal.items():
         seen = f"{', '.join(those)} depend on {what}: if it fails, no majority is left, and no floating address answers"
         yield warning(seen, f"Connect {those[-1]} to another one, or add a voter that is")

@@ -35,7 +35,7 @@ def question(rolling: bool, inventory: Inventory, nodes: Sequence[Node]) -> str:
         return f"Reboot {', '.join(names)} one after the other?"
     configuration = inventory.configuration
     staying = [voter for voter in configuration.voters if voter not in names]
-    enough = len(staying) + configuration.tie_breaker >= configuration.majority
+    enough = configuration.has_quorum(staying)
     dark = "" if enough else " at once (no floating address answers meanwhile; --rolling avoids that)"
     return f"Reboot {', '.join(names)}{dark}?"
 
