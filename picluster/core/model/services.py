@@ -342,11 +342,3 @@ ORDERS_FILE_NAME = "service-orders"
 stopped or started."""
 ORDERS_DIR = "/var/lib/picluster-orders"
 """It has a file of the same name, with the orders that count after a boot."""
-
-
-def start_condition(service: str) -> str:
-    """The command that systemd runs before every start of a service that runs once: it fails where the lease is not held. It
-    is written for a unit file, where $ and % are doubled."""
-    now = "read up rest </proc/uptime"
-    until = f"read until rest <{LEASES}/{service}"
-    return f"/bin/sh -c 'test -e {LEASES}/{service} && {now} && {until} && test $${{up%%.*}}$${{up#*.}} -lt $$until'"

@@ -1,15 +1,12 @@
-"""What a container and its node need for its name server (`picluster.services.system.container_names`)."""
+"""What a container and its node need for its name server, which the step `network-hook` of `picluster-step` starts."""
 
 from __future__ import annotations
 
-import json
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:  # each start of a container waits for the hook, which imports this module
-    from picluster.core.model.containers import Container
-    from picluster.core.model.services import Service
+from picluster.core.model.containers import Container
+from picluster.core.model.services import Service
 
 ADDRESS = "127.0.0.11"
 """That of Docker's name server, which many configurations of nginx name."""
@@ -22,7 +19,6 @@ HOOK = f"{HOOKS}/names.json"
 NAMES, UPSTREAM, INTERNAL = "picluster.names", "picluster.upstream", "picluster.internal"
 """Annotations of the container. Podman 5 fills its /etc/hosts and resolv.conf only after the hooks."""
 HOST = re.compile(r"\w[\w.-]*:[0-9.]+", re.ASCII)
-SEARCH_PATH = "PATH=/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 def has_name_server(service: Service) -> bool:
@@ -41,12 +37,3 @@ def add_name_server(container: Container) -> Container:
     return replace(
         container, annotations=(*annotations, *container.annotations), network=replace(network, dns_servers=(ADDRESS,))
     )
-
-
-def hook_text(python: str = "/opt/picluster/bin/python3") -> str:
-    """A hook of this stage has to repeat its input. Later ones are children of conmon, which would wait for dnsmasq."""
-    start = 'printf %s "$spec" | "$0" -I -m picluster.services.system.container_names 2>&1'
-    failed = f'logger --tag picluster-names "the name server at {ADDRESS} does not start: $said"; exit 1'
-    line = f'spec=$(cat); said=$({start}) || {{ {failed}; }}; printf %s "$spec"'
-    hook = {"path": "/bin/sh", "args": ["sh", "-c", line, python], "env": [SEARCH_PATH], "timeout": 60}
-    return json.dumps({"version": "1.0.0", "hook": hook, "when": {"always": True}, "stages": ["precreate"]}) + "\n"
