@@ -1,16 +1,32 @@
 """The sections `[apps.NAME]`, each of which names a Compose file."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
+from picluster.core.model.inventory import Inventory
+from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.section import Expansion, Section
 from picluster.inventory.value_reader import Table
 
 
-def expand(root: Table, content: Mapping[str, Any], text: str) -> Expansion:
+def expand(root: Table, content: Mapping[str, Any]) -> Expansion:
     from picluster.apps.compose.apps import expand_apps  # noqa: PLC0415  nodes read no YAML
 
-    return expand_apps(root, content, text)
+    return expand_apps(root, content)
+
+
+def complete(root: Table, inventory: Inventory) -> Inventory:
+    """Give each app its text, now that the owner's keys for its services are read."""
+    if not apps_of(inventory) or root.findings.mistakes:
+        return inventory
+    from picluster.apps.compose.inventory_text import write_app  # noqa: PLC0415  as above
+
+    settings = (
+        replace(setting, sections=write_app(setting)) if isinstance(setting, AppSource) else setting
+        for setting in inventory.settings
+    )
+    return replace(inventory, settings=tuple(settings))
 
 
 PART = Section(
@@ -37,4 +53,5 @@ PART = Section(
         ),
     },
     expand=expand,
+    complete=complete,
 )

@@ -14,6 +14,8 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.errors import Mistake
 from picluster.inventory.groups import group_of
+from picluster.inventory.service_spec import ServiceSpec
+from picluster.inventory.toml.positions import KeyPath
 
 LONGEST_NAME = 32
 COMPOSE_LINE = re.compile(r"^# picluster: the app (\S+) is made from (\".*\")$", re.MULTILINE)
@@ -53,7 +55,8 @@ class AppSource:
     """The absolute path of its Compose file's folder."""
     sources: tuple[str, ...]
     """The absolute paths of all files that it was made from."""
-    sections: str
+    specs: tuple[ServiceSpec, ...]
+    """Its services. In an inventory that has been read, they include the keys of `[apps.NAME.services.PART]`."""
     data: tuple[DataFolder, ...]
     changed: tuple[Mistake, ...]
     """What works differently than with Docker."""
@@ -78,6 +81,12 @@ class AppSource:
     """From its folder, in their order."""
     hosts: tuple[tuple[str, str], ...] = ()
     """The networks and host names of its containers."""
+    compose: str = ""
+    """The key `compose`, as a normalised path."""
+    other_sections: Mapping[KeyPath, Mapping[str, object]] = field(default_factory=dict, hash=False)
+    """The keys of its address and its volume."""
+    sections: str = ""
+    """All that it stands for, as text for nodes and people."""
 
     def place_of(self, data: DataFolder) -> str:
         """Where Docker has this data."""

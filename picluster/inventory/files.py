@@ -12,7 +12,7 @@ from picluster.core.model.encoding import Document, decode
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory import load
-from picluster.inventory.loader import load_for_nodes
+from picluster.inventory.loader import Reading, load_for_nodes, read_text
 
 Loaded = TypeVar("Loaded")
 _WARN: ContextVar[Callable[[InventoryError], None] | None] = ContextVar("warn", default=None)
@@ -50,6 +50,11 @@ def read_inventory(path: Path) -> Inventory:
 def read_for_nodes(path: Path) -> tuple[Inventory, bytes]:
     """The inventory, and its text as nodes get it. Raises InventoryError."""
     return _loaded(path, load_for_nodes)
+
+
+def read_with_warnings(path: Path) -> Reading:
+    """Return the inventory, its warnings and its text for nodes, from one reading. Raises InventoryError."""
+    return _loaded(path, read_text)
 
 
 def read_document(path: Path) -> Document:

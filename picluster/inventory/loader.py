@@ -6,13 +6,14 @@ other. Only a text that is not valid TOML ends it early.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass
 
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.errors import Mistake
 from picluster.features import parts
 from picluster.inventory.access import read_access
 from picluster.inventory.addresses import check_unique_addresses, read_addresses
+from picluster.inventory.apps import apps_of, compose_line
 from picluster.inventory.failover import read_timing
 from picluster.inventory.keys import all_keys
 from picluster.inventory.network import read_network
@@ -20,6 +21,7 @@ from picluster.inventory.nodes import read_nodes
 from picluster.inventory.quorum import read_quorum
 from picluster.inventory.section import Expansion, Section
 from picluster.inventory.system import read_system
+from picluster.inventory.toml.positions import statements
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.value_reader import Findings, Table, check_name
 
@@ -32,35 +34,69 @@ def load(text: str, source: str) -> Inventory:
     The Compose files of `[apps]` are read from beside `source`. Raises InventoryError with every mistake of the text, in the
     order of their lines.
     """
-    return _checked(text, source)[0]
+    return read_text(text, source).inventory
 
 
 def load_for_nodes(text: str, source: str) -> tuple[Inventory, bytes]:
     """The inventory, and its text as nodes get it: with the sections that its apps stand for. Raises like `load`."""
-    inventory, _, expansion = _checked(text, source)
-    return inventory, expansion.text.encode(errors="surrogateescape")
+    reading = read_text(text, source)
+    return reading.inventory, reading.write_for_nodes()
 
 
 def warnings_of(text: str, source: str) -> list[Mistake]:
     """The settings that are accepted, but have no effect or cannot work. Raises InventoryError like `load`."""
-    _, findings, expansion = _checked(text, source)
-    return [*findings.warnings, *expansion.warnings]
+    return read_text(text, source).warnings
 
 
-def _checked(text: str, source: str) -> tuple[Inventory, Findings, Expansion]:
-    expansion, text = Expansion(text), plain(text)
-    content = parse(text, source)
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """All that one reading of an inventory yields."""
+
+    inventory: Inventory
+    _text: str
+    _findings: Findings
+    _expansion: Expansion | None
+
+    @property
+    def warnings(self) -> list[Mistake]:
+        return [*self._findings.warnings, *(self._expansion.warnings if self._expansion else ())]
+
+    def write_for_nodes(self) -> bytes:
+        """Return the owner's text, with sections in the place of its apps."""
+        text = self._text
+        if self._expansion is not None:
+            apps = apps_of(self.inventory).values()
+            origins = (compose_line(app.name, app.compose) for app in apps)
+            text = "\n".join([_remove_apps(plain(text)).rstrip("\n") + "\n", *(app.sections for app in apps), *origins])
+        return text.encode(errors="surrogateescape")
+
+
+def read_text(text: str, source: str) -> Reading:
+    """Read the inventory once, for callers that need more than its value. Raises InventoryError like `load`."""
+    plain_text = plain(text)
+    content = parse(plain_text, source)
+    expansion = Expansion(content)
     if "apps" in content:
         [expand] = [part.expand for part in parts("inventory", Section) if part.expand]
-        expansion = expand(Table(Findings(source, text, all_keys()), content), content, text)
-        content = parse(expansion.text, source)
-    findings = Findings(source, text, all_keys(), expansion.origins)
-    inventory = _read(Table(findings, content))
+        expansion = expand(Table(Findings(source, plain_text, all_keys()), content), content)
+    findings = Findings(source, plain_text, all_keys(), expansion.origins)
+    inventory = _read(Table(findings, expansion.content), expansion.settings)
     findings.raise_if_any()
-    return replace(inventory, settings=(*inventory.settings, *expansion.settings)), findings, expansion
+    return Reading(inventory, text, findings, expansion if "apps" in content else None)
 
 
-def _read(root: Table) -> Inventory:
+def _remove_apps(text: str) -> str:
+    """All other lines keep their numbers."""
+    pieces = []
+    position = 0
+    for statement in statements(text):
+        if statement.path[:1] == ("apps",):
+            pieces.append(text[position : statement.begin] + "\n" * text.count("\n", statement.begin, statement.end))
+            position = statement.end
+    return "".join(pieces) + text[position:]
+
+
+def _read(root: Table, apps: tuple[object, ...]) -> Inventory:
     name, epoch = _read_cluster(root.section("cluster"))
     network = read_network(root.section("network"))
     node_sections = root.named_sections("nodes", "pi1")
@@ -76,8 +112,8 @@ def _read(root: Table) -> Inventory:
     timing = read_timing(root.section("failover"))
     configuration = Configuration(epoch, voters, floating, timing, tie_breaker)
     system = read_system(root.section("system"))
-    named, settings = tuple(nodes.values()), settings_of(root)
-    inventory = Inventory(name, named, configuration, network.subnet, network.gateway, system, settings)
+    settings = (*settings_of(root), *apps)
+    inventory = Inventory(name, tuple(nodes.values()), configuration, network.subnet, network.gateway, system, settings)
     for part in parts("inventory", Section):
         inventory = part.complete(root, inventory) if part.complete else inventory
     return inventory

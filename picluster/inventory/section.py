@@ -16,7 +16,8 @@ from picluster.inventory.value_reader import Schema, Table
 class Expansion:
     """An inventory whose apps were replaced by the sections that they stand for."""
 
-    text: str
+    content: Mapping[str, Any]
+    """The section of an app's service has only the keys that the owner has added. The rest is typed, in `settings`."""
     origins: Mapping[KeyPath, KeyPath] = field(default_factory=dict)
     """For those sections and some of their keys, the place in the user's file."""
     settings: tuple[object, ...] = ()
@@ -39,5 +40,5 @@ class Section:
     """In place of `read`, for a value that depends on the rest of the inventory, or adds services to it."""
     amend_export: Callable[[Inventory, dict[str, Any]], None] | None = None
     """Changes the JSON of the whole inventory, where its public form differs from the fields of the feature's values."""
-    expand: Callable[[Table, Mapping[str, Any], str], Expansion] | None = None
-    """Replaces `[apps]`, before anything is read. It gets the whole file as a table, parsed, and as text."""
+    expand: Callable[[Table, Mapping[str, Any]], Expansion] | None = None
+    """Replaces `[apps]`, before anything is read. It gets the whole file as a table, and parsed."""

@@ -262,7 +262,9 @@ class Table:
                 found[name] = Table(self.findings, inner, path, f"{key}.*")
         return Table(self.findings, {name: content[name] for name in own if name in content}, (*self.path, key), key), found
 
-    def words(self, key: str, example: str, valid: Callable[[str], bool] = _is_word) -> tuple[str, ...]:
+    def words(
+        self, key: str, example: str, valid: Callable[[str], bool] = _is_word, *, may_be_empty: bool = False
+    ) -> tuple[str, ...]:
         """A list of one or more `valid` texts; empty where it is missing or not valid, which is noted."""
         if key not in self._content:
             self.missing(key, example)
@@ -270,7 +272,7 @@ class Table:
         value = self._take(key, list, fix)
         if value is None:
             return ()
-        if value and all(isinstance(word, str) and valid(word) for word in value):
+        if (value or may_be_empty) and all(isinstance(word, str) and valid(word) for word in value):
             return tuple(value)
         self.add(key, "the list is empty, or contains something other than text in quotes", fix)
         return ()

@@ -12,6 +12,7 @@ from ipaddress import IPv4Address, IPv4Network
 
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.services import Run, Service
+from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.value_reader import Table, quoted
 from picluster.services.name_records import answers_names, is_pihole, with_dnsmasq_file
 
@@ -39,11 +40,11 @@ def proposed_range(inventory: Inventory) -> str:
     return "-".join(str(subnet[subnet.num_addresses * place // 256]) for place in (100, 199))
 
 
-def with_dhcp(inventory: Inventory, sections: Mapping[str, Table]) -> Inventory:
-    servers = [service for service in inventory.services if KEY in sections[service.name]]
+def with_dhcp(inventory: Inventory, specs: Mapping[str, ServiceSpec], sections: Mapping[str, Table]) -> Inventory:
+    servers = [service for service in inventory.services if specs[service.name].dhcp_range is not None]
     for second in servers[1:]:
         sections[second.name].add(KEY, f"{servers[0].name} serves DHCP already", "Delete one of the two")
-    if not servers or (text := sections[servers[0].name].text(KEY, '"192.168.1.100-192.168.1.199"')) is None:
+    if not servers or (text := specs[servers[0].name].dhcp_range) is None:
         return inventory
     server, span = servers[0], range_in(text)
     addresses = {floating.name: floating.address for floating in inventory.configuration.addresses}
@@ -53,7 +54,7 @@ def with_dhcp(inventory: Inventory, sections: Mapping[str, Table]) -> Inventory:
         sections[server.name].add(KEY, *problem)
     if problem or not (span and dns and inventory.subnet and server.name in at):
         return inventory
-    domain = sections[dns.name].text("local_domain", '"lan"') or "lan"
+    domain = specs[dns.name].local_domain or "lan"
     lines = (
         f"listen-address={at[server.name]}",
         f"port={NAMES_PORT}",

@@ -43,9 +43,8 @@ def with_dnsmasq_file(service: Service, name: str, text: str) -> Service:
     return replace(service, container=container, made_files=(*service.made_files, (mount.source, text)))
 
 
-def with_node_names(service: Service, section: Table, nodes: Sequence[Node]) -> Service:
-    """Reads the key `local_domain`. /etc/hosts is left out, since it gives each Pi's own name the address 127.0.1.1."""
-    domain = section.text("local_domain", '"lan"')
+def with_node_names(service: Service, domain: str | None, section: Table, nodes: Sequence[Node]) -> Service:
+    """`domain` is its `local_domain`. /etc/hosts is left out, since it gives each Pi's own name the address 127.0.1.1."""
     if domain is None:
         return service
     if not DOMAIN.fullmatch(domain):

@@ -7,24 +7,30 @@ import ipaddress
 import posixpath
 import re
 import zlib
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
 from typing import Any
 
-from picluster.apps.compose.draft import FIXED_ADDRESS, Keys, Target, Volume
-from picluster.apps.compose.inventory_text import section_text, service_keys
+from picluster.apps.compose.draft import ServiceDraft, Target, Volume
+from picluster.apps.compose.network import add_peers
 from picluster.apps.compose.project import ComposeProject, images_beside, project_beside
 from picluster.apps.compose.site_ports import door_ports
 from picluster.apps.compose.stack import Imported
-from picluster.core.model.containers import is_within
+from picluster.core.model.containers import (
+    Container,
+    Seed,
+    is_within,
+)
 from picluster.errors import InventoryError, PiclusterError
-from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight, compose_line
+from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight
 from picluster.inventory.section import Expansion
+from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.survival import program_of
-from picluster.inventory.toml.positions import KeyPath, statements
+from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.inventory import IMAGE
+from picluster.services.containers.option_reader import read_options
 from picluster.volumes.inventory import is_path
 
 KEEP = "10 s"
@@ -40,7 +46,7 @@ DOCKER_TOOLS = {
 }
 """Programs that are of no use without Docker, and what does their job here."""
 
-Sections = dict[KeyPath, dict[str, Any]]
+Sections = dict[KeyPath, Mapping[str, Any]]
 
 
 @dataclass(slots=True)
@@ -60,8 +66,8 @@ class _Draft:
 class _ContainerAddresses:
     """A container's address follows from its name, so that an edit of one app leaves the others as they are."""
 
-    def __init__(self, text: str) -> None:
-        self._owners = dict.fromkeys(FIXED_ADDRESS.findall(text), "")
+    def __init__(self, taken: Iterable[str]) -> None:
+        self._owners = dict.fromkeys(taken, "")
 
     def __call__(self, service: str) -> str:
         number = zlib.crc32(service.encode())
@@ -70,34 +76,49 @@ class _ContainerAddresses:
         return found
 
 
-def expand_apps(root: Table, content: Mapping[str, Any], text: str) -> Expansion:
-    """`root` reads `content`, the parsed `text`. Raises InventoryError."""
-    addresses, drafts = _ContainerAddresses(text), []
+def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
+    """`root` reads `content`, the parsed inventory. Raises InventoryError."""
+    addresses = _ContainerAddresses(_find_fixed_addresses(content))
+    drafts = []
     for name, table in root.named_sections("apps", "immich").items():
         if draft := _read_app(name, table, content["apps"][name], addresses, content):
             drafts.append(draft)
     root.findings.raise_if_any()
-    written = {(kind, name) for kind, some in content.items() if isinstance(some, dict) for name in some}
+    expanded = {kind: value for kind, value in content.items() if kind != "apps"}
     origins: dict[KeyPath, KeyPath] = {}
     apps: list[AppSource] = []
     for draft in drafts:
-        _meet_neighbours(draft, drafts, root.findings.source)
+        _meet_neighbours(draft, drafts)
         _warn_of_idle_shares(draft)
         data = _place_data(draft)
-        sections = _sections(draft, data, _usual_nodes(draft, content))
-        _open_to_the_door(draft, sections, list(_sites(content)))
-        for path in sections:
-            if path in written or path in origins:
+        sections = _collect_sections(draft, data, _usual_nodes(draft, content))
+        for (kind, name), keys in sections.items():
+            named_sections = expanded.get(kind, {})
+            if isinstance(named_sections, dict) and name not in named_sections:
+                expanded[kind] = named_sections | {name: keys}
+            else:
                 fix = "Delete that section, or rename one of the two"
-                root.findings.add(draft.table.path, f"it needs the name of [{'.'.join(path)}]", fix)
-            origins |= _origins(path, draft)
-        apps.append(app := _app(draft, sections, tuple(data.values())))
-        _warn_of_split_folders(draft, app, apps[:-1])
+                root.findings.add(draft.table.path, f"it needs the name of [{kind}.{name}]", fix)
+            origins |= _origins((kind, name), draft)
+        app = _app(draft, sections, tuple(_build_specs(draft, data, list(_sites(content)))), tuple(data.values()))
+        _warn_of_split_folders(draft, app, apps)
+        apps.append(app)
     root.findings.raise_if_any()
-    origins_told = [compose_line(draft.name, draft.keys["compose"]) for draft in drafts]
-    whole = "\n".join([_without_apps(text).rstrip("\n") + "\n", *(app.sections for app in apps), *origins_told])
     left = (note for draft in drafts for note in draft.imported.left)
-    return Expansion(whole, origins, tuple(apps), (*left, *root.findings.warnings))
+    return Expansion(expanded, origins, tuple(apps), (*left, *root.findings.warnings))
+
+
+def _find_fixed_addresses(content: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the addresses that the inventory itself gives to containers. Their sections are checked later."""
+
+    def list_sections(outer: Mapping[str, Any], kind: str) -> list[Mapping[str, Any]]:
+        sections = outer[kind].values() if isinstance(outer.get(kind), dict) else ()
+        return [section for section in sections if isinstance(section, dict)]
+
+    for outer in (content, *list_sections(content, "apps")):
+        for section in list_sections(outer, "services"):
+            if isinstance(options := section.get("options"), list):
+                yield read_options(Container(""), [str(word) for word in options]).network.address
 
 
 def _read_app(
@@ -178,7 +199,7 @@ def _written_address(address: str, content: Mapping[str, Any]) -> str:
     return next((str(section.get("address")) for section in sections if isinstance(section, dict)), address)
 
 
-def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft], source: str) -> None:
+def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft]) -> None:
     """Gives it the names of the apps in its networks. Those at its address are always on its node; the others are reached
     at their published ports."""
     names: dict[tuple[str, str], str] = {}
@@ -191,15 +212,18 @@ def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft], source: str) -> No
             problem = f"{draft.name} is in its network, but has another address and so cannot reach it by name"
             other.table.warn("address", problem, f'Write address = "{draft.address}", or publish a port as in "8080:8080"')
     if names:
-        draft.imported = draft.project.converted(replace(draft.target, neighbours=names), source)
+        for service in draft.imported.services:
+            add_peers(service, names)
+        notes = tuple(note for note in draft.imported.changed if note not in draft.imported.unreachable_notes)
+        draft.imported = replace(draft.imported, changed=notes)
 
 
 def names_one_of(imported: Imported, hosts: Collection[str]) -> bool:
     """Whether a variable or a command has one of these host names, other than those of its own containers."""
     texts = (
-        str(text)
-        for keys in imported.services
-        for text in (*keys.environment.values(), *keys.passwords.values(), keys.others.get("command", ""))
+        text
+        for service in imported.services
+        for text in (*service.environment.values(), *service.passwords.values(), *service.container.command)
     )
     data = {word for text in texts for word in re.findall(r"[\w.-]+", text)}
     return not data.difference(alias for _, alias in imported.hosts).isdisjoint(hosts)
@@ -222,8 +246,9 @@ def _warn_of_split_folders(draft: _Draft, app: AppSource, earlier: Sequence[AppS
 def _weighed(draft: _Draft, sections: Sections) -> Iterator[tuple[Weight, str]]:
     yield from draft.imported.weighed
     for service in draft.imported.services:
-        program, mounts = program_of(service.image), str(sections["services", service.name].get("volumes"))
-        if service.name not in draft.imported.without_socket or "docker.sock" in mounts:
+        program = program_of(service.image)
+        added_mounts = str(sections["services", service.name].get("volumes"))
+        if service.name not in draft.imported.without_socket or "docker.sock" in added_mounts:
             continue
         if program in DOCKER_TOOLS:
             yield (
@@ -285,56 +310,56 @@ def _usual_nodes(draft: _Draft, content: Mapping[str, Any]) -> list[str]:
     return list(found)[:2] if isinstance(found, list | dict) else []
 
 
-def _seeds(draft: _Draft, service: Keys, data: Mapping[str, DataFolder]) -> dict[str, str]:
-    """For the folders and files beside the Compose file of which it mounts anything. One with the inventory is left out."""
-    mounts, seeds = [mount for other in draft.imported.services for mount in other.volumes], {}
-    for name in dict.fromkeys(re.split("[/:]", mount)[0] for mount in service.volumes):
+def _find_seeds(draft: _Draft, service: ServiceDraft, data: Mapping[str, DataFolder]) -> Iterator[Seed]:
+    """Yield a seed for each folder or file beside the Compose file that it mounts, unless that has the inventory."""
+    written = {mount.volume for other in draft.imported.services for mount in other.mounts if not mount.read_only}
+    for name in dict.fromkeys(mount.volume for mount in service.mounts):
         is_beside = name in data and data[name].origin.startswith(".") and data[name].path
         if source := is_beside and draft.project.seen_from(draft.table.findings.source, data[name].origin):
-            is_written = any(re.split("[/:]", mount)[0] == name and not mount.endswith(":ro") for mount in mounts)
-            seeds[f"{data[name].volume}/{data[name].path}"] = source if is_written else f"{source}:ro"
-    return seeds
+            yield Seed(data[name].volume, data[name].path, source, read_only=name not in written)
 
 
-def _sections(draft: _Draft, data: Mapping[str, DataFolder], usual_nodes: list[str]) -> Sections:
-    keys, sections = draft.keys, Sections()
-    own = keys.get("volume", draft.name)
-    if address := address_keys(keys):
+def _collect_sections(draft: _Draft, data: Mapping[str, DataFolder], usual_nodes: list[str]) -> Sections:
+    """Sort the owner's keys of the app into the sections of its address, its volume and its services."""
+    sections = Sections()
+    if address := address_keys(draft.keys):
         sections["addresses", draft.name] = address
-    if any(folder.volume == own for folder in data.values()):
-        sections["volumes", own] = {"keep": KEEP} | {key: keys[key] for key in VOLUME_KEYS if key in keys}
-        sections["volumes", own].setdefault("nodes", usual_nodes)
-    changes, is_rehearsed = _read_changes(draft), draft.table.flag("rehearse", default=True)
-    for name, service in zip(draft.imported.names, draft.imported.services, strict=True):
-        found = {**service_keys(_in_folders(service, data), draft.address), "app": draft.name}
-        found |= {"seeds": seeds} if (seeds := _seeds(draft, service, data)) else {}
-        found |= {"priority": draft.table.whole("priority", 0, 100, 0)} if "priority" in keys else {}
-        found |= {"held": True} if "from" in keys else {}
-        found |= {} if is_rehearsed else {"rehearse": False}
-        for key, value in changes.get(name, {}).items():
-            before = found.get(key)
-            if isinstance(before, list) and isinstance(value, list) and key in ("options", "volumes", "after"):
-                found[key] = [*before, *value]
-            else:
-                found[key] = (
-                    before | value if isinstance(before, dict) and isinstance(value, dict) and key != "check" else value
-                )
-        if found.get("oneshot") and "restart" not in changes.get(name, {}):
-            found.pop("restart", None)
-        sections["services", service.name] = found
+    volume = draft.keys.get("volume", draft.name)
+    if any(folder.volume == volume for folder in data.values()):
+        volume_keys = {key: draft.keys[key] for key in VOLUME_KEYS if key in draft.keys}
+        sections["volumes", volume] = {"keep": KEEP, "nodes": usual_nodes} | volume_keys
+    changes = _read_changes(draft)
+    for part, service in zip(draft.imported.names, draft.imported.services, strict=True):
+        sections["services", service.name] = changes.get(part, {})
     return sections
 
 
-def _open_to_the_door(draft: _Draft, sections: Sections, sites: Sequence[tuple[str, int]]) -> None:
+def _build_specs(draft: _Draft, data: Mapping[str, DataFolder], sites: Sequence[tuple[str, int]]) -> Iterator[ServiceSpec]:
+    for part, service in zip(draft.imported.names, draft.imported.services, strict=True):
+        mounts = (
+            mount.moved_to(data[mount.volume].volume, data[mount.volume].path) if mount.volume in data else mount
+            for mount in service.mounts
+        )
+        yield replace(
+            service.build_spec(draft.address),
+            app=draft.name,
+            mounts=tuple(mounts),
+            seeds=tuple(_find_seeds(draft, service, data)),
+            door_ports=_find_door_ports(draft, part, service, sites) if draft.target.own_ports else (),
+            priority=draft.table.whole("priority", 0, 100, 0) if "priority" in draft.keys else None,
+            is_held="from" in draft.keys,
+            is_rehearsed=None if draft.table.flag("rehearse", default=True) else False,
+        )
+
+
+def _find_door_ports(draft: _Draft, part: str, service: ServiceDraft, sites: Sequence[tuple[str, int]]) -> tuple[int, ...]:
     """A site names a container; or the app, if that has only one, or one with its name."""
     services = draft.imported.services
-    published = {port for keys in services for port in keys.published.values()}
-    for part, keys in zip(draft.imported.names, services, strict=True):
-        wanted = [port for service, port in sites if service == f"{draft.name}/{part}" or service == keys.name != draft.name]
-        is_meant = len(services) == 1 or keys.name == draft.name
-        wanted += [port for service, port in sites if service == draft.name and is_meant and port not in published]
-        if (ports := [str(port) for port in door_ports(keys, wanted)]) and draft.target.own_ports:
-            sections["services", keys.name]["door_ports"] = ports
+    wanted = [port for name, port in sites if name == f"{draft.name}/{part}" or name == service.name != draft.name]
+    if len(services) == 1 or service.name == draft.name:
+        published = {port for other in services for port in other.published.values()}
+        wanted += [port for name, port in sites if name == draft.name and port not in published]
+    return tuple(door_ports(service, wanted))
 
 
 def _read_changes(draft: _Draft) -> Mapping[str, Mapping[str, Any]]:
@@ -349,15 +374,6 @@ def _read_changes(draft: _Draft) -> Mapping[str, Mapping[str, Any]]:
     return changes
 
 
-def _in_folders(service: Keys, data: Mapping[str, DataFolder]) -> Keys:
-    def placed(mount: str) -> str:
-        source, _, rest = mount.partition(":")
-        name, _, inner = source.partition("/")
-        return f"{'/'.join(filter(None, (data[name].volume, data[name].path, inner)))}:{rest}" if name in data else mount
-
-    return replace(service, volumes=[placed(mount) for mount in service.volumes])
-
-
 def _origins(path: KeyPath, draft: _Draft) -> dict[KeyPath, KeyPath]:
     """Where mistakes in a section that nobody wrote are shown."""
     app = draft.table.path
@@ -367,14 +383,14 @@ def _origins(path: KeyPath, draft: _Draft) -> dict[KeyPath, KeyPath]:
     return {path: app, (*path, "candidates"): (*app, "nodes")}
 
 
-def _app(draft: _Draft, sections: Sections, data: tuple[DataFolder, ...]) -> AppSource:
+def _app(draft: _Draft, sections: Sections, specs: tuple[ServiceSpec, ...], data: tuple[DataFolder, ...]) -> AppSource:
     imported, project = draft.imported, draft.project
     return AppSource(
         draft.name,
         imported.project,
         str(project.folder),
         tuple(project.files.used),
-        "\n".join(section_text(path, keys) for path, keys in sections.items()),
+        specs,
         data,
         imported.changed,
         imported.files,
@@ -383,23 +399,11 @@ def _app(draft: _Draft, sections: Sections, data: tuple[DataFolder, ...]) -> App
         next((path[1] for path in sections if path[0] == "volumes"), ""),
         draft.target.main,
         max(_weighed(draft, sections), key=lambda note: note[0], default=None),
-        dict(zip(imported.names, (keys.name for keys in imported.services), strict=True)),
+        dict(zip(imported.names, (spec.name for spec in specs), strict=True)),
         draft.keys.get("from", ""),
         tuple(draft.keys.get("without", ())),
         tuple(project.names),
         tuple(imported.hosts),
+        posixpath.normpath(draft.keys["compose"]),
+        {path: keys for path, keys in sections.items() if path[0] != "services"},
     )
-
-
-def _without_apps(text: str) -> str:
-    """All other lines keep their numbers."""
-
-    def pieces() -> Iterator[str]:
-        at = 0
-        for statement in statements(text):
-            if statement.path[:1] == ("apps",):
-                yield text[at : statement.begin] + "\n" * text.count("\n", statement.begin, statement.end)
-                at = statement.end
-        yield text[at:]
-
-    return "".join(pieces())

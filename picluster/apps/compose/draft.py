@@ -1,25 +1,35 @@
-"""What an import has found so far: the keys of each service, and the volumes, files and secrets that they share."""
+"""What an import has found so far: each service, and the volumes, files and secrets that they share."""
 
 from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field
-from ipaddress import IPv4Address
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from ipaddress import IPv4Address, IPv4Network
 from itertools import chain, count
 from typing import Protocol
 
 from picluster.apps.compose.section import Notes
 from picluster.core.model import containers
+from picluster.core.model.containers import (
+    Container,
+    Host,
+    Network,
+    Port,
+    Spelling,
+)
+from picluster.core.model.services import STOP_S, Check, Service
+from picluster.errors import Mistake
 from picluster.inventory.apps import LONGEST_NAME, part_name
+from picluster.inventory.service_spec import START_S, MountSpec, ServiceSpec
 from picluster.inventory.toml.positions import KeyPath
+from picluster.services.containers.name_server import CONTAINERS
 
-Value = str | bool | int | list[str] | Mapping[str, str | int | list[str]]
 FIRST_CONTAINER = IPv4Address("10.88.128.1")
 """In the middle of Podman's default network, 10.88.0.0/16. Containers without a fixed address get the lowest ones."""
 FIXED_ADDRESS = re.compile(r"--ip=(10\.88\.\d{1,3}\.\d{1,3})\b")
-"""In the text of an inventory."""
 
 
 class Files(Protocol):
@@ -113,31 +123,96 @@ class Shared:
 
 
 @dataclass(slots=True)
-class Keys:
-    """Of one `[services.NAME]`."""
+class ServiceDraft:
+    """One service while it is translated. Most fields become those of its `ServiceSpec`."""
 
     name: str
-    image: str = ""
-    host_network: bool = False
-    ports: list[str] = field(default_factory=list)
+    container: Container = field(default_factory=lambda: Container(""))
+    ports: list[Port] = field(default_factory=list)
+    has_ports_at_address: bool = False
     published: dict[tuple[int, str], int] = field(default_factory=dict)
     """Ports of the node, by port in the container and protocol."""
-    volumes: list[str] = field(default_factory=list)
+    mounts: list[MountSpec] = field(default_factory=list)
     devices: list[str] = field(default_factory=list)
     environment: dict[str, str] = field(default_factory=dict)
     passwords: dict[str, str] = field(default_factory=dict, repr=False)
     """The variables that are kept among the secrets."""
     files: dict[str, str] = field(default_factory=dict)
     secrets: dict[str, str] = field(default_factory=dict)
-    options: list[str] = field(default_factory=list)
     shares: list[str] = field(default_factory=list)
     packages: list[str] = field(default_factory=list)
+    networks: frozenset[str] = frozenset()
+    """Docker's names of the networks in which it knows the other containers."""
+    peers: dict[str, str] = field(default_factory=dict)
+    """The addresses of these containers, by host name."""
+    after: tuple[str, ...] = ()
+    check: Check | None = None
+    restart: str = ""
+    memory_mb: int = 0
+    start_s: int = START_S
+    stop_s: int = STOP_S
+    spelling: Spelling = field(default_factory=Spelling)
     writable_files: list[tuple[KeyPath, str, str]] = field(default_factory=list)
     """Mounts that may be settings or data: where each is written, its source and its target."""
-    others: dict[str, Value] = field(default_factory=dict)
-    """`command`, `after`, `check`, and numbers."""
     plain_command: list[str] = field(default_factory=list, repr=False)
     """The entry point and the command, before passwords are taken out of them."""
+
+    @property
+    def image(self) -> str:
+        return self.container.image
+
+    @property
+    def host_network(self) -> bool:
+        return self.container.host_network
+
+    @property
+    def oneshot(self) -> bool:
+        return self.container.oneshot
+
+    @property
+    def network(self) -> Network:
+        return self.container.network
+
+    @network.setter
+    def network(self, network: Network) -> None:
+        self.container = replace(self.container, network=network)
+
+    @property
+    def volumes(self) -> list[str]:
+        return [str(mount) for mount in self.mounts]
+
+    @property
+    def others(self) -> list[str]:
+        return ["oneshot"] if self.oneshot else []
+
+    def build_spec(self, address: str) -> ServiceSpec:
+        """`address` is the name of the floating address that the service follows."""
+        hosts = (*self.network.hosts, *(Host(*peer) for peer in self.peers.items()))
+        container = replace(
+            self.container,
+            environment=tuple(self.environment.items()),
+            shares=tuple(self.shares),
+            network=replace(self.network, hosts=hosts),
+            spelling=replace(self.spelling, extra_hosts=len(self.network.hosts)),
+        )
+        return ServiceSpec(
+            self.name,
+            address=address,
+            container=container,
+            ports=tuple(self.ports),
+            has_ports_at_address=self.has_ports_at_address,
+            mounts=tuple(self.mounts),
+            packages=tuple(self.packages),
+            devices=tuple(dict.fromkeys(self.devices)),
+            files=tuple(self.files.items()),
+            secrets=tuple(self.secrets.items()),
+            after=self.after,
+            check=self.check,
+            memory_mb=self.memory_mb,
+            start_s=self.start_s,
+            stop_s=self.stop_s,
+            restart=self.restart,
+        )
 
 
 class Stack:
@@ -161,6 +236,8 @@ class Stack:
         """Those that lead nowhere."""
         self.networks: set[str] = set()
         """Docker's names of the networks that other compose files may use too."""
+        self.unreachable_notes: list[Mistake] = []
+        """The notes that hold only while no other file uses these networks."""
         self.joined: dict[str, str] = {}
         """For services in the network of another one, the name of that one in the compose file."""
         self.replaced: dict[str, str] = {}
@@ -216,6 +293,15 @@ class Stack:
             if self.files.is_executable(path):
                 self.executables[copy] = 0o700 if self.files.is_private(path) else 0o755
         return copy
+
+
+def choose_first_address(services: Iterable[Service]) -> IPv4Address:
+    """Return the address for the next imported container. Apps have a range of their own."""
+    taken = []
+    for container in (service.container for service in services if service.container and not service.app):
+        with suppress(ValueError):  # it has no fixed address
+            taken.append(IPv4Address(container.network.address))
+    return max((address + 1 for address in taken if address in IPv4Network(CONTAINERS)), default=FIRST_CONTAINER)
 
 
 def project_name(name: str) -> str:

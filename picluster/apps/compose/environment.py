@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from itertools import pairwise
 
-from picluster.apps.compose.draft import Keys, Stack
+from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.section import HOME_FOLDERS, Section
 from picluster.apps.compose.variables import parse_environment_file, parse_raw_file
-from picluster.core.model.containers import place_of
+from picluster.core.model.containers import (
+    place_of,
+)
 from picluster.services.containers.inventory import VARIABLE
 
 PRIVATE = re.compile(
@@ -55,7 +58,7 @@ def has_secret(text: str, variables: Mapping[str, str]) -> bool:
     return bool(LOGIN.search(text)) or any(value in text for value in secrets)
 
 
-def read_environment(section: Section, keys: Keys, stack: Stack) -> None:
+def read_environment(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Of the files first, since `environment` has the last word."""
     found: dict[str, str | None] = {}
     for item in section.items("env_file"):
@@ -69,7 +72,7 @@ def read_environment(section: Section, keys: Keys, stack: Stack) -> None:
                 section.at("env_file"), f"there is no file {path}", f"Put it beside {stack.notes.document.source}"
             )
     found |= section.pairs("environment")
-    _sort(section, keys, stack, found)
+    _sort(section, draft, stack, found)
 
 
 def _read_file(
@@ -94,7 +97,7 @@ def _read_file(
     }
 
 
-def _sort(section: Section, keys: Keys, stack: Stack, found: Mapping[str, str | None]) -> None:
+def _sort(section: Section, draft: ServiceDraft, stack: Stack, found: Mapping[str, str | None]) -> None:
     secrets: dict[str, str] = {}
     for name, given in found.items():
         path = (*section.at("environment"), name)
@@ -107,21 +110,21 @@ def _sort(section: Section, keys: Keys, stack: Stack, found: Mapping[str, str | 
         elif set(value) & set("\r\0"):
             stack.notes.mistake(path, "its value has control characters", "Put it into a file, if the program can read one")
         elif not (is_secret(name, value) or (stack.target.is_app and has_secret(value, stack.notes.variables))):
-            keys.environment[name] = with_new_addresses(value, stack.replaced)
+            draft.environment[name] = with_new_addresses(value, stack.replaced)
         elif "\n" in value.removesuffix("\n"):
             stack.notes.mistake(path, "this secret has several lines", "Put it into a file, if the program can read one")
         else:
             secrets[name] = value.removesuffix("\n")
             if secrets[name] != value:
                 stack.notes.change(path, "this secret loses the line end after it", "Write >- for a value without one")
-    keys.passwords = secrets
+    draft.passwords = secrets
     if secrets:
-        file = f"{keys.name}.env"
+        file = f"{draft.name}.env"
         stack.private[file] = "".join(
             f"{name}={with_new_addresses(value, stack.replaced)}\n" for name, value in secrets.items()
         )
-        keys.secrets[f"/run/secrets/{file}"] = file
-        keys.options.append(f"--env-file={place_of(keys.name, f'/run/secrets/{file}')}")
+        draft.secrets[f"/run/secrets/{file}"] = file
+        draft.container = replace(draft.container, environment_files=(place_of(draft.name, f"/run/secrets/{file}"),))
 
 
 def with_new_addresses(value: str, replaced: Mapping[str, str]) -> str:

@@ -7,14 +7,15 @@ from __future__ import annotations
 import math
 import re
 import shlex
-from collections.abc import Mapping
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 from picluster.apps.compose.amounts import seconds
 from picluster.apps.compose.differences import Difference
-from picluster.apps.compose.draft import Keys, Stack
+from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.environment import has_password, has_secret
 from picluster.apps.compose.section import Section
+from picluster.core.model.services import Check, CheckKind
 from picluster.services.containers.image_facts import facts_in
 from picluster.services.containers.inventory import IMAGE_CHECK, is_argument
 
@@ -46,17 +47,18 @@ BY_SOCKET = re.compile(r"^(?!.*\s(?:-h|--host)).*\b(?:pg_isready|(?:mysql|mariad
 READY = "/run/secrets/picluster-ready"
 
 
-def read_health_check(name: str, section: Section, keys: Keys, stack: Stack) -> None:
+def read_health_check(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
     inner = section.section("healthcheck")
     inner.skip("start_interval")
     test, disabled = inner.texts("test"), inner.flag("disable")
-    of_image = facts_in(stack.target.images, keys.image).health
+    of_image = facts_in(stack.target.images, draft.image).health
     *times, retries = (inner.text(key) or (of_image or {}).get(key, "") for key in TIMES)
     every_s, timeout_s, start_s = map(seconds, times)
     failures = int(retries) if retries.isdecimal() and len(retries) < 4 else DEFAULT_RETRIES
     every = min(3_600, max(5, round(every_s or DEFAULT_S)))
-    timing = {"every_s": every, "timeout_s": min(60, max(1, round(timeout_s or DEFAULT_S)))}
-    timing["failures"] = min(100, max(1, failures))
+    inner_check = Check(
+        CheckKind.COMMAND, (), every, min(60, max(1, round(timeout_s or DEFAULT_S))), min(100, max(1, failures))
+    )
     if name in stack.oneshots:
         return
     if disabled or test[:1] == ("NONE",):
@@ -65,44 +67,45 @@ def read_health_check(name: str, section: Section, keys: Keys, stack: Stack) -> 
     elif test:
         command = [*test[1:]] if test[0] == "CMD" else ["/bin/sh", "-c", " ".join(test[test[0] == "CMD-SHELL" :])]
         if name in stack.awaited:
-            keys.others["ready"] = _without_password(command, inner, keys, stack)
-        found: Mapping[str, str | int | list[str]] | None = _asked(command if test[0] == "CMD" else _words(command[2]), keys)
+            draft.container = replace(draft.container, ready=_without_password(command, inner, draft, stack))
         if stack.target.is_app:
-            found = {"inside": _without_password(command, inner, keys, stack)}
-        if found:
-            keys.others["check"] = {**found, **timing}
+            draft.container = replace(draft.container, health=_without_password(command, inner, draft, stack))
+            draft.check = inner_check
+        elif outer_check := _asked(command if test[0] == "CMD" else _words(command[2]), draft):
+            draft.check = replace(inner_check, kind=outer_check.kind, target=outer_check.target)
         else:
             problem = "this check runs only until it first passes" if name in stack.awaited else "this check does not run"
             fix = "picluster notices when the container ends. For more, add check = { inside = […] } with this command"
             inner.notes.change(inner.at("test"), problem, fix)
     else:
         if name in stack.awaited:
-            keys.others["ready"] = [*IMAGE_CHECK]
+            draft.container = replace(draft.container, ready=IMAGE_CHECK)
         if stack.target.is_app and (name in stack.awaited or inner.keys or of_image is not None):  # such as `disable: false`
-            keys.others["check"] = {"inside": [*IMAGE_CHECK], **timing}
-    if keys.ports or "ready" in keys.others or "check" in keys.others:
-        keys.others["start_s"] = min(LONGEST_START_S, max(START_S, math.ceil(start_s or 0) + every * failures))
-    if "ready" in keys.others:
-        _note_waiting(section, " ".join(test), keys, stack)
+            draft.container = replace(draft.container, health=IMAGE_CHECK)
+            draft.check = inner_check
+    if draft.ports or draft.container.ready or draft.check:
+        draft.start_s = min(LONGEST_START_S, max(START_S, math.ceil(start_s or 0) + every * failures))
+    if draft.container.ready:
+        _note_waiting(section, " ".join(test), draft, stack)
 
 
-def _note_waiting(section: Section, test: str, keys: Keys, stack: Stack) -> None:
+def _note_waiting(section: Section, test: str, draft: ServiceDraft, stack: Stack) -> None:
     if stack.target.is_app and BY_SOCKET.search(test):
         section.notes.differ(section.at("healthcheck"), Difference.EARLY_CHECKS)
     elif not stack.target.is_app:
-        problem = f"it is restarted if its health check has not passed {keys.others['start_s']} s after its start"
+        problem = f"it is restarted if its health check has not passed {draft.start_s} s after its start"
         section.notes.change(section.path, problem, "If it needs longer, raise its start_s in the inventory")
 
 
-def _without_password(command: list[str], inner: Section, keys: Keys, stack: Stack) -> list[str]:
+def _without_password(command: list[str], inner: Section, draft: ServiceDraft, stack: Stack) -> tuple[str, ...]:
     """A command with a password becomes a script among the secrets."""
     if not command or not all(map(is_argument, command)):
         inner.notes.mistake(inner.at("test"), "it is empty, or has control characters", "Write a script, and mount that")
-    elif has_password(command) or has_secret(" ".join(command), {**stack.notes.variables, **keys.passwords}):
-        keys.secrets[READY] = f"{keys.name}-ready.sh"
-        stack.private[keys.secrets[READY]] = f"exec {shlex.join(command)}\n"
-        return ["/bin/sh", READY]
-    return command
+    elif has_password(command) or has_secret(" ".join(command), {**stack.notes.variables, **draft.passwords}):
+        draft.secrets[READY] = f"{draft.name}-ready.sh"
+        stack.private[draft.secrets[READY]] = f"exec {shlex.join(command)}\n"
+        return ("/bin/sh", READY)
+    return tuple(command)
 
 
 def _words(line: str) -> list[str]:
@@ -114,11 +117,11 @@ def _words(line: str) -> list[str]:
         return []
 
 
-def _asked(words: list[str], keys: Keys) -> dict[str, str | int] | None:
+def _asked(words: list[str], draft: ServiceDraft) -> Check | None:
     """The check that asks the same from the node."""
     program = words[0].rpartition("/")[2] if words else ""
     if program in ("nc", "ncat", "netcat") and len(words) > 2 and words[-2] in HERE and words[-1].isdecimal():
-        return _port(int(words[-1]), keys)
+        return _port(int(words[-1]), draft)
     if program not in ("curl", "wget"):
         return None
     if not all(PLAIN_OPTIONS[program].fullmatch(word) for word in words if word.startswith("-")):
@@ -136,12 +139,12 @@ def _asked(words: list[str], keys: Keys) -> dict[str, str | int] | None:
         return None
     plain = program == "curl" and not any(FAILS.fullmatch(word) for word in words[1:])
     if plain:
-        return _port(port, keys)
-    number = keys.published.get((port, "tcp"))
+        return _port(port, draft)
+    number = draft.published.get((port, "tcp"))
     rest = f"{parts.path or '/'}{f'?{parts.query}' if parts.query else ''}"
-    return None if number is None else {"http": f"{parts.scheme}://127.0.0.1:{number}{rest}"}
+    return None if number is None else Check(CheckKind.HTTP, (f"{parts.scheme}://127.0.0.1:{number}{rest}",))
 
 
-def _port(inside: int, keys: Keys) -> dict[str, str | int] | None:
-    number = keys.published.get((inside, "tcp"))
-    return None if number is None else {"tcp": number}
+def _port(inside: int, draft: ServiceDraft) -> Check | None:
+    number = draft.published.get((inside, "tcp"))
+    return None if number is None else Check(CheckKind.TCP, (str(number),))

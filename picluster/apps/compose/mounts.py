@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import posixpath
 import re
+from dataclasses import replace
 
 from picluster.apps.compose.amounts import file_mode
 from picluster.apps.compose.differences import Difference
-from picluster.apps.compose.draft import Keys, Stack, joined
+from picluster.apps.compose.draft import ServiceDraft, Stack, joined
 from picluster.apps.compose.section import Section
-from picluster.core.model.containers import is_within
+from picluster.core.model.containers import (
+    Tmpfs,
+    UnmanagedMount,
+    is_within,
+)
 from picluster.inventory.apps import Weight
+from picluster.inventory.service_spec import MountSpec
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import quoted
 from picluster.services.containers.limits import megabytes
@@ -59,18 +65,18 @@ SHARE = "If services of another compose file use it too, give them the same volu
 PROPAGATION = ("shared", "slave", "private", "rshared", "rslave", "rprivate")
 
 
-def read_mounts(section: Section, keys: Keys, stack: Stack) -> None:
-    _read_each(section, keys, stack)
-    has_data = any(not mount.startswith("/") and not mount.endswith(":ro") for mount in keys.volumes)
-    for path, source, target in keys.writable_files:
+def read_mounts(section: Section, draft: ServiceDraft, stack: Stack) -> None:
+    _read_each(section, draft, stack)
+    has_data = any(mount.volume and not mount.read_only for mount in draft.mounts)
+    for path, source, target in draft.writable_files:
         if has_data and stack.target.is_app and source[0] not in "/~" and not NEVER_WRITTEN.fullmatch(source):
-            _data(keys, stack, path, (source, target, False))
+            _data(draft, stack, path, (source, target, False))
         else:
-            _file(keys, stack, source, target)
+            _file(draft, stack, source, target)
             stack.notes.differ(path, Difference.READ_ONLY_FILES)
 
 
-def _read_each(section: Section, keys: Keys, stack: Stack) -> None:
+def _read_each(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     for number, item in enumerate(section.items("volumes")):
         path = (*section.at("volumes"), str(number))
         if len(stack.volumes) > MOST_VOLUMES:
@@ -80,9 +86,9 @@ def _read_each(section: Section, keys: Keys, stack: Stack) -> None:
             source, target, how = _parts(item)
             if item.startswith(":"):
                 stack.notes.mistake(path, "there is nothing before the colon", 'Write "./config:/config"')
-            _mount(keys, stack, path, (source, target, how))
+            _mount(draft, stack, path, (source, target, how))
         else:
-            _read_long(item, keys, stack, path)
+            _read_long(item, draft, stack, path)
 
 
 def _parts(text: str) -> tuple[str, str, tuple[str, ...]]:
@@ -91,15 +97,15 @@ def _parts(text: str) -> tuple[str, str, tuple[str, ...]]:
     return (source, target, tuple(how.split(",")) if how else ()) if colon else ("", source, ())
 
 
-def _read_long(item: Section, keys: Keys, stack: Stack, path: KeyPath) -> None:
+def _read_long(item: Section, draft: ServiceDraft, stack: Stack, path: KeyPath) -> None:
     kind, source, target = item.text("type") or "volume", item.text("source") or "", item.text("target") or ""
     read_only = item.flag("read_only")
     item.skip("consistency")
     if kind == "tmpfs":
         inner = item.section("tmpfs")
         size, mode = megabytes(inner.text("size") or ""), file_mode(inner.text("mode") or "")
-        settings = ",".join(filter(None, (f"size={size}m" if size else "", "" if mode is None else f"mode={mode:o}")))
-        keys.options.append(f"--tmpfs={target}:{settings}".removesuffix(":"))
+        flags = filter(None, (f"size={size}m" if size else "", "" if mode is None else f"mode={mode:o}"))
+        draft.container = replace(draft.container, tmpfs=(*draft.container.tmpfs, Tmpfs(target, tuple(flags))))
     elif kind in ("bind", "volume"):
         bind = item.section("bind")
         bind.skip("create_host_path", "selinux", "recursive")
@@ -109,13 +115,15 @@ def _read_long(item: Section, keys: Keys, stack: Stack, path: KeyPath) -> None:
         volume = item.section("volume")
         volume.skip("labels")
         how = filter(None, ("ro" if read_only else "", "nocopy" if volume.flag("nocopy") else "", spread))
-        _mount(keys, stack, path, (source, target, tuple(how)), volume.text("subpath") or "")
+        _mount(draft, stack, path, (source, target, tuple(how)), volume.text("subpath") or "")
     else:
         item.skip("image", "npipe", "cluster")
         stack.notes.leave(path, f"picluster has no mounts of the type {kind}", "Use a volume", Weight.DOUBTFUL)
 
 
-def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple[str, ...]], subpath: str = "") -> None:
+def _mount(
+    draft: ServiceDraft, stack: Stack, path: KeyPath, words: tuple[str, str, tuple[str, ...]], subpath: str = ""
+) -> None:
     """`subpath` is a folder within a named volume."""
     source, target, how = words
     target = posixpath.normpath(target) if target.startswith("/") else target
@@ -126,33 +134,35 @@ def _mount(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, tuple
         stack.notes.leave(path, f"picluster does not know {quoted(unknown[0])}", "Look whether the service works without")
     if "nocopy" in how and "ro" not in how:
         stack.notes.change(path, "an empty volume gets the image's files in spite of nocopy", "Put a file into it first")
-    read_only = ":ro" if "ro" in how else ""
+    read_only = "ro" in how
     if source.startswith("/"):
-        _absolute(keys, stack, path, (posixpath.normpath(f"/{source.lstrip('/')}"), target, read_only, how))
+        _absolute(draft, stack, path, (posixpath.normpath(f"/{source.lstrip('/')}"), target, read_only, how))
     elif source.startswith((".", "~")):
-        _relative(keys, stack, path, (posixpath.normpath(source), target, bool(read_only)))
+        _relative(draft, stack, path, (posixpath.normpath(source), target, read_only))
     elif not is_path(f"/{subpath}"):
         stack.notes.mistake(
             path, f"{quoted(subpath)} is not a folder in a volume", "Write it without .. and special characters"
         )
     elif source in stack.declared and (stack.declared[source].share or _is_share(stack.declared[source].path, stack)):
-        if (helper := MOUNT_HELPERS.get(stack.declared[source].share)) and helper not in keys.packages:
-            keys.packages.append(helper)
-        _share(keys, posixpath.normpath(f"{stack.declared[source].path}/{subpath}"), f"{target}{read_only}")
+        if (helper := MOUNT_HELPERS.get(stack.declared[source].share)) and helper not in draft.packages:
+            draft.packages.append(helper)
+        _share(draft, MountSpec("", posixpath.normpath(f"{stack.declared[source].path}/{subpath}"), target, read_only))
+    elif source in stack.declared and SYSTEM.fullmatch(stack.declared[source].path):
+        _warn_of_node_folder(stack, path, stack.declared[source].path, read_only=read_only)
+        draft.mounts.append(MountSpec("", posixpath.normpath(f"{stack.declared[source].path}/{subpath}"), target, read_only))
     else:
-        if source in stack.declared and SYSTEM.fullmatch(stack.declared[source].path):
-            _warn_of_node_folder(stack, path, stack.declared[source].path, read_only=bool(read_only))
-        keys.volumes.append(f"{posixpath.normpath(f'{_named(stack, source, target, path)}/{subpath}')}:{target}{read_only}")
+        folder = posixpath.normpath(f"/{subpath}").lstrip("/")
+        draft.mounts.append(MountSpec(_named(stack, source, target, path), folder, target, read_only))
 
 
 def _is_share(path: str, stack: Stack) -> bool:
     return any(is_within(path, share) for share in stack.target.shares)
 
 
-def _share(keys: Keys, source: str, target: str) -> None:
-    keys.volumes.append(f"{source}:{target}")
-    if source not in keys.shares:
-        keys.shares.append(source)
+def _share(draft: ServiceDraft, mount: MountSpec) -> None:
+    draft.mounts.append(mount)
+    if mount.path not in draft.shares:
+        draft.shares.append(mount.path)
 
 
 def _named(stack: Stack, source: str, target: str, path: KeyPath) -> str:
@@ -162,8 +172,6 @@ def _named(stack: Stack, source: str, target: str, path: KeyPath) -> str:
     elif source and source not in stack.declared:
         stack.notes.mistake(path, f"the file has no volume {quoted(source)}", f"Add it below volumes:, or write ./{source}")
     declared = stack.declared.get(source)
-    if declared is not None and SYSTEM.fullmatch(declared.path):
-        return declared.path
     if declared is not None and declared.path:
         return stack.volume(declared.path, source, declared.path, folder=source)
     if declared is None:
@@ -177,7 +185,7 @@ def _looks_like_file(source: str, target: str) -> bool:
     return any(FILE.fullmatch(name) and not name.endswith("/.config") for name in (f"/{source}", target))
 
 
-def _relative(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bool]) -> None:
+def _relative(draft: ServiceDraft, stack: Stack, path: KeyPath, words: tuple[str, str, bool]) -> None:
     """A directory beside the compose file becomes a volume, and a file of settings one that `up` brings."""
     source, target, read_only = words
     is_file = stack.files.is_file(source)
@@ -185,21 +193,21 @@ def _relative(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bo
     is_binary = bool(is_file) and stack.files.text(source) is None
     is_near = stack.target.is_app and source[0] not in "/~"
     if is_folder or (is_near and (is_binary or (WRITTEN.fullmatch(source) and not read_only))):
-        _data(keys, stack, path, words)
+        _data(draft, stack, path, words)
     elif is_file is None:
-        keys.files[target] = stack.beside_inventory(source)
-        fix = f"Put the file at {keys.files[target]} beside the inventory. If it is a folder, create it first"
+        draft.files[target] = stack.beside_inventory(source)
+        fix = f"Put the file at {draft.files[target]} beside the inventory. If it is a folder, create it first"
         stack.notes.leave(path, f"there is no {source}", fix, Weight.DOUBTFUL)
     elif is_binary:
         weight = Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
         stack.notes.leave(path, f"{source} is not text, or too long", "Put it into a directory, and mount that", weight)
     elif read_only:
-        _file(keys, stack, source, target)
+        _file(draft, stack, source, target)
     else:
-        keys.writable_files.append((path, source, target))
+        draft.writable_files.append((path, source, target))
 
 
-def _data(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bool]) -> None:
+def _data(draft: ServiceDraft, stack: Stack, path: KeyPath, words: tuple[str, str, bool]) -> None:
     source, target, read_only = words
     if source.startswith(("../", "~")):
         stack.notes.change(path, f"{source} becomes a volume of these services alone", SHARE)
@@ -207,44 +215,46 @@ def _data(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, bool])
     origin = source if source.startswith((".", "~")) else f"./{source}"
     if not is_path(f"/{words_of}") and stack.target.is_app:
         stack.notes.mistake(path, f"{quoted(source)} is not a path for Podman", "Use one without special characters")
-    keys.volumes.append(f"{stack.volume(origin, words_of)}:{target}{':ro' if read_only else ''}")
+    draft.mounts.append(MountSpec(stack.volume(origin, words_of), "", target, read_only))
 
 
-def _file(keys: Keys, stack: Stack, source: str, target: str) -> None:
+def _file(draft: ServiceDraft, stack: Stack, source: str, target: str) -> None:
     if stack.files.is_private(source) and not stack.files.is_executable(source):
-        keys.secrets[target] = joined(stack.target.name, source)
-        stack.private[keys.secrets[target]] = stack.files.text(source) or ""
+        draft.secrets[target] = joined(stack.target.name, source)
+        stack.private[draft.secrets[target]] = stack.files.text(source) or ""
     else:
-        keys.files[target] = stack.beside_inventory(source)
+        draft.files[target] = stack.beside_inventory(source)
 
 
-def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, str, tuple[str, ...]]) -> None:
+def _absolute(draft: ServiceDraft, stack: Stack, path: KeyPath, words: tuple[str, str, bool, tuple[str, ...]]) -> None:
     """Data gets a volume at the same path, which ties the service to the node that has it."""
     source, target, read_only, how = words
     notes = stack.notes
+    node_mount = MountSpec("", source, target, read_only)
     if source in SOCKETS:
         fix = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE}`'
         notes.leave(path, Difference.NO_SOCKET.what, fix)
-        stack.without_socket.append(keys.name)
+        stack.without_socket.append(draft.name)
     elif _is_share(source, stack) and is_path(source) and not set(how) & set(PROPAGATION):
-        _share(keys, source, f"{target}{read_only}")
+        _share(draft, node_mount)
     elif is_within(source, "/var/lib/docker") and not source.startswith(f"{DOCKER}/"):
         notes.leave(path, "nodes run Podman, and have no such directory", "Podman has /var/lib/containers", Weight.DOUBTFUL)
     elif source == "/etc/timezone":
         notes.change(path, "Debian 13 has no such file", "The node's time zone comes with --tz=local")
-        keys.options.append("--tz=local")
+        draft.container = replace(draft.container, time_zone="local")
     elif not is_path(source):
         fix = "Use one without .. and special characters"
         notes.leave(
             path, f"{quoted(source)} is not a path for Podman", fix, Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
         )
     elif spread := [word for word in how if word in PROPAGATION]:
-        keys.options.append(f"--volume={source}:{target}:{'ro,' if read_only else ''}{','.join(spread)}")
+        mount = UnmanagedMount(source, target, ("ro", *spread) if read_only else tuple(spread))
+        draft.container = replace(draft.container, unmanaged_mounts=(*draft.container.unmanaged_mounts, mount))
     elif SYSTEM.fullmatch(source) and not (stack.target.is_app and not read_only and DATA_IN_SYSTEM.fullmatch(source)):
-        _warn_of_node_folder(stack, path, source, read_only=bool(read_only))
-        keys.volumes.append(f"{source}:{target}{read_only}")
+        _warn_of_node_folder(stack, path, source, read_only=read_only)
+        draft.mounts.append(node_mount)
     elif stack.target.is_app and stack.files.text(source) is not None:
-        _relative(keys, stack, path, (source, target, bool(read_only)))
+        _relative(draft, stack, path, (source, target, read_only))
     elif (is_file := stack.files.is_file(source)) or (is_file is None and _looks_like_file(source, target)):
         notes.change(
             path,
@@ -252,12 +262,12 @@ def _absolute(keys: Keys, stack: Stack, path: KeyPath, words: tuple[str, str, st
             "Or bring it with the key files. If it is a folder, make it a volume",
             Weight.LOSES_DATA if WRITTEN.fullmatch(source) and not read_only else Weight.DOUBTFUL,
         )
-        keys.volumes.append(f"{source}:{target}{read_only}")
+        draft.mounts.append(node_mount)
     else:
         if REMOVABLE.match(source) and not stack.target.is_app:
             fix = f'If it is a share that all Pis mount, write this path in its volumes, and shares = ["{source}"]'
             notes.change(path, f"{source} becomes a volume of one node", fix)
-        keys.volumes.append(f"{stack.volume(source, posixpath.basename(source), source)}:{target}{read_only}")
+        draft.mounts.append(MountSpec(stack.volume(source, posixpath.basename(source), source), "", target, read_only))
 
 
 def _warn_of_node_folder(stack: Stack, path: KeyPath, source: str, *, read_only: bool) -> None:

@@ -5,21 +5,26 @@ a fixed address, and the names of all others in its /etc/hosts; that of an app a
 one file follow the same floating address, so they are always on the same node.
 
 A container of an app gets only the names of those that share a network with it, and exchanges packets with no others
-(`picluster.services.system.container_names`).
+(the step `network-hook` of `picluster-step`).
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from itertools import combinations, product
 
-from picluster.apps.compose.draft import Keys, Stack
+from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.section import Section
-from picluster.services.containers.name_server import INTERNAL
+from picluster.core.model.containers import (
+    Network,
+    NetworkMode,
+)
 
 DOCKER_ADDRESS = re.compile(r"(?<![\d.])172\.(?:1[6-9]|2\d|3[01])\.\d{1,3}\.\d{1,3}(?:/\d\d?)?")
-OF_A_NETWORK = ("--publish=", "--add-host=", "--dns", "--mac-address=")
+ANY_NETWORK = ""
+"""Among `Target.neighbours`, it stands for any network that the file declares."""
 OWN_ADDRESSES = ("macvlan", "ipvlan")
 
 
@@ -69,7 +74,7 @@ def _read_declared(top: Section, stack: Stack) -> tuple[dict[str, str], set[str]
         if is_external and not stack.target.neighbours:
             fix = "Give both the same floating address, or write the other's address and a port instead"
             note = stack.notes.change if stack.target.is_app else stack.notes.leave
-            note(network.path, "containers of other compose files have no names here", fix)
+            stack.unreachable_notes.append(note(network.path, "containers of other compose files have no names here", fix))
         if network.text("driver") in OWN_ADDRESSES:
             problem, in_home = "containers get no addresses of their own in your home", {*in_home, key}
             stack.notes.leave(network.at("driver"), problem, "Use the floating address")
@@ -91,26 +96,28 @@ def host_names(stack: Stack) -> dict[tuple[str, str], str]:
     }
 
 
-def published_hosts(services: Mapping[str, Keys], stack: Stack) -> Iterator[tuple[str, str]]:
+def published_hosts(services: Mapping[str, ServiceDraft], stack: Stack) -> Iterator[tuple[str, str]]:
     """For these networks and names, NAME:PORT can lead to the floating address instead of the container."""
     for name, aliases in stack.aliases.items():
-        if any(":" not in port for port in services[name].ports):
+        if any(port.number == port.inside for port in services[name].ports):
             yield from product(sorted(stack.joins[name]), aliases)
 
 
-def join_networks(services: Mapping[str, Keys], stack: Stack) -> None:
+def join_networks(services: Mapping[str, ServiceDraft], stack: Stack) -> None:
     """A container in the network of another one has that one's ports, addresses and names."""
     for name, other in stack.joined.items():
-        keys, place = services[name], ("services", name, "network_mode")
-        keys.others["network"] = f"container:{services[other].name}"
-        if keys.ports or any(option.startswith(OF_A_NETWORK) for option in keys.options):
+        draft = services[name]
+        place = ("services", name, "network_mode")
+        has_settings = draft.network != Network(hostname=draft.network.hostname)
+        draft.network = replace(draft.network, mode=NetworkMode.CONTAINER, owner=services[other].name)
+        if draft.ports or has_settings:
             stack.notes.mistake(
                 place, "it has ports or network settings, but no network of its own", f"Move them to {other}"
             )
 
 
-def note_docker_addresses(section: Section, keys: Keys) -> None:
-    for name, value in keys.environment.items():
+def note_docker_addresses(section: Section, draft: ServiceDraft) -> None:
+    for name, value in draft.environment.items():
         if match := DOCKER_ADDRESS.search(value):
             problem = f"{match[0]} looks like an address in a network of Docker"
             section.notes.change(
@@ -120,32 +127,34 @@ def note_docker_addresses(section: Section, keys: Keys) -> None:
             )
 
 
-def add_hosts(name: str, section: Section, keys: Keys, stack: Stack) -> None:
-    """The container's own address, and the names of all that it can reach."""
-    own = stack.joins.get(name, frozenset())
+def add_hosts(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
+    """Give the container its address, and the names of all that it can reach."""
+    networks = stack.joins.get(name, frozenset())
     if section.text("network_mode") == "none":
-        keys.options.append("--network=none")
-    elif own and own <= stack.internal:
-        keys.options.append(f"--annotation={INTERNAL}=yes")
-    if keys.ports and (section.text("network_mode") == "none" or (own and own <= stack.internal)):
+        draft.network = replace(draft.network, mode=NetworkMode.NONE)
+    elif networks and networks <= stack.internal:
+        draft.network = replace(draft.network, is_internal=True)
+    if draft.ports and (draft.network.mode is NetworkMode.NONE or draft.network.is_internal):
         problem = "its networks lead nowhere, so its ports are closed, as with Docker"
         section.notes.change(section.at("ports"), problem, "Add a network that is not internal")
-        keys.ports.clear()
+        draft.ports.clear()
     if name not in stack.containers:
         return
-    keys.options.append(f"--ip={stack.containers[name]}")
-    known = {**stack.target.neighbours, **host_names(stack)}
-    hosts = {
-        alias: address for (network, alias), address in known.items() if network in own or (stack.networks and not network)
-    }
-    command = keys.others.get("command")
-    values = " ".join(
-        (*keys.environment.values(), *keys.passwords.values(), *(command if isinstance(command, list) else ()))
-    )
-    by_docker = {f"{stack.project}-{other}-1": at for other, at in stack.containers.items() if own & stack.joins[other]}
-    hosts |= {container: address for container, address in by_docker.items() if container in values}
+    draft.network = replace(draft.network, address=stack.containers[name])
+    draft.networks = networks | {ANY_NETWORK} if stack.networks else networks
+    add_peers(draft, host_names(stack))
+    add_peers(draft, stack.target.neighbours)
+    values = " ".join((*draft.environment.values(), *draft.passwords.values(), *draft.container.command))
+    by_docker = {f"{stack.project}-{other}-1": at for other, at in stack.containers.items() if networks & stack.joins[other]}
+    draft.peers |= {container: address for container, address in by_docker.items() if container in values}
     for link in section.texts("links"):
         other, _, alias = link.partition(":")
         if other in stack.containers:
-            hosts[alias or other] = stack.containers[other]
-    keys.options += [f"--add-host={alias}:{address}" for alias, address in hosts.items()]
+            draft.peers[alias or other] = stack.containers[other]
+
+
+def add_peers(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str]) -> None:
+    """Add the hosts that are in the container's networks. A name that it knows already keeps its address."""
+    draft.peers = {
+        host: address for (network, host), address in addresses.items() if network in draft.networks
+    } | draft.peers

@@ -1,64 +1,70 @@
-"""Keys of a compose file for which `podman run` has an option of the same meaning (docs.podman.io, podman-run)."""
+"""Keys of a Compose file for which a container has a field of the same meaning."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from dataclasses import replace
 
 from picluster.apps.compose.differences import Difference
-from picluster.apps.compose.draft import Keys, Stack
+from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.section import Section
+from picluster.core.model.containers import (
+    Container,
+    Host,
+    Namespaces,
+    Ulimit,
+)
 from picluster.inventory.apps import Weight
 from picluster.services.containers.limits import megabytes
 from picluster.services.containers.name_server import ADDRESS, GATEWAY
+from picluster.services.containers.option_reader import parse_tmpfs
 
-TEXTS = {
-    "hostname": "hostname",
-    "user": "user",
-    "working_dir": "workdir",
-    "ipc": "ipc",
-    "uts": "uts",
-    "userns_mode": "userns",
-    "stop_signal": "stop-signal",
-    "mac_address": "mac-address",
-    "oom_score_adj": "oom-score-adj",
-}
-LISTS = {
-    "cap_add": "cap-add",
-    "cap_drop": "cap-drop",
-    "dns": "dns",
-    "dns_search": "dns-search",
-    "dns_opt": "dns-option",
-    "group_add": "group-add",
-    "tmpfs": "tmpfs",
-}
-PAIRS = {"sysctls": "sysctl", "labels": "label", "annotations": "annotation"}
-FLAGS = {"privileged": "privileged", "init": "init", "read_only": "read-only", "tty": "tty", "stdin_open": "interactive"}
 DOCKER_GATEWAY = "172.17.0.1"
 PI = re.compile(r"linux/(?:arm.*|aarch64)")
 OTHER_CONTAINER = re.compile(r"(?:service|container):.*")
 
 
-def read_options(section: Section, keys: Keys, stack: Stack) -> None:
-    for key, option in TEXTS.items():
-        if value := section.text(key):
-            if OTHER_CONTAINER.fullmatch(value):
-                stack.notes.leave(section.at(key), "containers do not share this here", "Look whether it works without")
-            else:
-                _add(section, key, keys, f"{option}={value}")
-    for key, option in LISTS.items():
-        for value in section.texts(key):
-            if (key, value) != ("dns", ADDRESS):  # Docker's own, which would forward to itself here
-                _add(section, key, keys, f"{option}={value}")
-    for key, option in PAIRS.items():
-        for name, named in section.pairs(key).items():
-            _add(section, key, keys, f"{option}={name}" if named is None else f"{option}={name}={named}")
-    for key, option in FLAGS.items():
-        if section.flag(key):
-            keys.options.append(f"--{option}")
-    _note_differences(section, stack)
-    _read_hosts(section, keys)
-    _read_security(section, keys, stack)
-    _read_limits(section, keys)
+def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
+    draft.spelling = replace(draft.spelling, tmpfs_volumes=len(draft.container.tmpfs))
+    draft.container = replace(
+        draft.container,
+        user=_read_text(section, "user"),
+        groups=_read_texts(section, "group_add"),
+        working_directory=_read_text(section, "working_dir"),
+        stop_signal=_read_text(section, "stop_signal"),
+        has_init=section.flag("init"),
+        has_terminal=section.flag("tty"),
+        keeps_input_open=section.flag("stdin_open"),
+        labels=_read_pairs(section, "labels"),
+        annotations=_read_pairs(section, "annotations"),
+        tmpfs=(*draft.container.tmpfs, *map(parse_tmpfs, _read_texts(section, "tmpfs"))),
+        is_read_only=section.flag("read_only"),
+        shared_memory_mb=_read_shared_memory(section),
+        is_privileged=section.flag("privileged"),
+        added_capabilities=_read_names(section, "cap_add"),
+        dropped_capabilities=_read_names(section, "cap_drop"),
+        security_options=tuple(_read_security(section)),
+        sysctls=_read_pairs(section, "sysctls"),
+        namespaces=Namespaces(
+            ipc=_read_namespace(section, "ipc"),
+            uts=_read_namespace(section, "uts"),
+            user=_read_namespace(section, "userns_mode"),
+        ),
+        ulimits=tuple(_read_ulimits(section)),
+        oom_score_adjustment=_parse_number(section, "oom_score_adj", section.text("oom_score_adj")),
+    )
+    draft.network = replace(
+        draft.network,
+        hostname=_read_text(section, "hostname"),
+        mac_address=_read_text(section, "mac_address"),
+        hosts=tuple(_read_hosts(section, "127.0.0.1" if draft.host_network else GATEWAY)),
+        # Docker's own name server would forward to itself here.
+        dns_servers=tuple(server for server in _read_names(section, "dns") if server != ADDRESS),
+        dns_search=_read_texts(section, "dns_search"),
+        dns_options=_read_texts(section, "dns_opt"),
+    )
+    _note_differences(section, draft.container, stack)
     platform = section.text("platform")
     if platform and not PI.fullmatch(platform):
         stack.notes.leave(
@@ -66,56 +72,93 @@ def read_options(section: Section, keys: Keys, stack: Stack) -> None:
         )
 
 
-def _note_differences(section: Section, stack: Stack) -> None:
-    if section.flag("read_only") and stack.target.is_app:
+def _note_differences(section: Section, container: Container, stack: Stack) -> None:
+    if container.is_read_only and stack.target.is_app:
         stack.notes.differ(section.at("read_only"), Difference.WRITABLE_TMP)
-    if any(re.search(r"[:,][ug]id=[1-9]", text) for text in section.texts("tmpfs")) and stack.target.is_app:
-        stack.notes.differ(section.at("tmpfs"), Difference.TMPFS_OWNER)
-    elif any(re.search(r"[:,][ug]id=", text) for text in section.texts("tmpfs")) and not stack.target.is_app:
+    owners = {flag for tmpfs in container.tmpfs for flag in tmpfs.flags if flag.startswith(("uid=", "gid="))}
+    if owners and not stack.target.is_app:
         stack.notes.change(
             section.at("tmpfs"), "Podman 4.3 knows no uid and gid for a tmpfs", "Write U instead in its options"
         )
+    elif owners - {"uid=0", "gid=0"}:
+        stack.notes.differ(section.at("tmpfs"), Difference.TMPFS_OWNER)
 
 
-def _add(section: Section, key: str, keys: Keys, option: str) -> None:
-    if option.isprintable():
-        keys.options.append(f"--{option}")
-    else:
+def _check_one_line(section: Section, key: str, text: str) -> bool:
+    """Return whether the text can be carried over. If not, that is noted."""
+    if not text.isprintable():
         section.notes.leave(section.at(key), "its value has several lines", "Look whether the service works without")
+    return text.isprintable()
 
 
-def _read_hosts(section: Section, keys: Keys) -> None:
-    for name, address in section.pairs("extra_hosts", "=:").items():
-        plain = (address or "").strip().strip("[]")
-        if plain in ("host-gateway", DOCKER_GATEWAY):
-            plain = "127.0.0.1" if keys.host_network else GATEWAY
-        _add(section, "extra_hosts", keys, f"add-host={name}:{plain}")
+def _read_text(section: Section, key: str) -> str:
+    text = section.text(key) or ""
+    return text if _check_one_line(section, key, text) else ""
 
 
-def _read_security(section: Section, keys: Keys, stack: Stack) -> None:
+def _read_texts(section: Section, key: str) -> tuple[str, ...]:
+    return tuple(text for text in section.texts(key) if _check_one_line(section, key, text))
+
+
+def _read_names(section: Section, key: str) -> tuple[str, ...]:
+    return tuple(name for text in _read_texts(section, key) for name in text.split(","))
+
+
+def _read_pairs(section: Section, key: str) -> tuple[tuple[str, str], ...]:
+    pairs = ((name, value or "") for name, value in section.pairs(key).items())
+    return tuple((name, value) for name, value in pairs if _check_one_line(section, key, name + value))
+
+
+def _read_namespace(section: Section, key: str) -> str:
+    mode = _read_text(section, key)
+    if OTHER_CONTAINER.fullmatch(mode):
+        section.notes.leave(section.at(key), "containers do not share this here", "Look whether it works without")
+        return ""
+    return mode
+
+
+def _read_hosts(section: Section, node_address: str) -> Iterator[Host]:
+    for name, text in section.pairs("extra_hosts", "=:").items():
+        address = (text or "").strip().strip("[]")
+        if _check_one_line(section, "extra_hosts", name + address):
+            yield Host(name, node_address if address in ("host-gateway", DOCKER_GATEWAY) else address)
+
+
+def _read_security(section: Section) -> Iterator[str]:
     """Podman 4.3 wants an equals sign where Docker takes a colon as well."""
-    for text in section.texts("security_opt"):
+    for text in _read_texts(section, "security_opt"):
         name, value = [*re.split("[=:]", text, maxsplit=1), ""][:2]
         if name == "no-new-privileges":
             if value != "false":
-                keys.options.append("--security-opt=no-new-privileges")
+                yield name
         elif name == "systempaths":
-            keys.options.append("--security-opt=unmask=ALL")
+            yield "unmask=ALL"
         elif name == "seccomp" and value != "unconfined":
-            problem = "the profile is a file of another machine"
-            stack.notes.leave(
-                section.at("security_opt"), problem, f"Copy it to the node, and add --security-opt={name}=FILE"
-            )
+            fix = f"Copy it to the node, and add --security-opt={name}=FILE"
+            section.notes.leave(section.at("security_opt"), "the profile is a file of another machine", fix)
         else:
-            _add(section, "security_opt", keys, f"security-opt={name}={value}")
+            yield f"{name}={value}"
 
 
-def _read_limits(section: Section, keys: Keys) -> None:
-    if size := section.text("shm_size"):
-        if (found := megabytes(size)) is None:
-            section.notes.mistake(section.at("shm_size"), "this is not a size", 'Write "128m"')
-        else:
-            keys.options.append(f"--shm-size={found}m")
+def _read_shared_memory(section: Section) -> int | None:
+    text = section.text("shm_size") or ""
+    size_mb = megabytes(text)
+    if text and size_mb is None:
+        section.notes.mistake(section.at("shm_size"), "this is not a size", 'Write "128m"')
+    return size_mb
+
+
+def _read_ulimits(section: Section) -> Iterator[Ulimit]:
     for name, limit in section.named("ulimits").items():
-        soft, hard = (limit, limit) if isinstance(limit, str) else (limit.text("soft"), limit.text("hard"))
-        keys.options.append(f"--ulimit={name}={soft or hard}:{hard or soft}")
+        texts = (limit,) if isinstance(limit, str) else (limit.text("soft"), limit.text("hard"))
+        numbers = [number for text in texts if (number := _parse_number(section, "ulimits", text)) is not None]
+        if numbers:
+            yield Ulimit(name, numbers[0], numbers[-1])
+
+
+def _parse_number(section: Section, key: str, text: str | None) -> int | None:
+    try:
+        return int(text) if text else None
+    except ValueError:
+        section.notes.leave(section.at(key), "this is not a whole number", "Write one such as 500")
+        return None

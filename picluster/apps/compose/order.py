@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 
 from picluster.apps.compose.amounts import seconds
 from picluster.apps.compose.differences import Difference
-from picluster.apps.compose.draft import Keys, Stack
+from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.section import Section
 from picluster.core.model.services import STOP_S
 from picluster.inventory.value_reader import quoted, suggestion
@@ -42,17 +43,18 @@ def read_conditions(services: Mapping[str, Section], carried: Mapping[str, Secti
         stack.after[name] = [stack.names[other] for other in dict.fromkeys(after) if other in carried]
 
 
-def read_order(name: str, section: Section, keys: Keys, stack: Stack) -> None:
-    keys.others["after"] = stack.after[name]
+def read_order(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
+    draft.after = tuple(stack.after[name])
     restart = section.text("restart")
     if name in stack.oneshots:
-        keys.others.update(oneshot=True, start_s=ONESHOT_S)
-        if keys.ports:
+        draft.container = replace(draft.container, oneshot=True)
+        draft.start_s = ONESHOT_S
+        if draft.ports:
             section.notes.leave(section.at("ports"), "a container that runs once publishes no ports", "Delete them")
-            keys.ports.clear()
+            draft.ports.clear()
         section.notes.differ(section.path, Difference.JOBS_RUN_AGAIN)
     elif stack.target.is_app:
-        _read_policy(name, section, keys, stack)
+        _read_policy(name, section, draft, stack)
     elif restart is not None and re.match(r"no$|on-failure|false", restart):
         section.notes.change(section.at("restart"), "picluster starts a service again whenever it ends", ONESHOT)
     elif restart is None and _may_exit(name, section, stack):
@@ -64,22 +66,22 @@ def read_order(name: str, section: Section, keys: Keys, stack: Stack) -> None:
             section.notes.mistake(section.at("stop_grace_period"), "this is not a time", 'Write "30s"')
         else:
             stop_s = round(time) + STOPPING_S
-            keys.others["stop_s"] = min(600, stop_s + (stop_s == STOP_S))  # the usual one stands for Docker's time
+            draft.stop_s = min(600, stop_s + (stop_s == STOP_S))  # the usual one stands for Docker's time
 
 
-def _read_policy(name: str, section: Section, keys: Keys, stack: Stack) -> None:
+def _read_policy(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
     written = (section.text("restart") or "").lower()
     policy = {"unless-stopped": "always", "false": "no", "on-failure:0": "on-failure"}.get(written, written)
     if written and not RESTART.fullmatch(policy):
         fix = suggestion(written, ("no", "always", "unless-stopped", "on-failure"))
         section.notes.mistake(section.at("restart"), f"{quoted(written)} is no policy", fix)
     elif not written:
-        is_server = bool(keys.ports or keys.host_network) or name in stack.joined or name in stack.joined.values()
+        is_server = bool(draft.ports or draft.host_network) or name in stack.joined or name in stack.joined.values()
         policy = "always" if is_server else "on-failure"
         section.notes.differ(section.path, Difference.NO_RESTART_KEY) if _may_exit(name, section, stack) else None
     if policy != "always":
-        keys.others["restart"] = policy
-        section.notes.differ(section.at("restart"), Difference.JOBS_RUN_AGAIN) if written and not keys.ports else None
+        draft.restart = policy
+        section.notes.differ(section.at("restart"), Difference.JOBS_RUN_AGAIN) if written and not draft.ports else None
 
 
 def _may_exit(name: str, section: Section, stack: Stack) -> bool:

@@ -1,29 +1,34 @@
-"""What a service may use and needs: limits become options, and reserved memory is memory that a node must have."""
+"""What a service may use and needs. Reserved memory is memory that a node must have."""
 
 from __future__ import annotations
 
-from picluster.apps.compose.draft import Keys
+from collections.abc import Mapping
+from dataclasses import replace
+
+from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.section import Section
-from picluster.core.model.containers import Container
 from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quoted
-from picluster.services.containers.limits import megabytes
-from picluster.services.containers.option_reader import read_options
+from picluster.services.containers.limits import (
+    LIMIT_OPTIONS,
+    megabytes,
+)
 
-OPTIONS = {
-    "mem_limit": "--memory",
-    "memswap_limit": "--memory-swap",
-    "cpus": "--cpus",
-    "cpu_shares": "--cpu-shares",
-    "cpuset": "--cpuset-cpus",
-    "pids_limit": "--pids-limit",
+LIMITS = {
+    "mem_limit": "memory_mb",
+    "memswap_limit": "memory_and_swap_mb",
+    "cpus": "cpus",
+    "cpu_shares": "cpu_shares",
+    "cpuset": "cpu_set",
+    "pids_limit": "processes",
 }
-DEPLOY_OPTIONS = {"memory": "--memory", "cpus": "--cpus", "pids": "--pids-limit"}
+"""The fields of `Limits`, by their keys in a Compose file."""
+DEPLOY_LIMITS = {"memory": "memory_mb", "cpus": "cpus", "pids": "processes"}
 OTHER_LIMITS = ("cpu_count", "cpu_percent", "cpu_quota", "cpu_period", "blkio_config", "mem_swappiness", "oom_kill_disable")
 LARGEST_MB = 1 << 20
 
 
-def read_resources(section: Section, keys: Keys) -> None:
+def read_resources(section: Section, draft: ServiceDraft) -> None:
     for key in OTHER_LIMITS:
         if key in section:
             section.notes.leave(section.at(key), "picluster has no such limit", "mem_limit, cpus and pids_limit work")
@@ -32,10 +37,10 @@ def read_resources(section: Section, keys: Keys) -> None:
     deploy.own("restart_policy", "mode", "update_config", "rollback_config", "endpoint_mode", "labels", "placement")
     resources = deploy.section("resources")
     reserved = resources.section("reservations")
-    options = {**_limits(section, OPTIONS), **_limits(resources.section("limits"), DEPLOY_OPTIONS)}
-    keys.options += [f"{name}={value}" for name, value in options.items()]
-    _read_reserved(section, "mem_reservation", keys)
-    _read_reserved(reserved, "memory", keys)
+    _read_limits(section, LIMITS, draft)
+    _read_limits(resources.section("limits"), DEPLOY_LIMITS, draft)
+    _read_reserved(section, "mem_reservation", draft)
+    _read_reserved(reserved, "memory", draft)
     reserved.skip("cpus", "devices")
     if "devices" in reserved:
         section.notes.leave(
@@ -46,22 +51,24 @@ def read_resources(section: Section, keys: Keys) -> None:
         section.notes.change(section.path, f"Compose starts {number} of them", "picluster starts one")
 
 
-def _limits(section: Section, options: dict[str, str]) -> dict[str, str]:
-    found = {}
-    for key, option in options.items():
-        if value := (section.text(key) or "").replace(" ", ""):
-            if read_options(Container(""), [f"{option}={value}"]).unknown_options:
-                section.notes.mistake(section.at(key), f"{quoted(value)} is no such limit", 'Write a number, or "512m"')
+def _read_limits(section: Section, fields: Mapping[str, str], draft: ServiceDraft) -> None:
+    for key, field in fields.items():
+        if text := (section.text(key) or "").replace(" ", ""):
+            _, parse = LIMIT_OPTIONS[field]
+            try:
+                limits = replace(draft.container.limits, **{field: parse(text)})
+            except ValueError:
+                section.notes.mistake(section.at(key), f"{quoted(text)} is no such limit", 'Write a number, or "512m"')
             else:
-                found[option] = value
-    return found
+                draft.container = replace(draft.container, limits=limits)
+                draft.spelling = replace(draft.spelling, limits=(*draft.spelling.limits, (field, text)))
 
 
-def _read_reserved(section: Section, key: str, keys: Keys) -> None:
+def _read_reserved(section: Section, key: str, draft: ServiceDraft) -> None:
     if text := section.text(key):
         size = megabytes(text)
         if size is None or size > LARGEST_MB:
             section.notes.mistake(section.at(key), "this is not a size", 'Write "512m"')
         elif size:
-            keys.others["memory_mb"] = size
+            draft.memory_mb = size
             section.notes.change(section.at(key), "no memory is reserved", f"It runs only on nodes with {size} MB or more")

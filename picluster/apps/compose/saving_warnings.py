@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from picluster.apps.compose.draft import Keys
+from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.project import ComposeProject, Folder
 from picluster.apps.compose.stack import Imported
 from picluster.apps.late_saving import Program, describe_late_saving
@@ -18,21 +18,21 @@ def warn_of_late_saving(
 ) -> Iterator[str]:
     """`home` is the inventory's folder. `read_file` reads in the containers of a Docker that runs the app."""
 
-    def read_mounted_file(keys: Keys, path: str) -> str:
-        if path in keys.files:
-            return imported.files.get(keys.files[path]) or home.text(keys.files[path]) or ""
-        if path in keys.secrets:
-            return imported.secrets.get(keys.secrets[path], "")
+    def read_mounted_file(draft: ServiceDraft, path: str) -> str:
+        if path in draft.files:
+            return imported.files.get(draft.files[path]) or home.text(draft.files[path]) or ""
+        if path in draft.secrets:
+            return imported.secrets.get(draft.secrets[path], "")
         origins = {volume.name: volume.origin for volume in imported.volumes}
-        sources = {mount.split(":")[1]: mount.split(":")[0] for mount in keys.volumes}
-        target = max((target for target in sources if is_within(path, target)), key=len, default="")
-        volume, _, inner = sources.get(target, "").partition("/")
-        if not origins.get(volume):
+        around = (mount for mount in draft.mounts if is_within(path, mount.target))
+        mount = max(around, key=lambda mount: len(mount.target), default=None)
+        if mount is None or not origins.get(mount.volume):
             return ""
-        return Folder(project.folder).text(posixpath.normpath(f"{origins[volume]}/{inner}/{path[len(target) :]}")) or ""
+        source = f"{origins[mount.volume]}/{mount.path}/{path.removeprefix(mount.target)}"
+        return Folder(project.folder).text(posixpath.normpath(source)) or ""
 
-    for part, keys in zip(imported.names, imported.services, strict=True):
-        reader = partial(read_file, part) if read_file else partial(read_mounted_file, keys)
-        program = Program(keys.image, keys.plain_command, keys.environment | keys.passwords, reader)
+    for part, draft in zip(imported.names, imported.services, strict=True):
+        reader = partial(read_file, part) if read_file else partial(read_mounted_file, draft)
+        program = Program(draft.image, draft.plain_command, draft.environment | draft.passwords, reader)
         if warning := describe_late_saving(program):
             yield f"! keep does not cover the memory of {app}/{part}, which {warning}"

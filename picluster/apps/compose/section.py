@@ -51,13 +51,15 @@ class Notes:
     def mistake(self, path: KeyPath, problem: str, fix: str) -> None:
         self.mistakes.append(self._at(path, problem, fix))
 
-    def leave(self, path: KeyPath, problem: str, fix: str, weight: Weight | None = None) -> None:
+    def leave(self, path: KeyPath, problem: str, fix: str, weight: Weight | None = None) -> Mistake:
         self.left.append(self._at(path, problem, fix))
         self.weighed += [(weight, f"{problem}. {fix}")] if weight else []
+        return self.left[-1]
 
-    def change(self, path: KeyPath, problem: str, fix: str, weight: Weight | None = None) -> None:
+    def change(self, path: KeyPath, problem: str, fix: str, weight: Weight | None = None) -> Mistake:
         self.changed.append(self._at(path, problem, fix))
         self.weighed += [(weight, f"{problem}. {fix}")] if weight else []
+        return self.changed[-1]
 
     def differ(self, path: KeyPath, difference: Difference, cure: str = "") -> None:
         self.change(path, difference.what, cure or difference.cure)

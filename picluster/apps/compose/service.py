@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import re
 import stat
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from picluster.apps.compose.amounts import file_mode
 from picluster.apps.compose.differences import Difference
-from picluster.apps.compose.draft import Keys, Shared, Stack, joined
+from picluster.apps.compose.draft import ServiceDraft, Shared, Stack, joined
 from picluster.apps.compose.environment import has_password, has_secret, is_secret, read_environment, with_new_addresses
 from picluster.apps.compose.health_check import read_health_check
 from picluster.apps.compose.mounts import read_mounts
@@ -17,12 +18,20 @@ from picluster.apps.compose.order import read_order
 from picluster.apps.compose.ports import read_ports
 from picluster.apps.compose.resources import read_resources
 from picluster.apps.compose.section import Reasons, Section
-from picluster.core.model.containers import WORDS_FILE, Container
+from picluster.core.model.containers import (
+    WORDS_FILE,
+    Container,
+    Device,
+    Host,
+    Network,
+    NetworkMode,
+)
 from picluster.inventory.survival import keeps_no_data
 from picluster.inventory.value_reader import quoted
-from picluster.services.containers import option_reader
 from picluster.services.containers.image_facts import facts_in
 from picluster.services.containers.inventory import IMAGE, is_argument
+from picluster.services.containers.option_reader import parse_device
+from picluster.services.containers.podman_command import write_options
 
 LEFT: Reasons = {
     "build": (
@@ -80,82 +89,95 @@ def _unescaped(text: str) -> str:
     return re.sub(r"\\(.)", lambda escape: ESCAPES.get(escape[1], escape[1]), text, flags=re.DOTALL)
 
 
-def read_service(name: str, section: Section, keys: Keys, stack: Stack) -> None:
-    keys.image = section.text("image") or ""
-    keys.image = stack.target.part_images.get(name, keys.image)
+def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
+    draft.container = Container(stack.target.part_images.get(name, section.text("image") or ""))
     if name in stack.target.part_images:
         section.own("build")
-    if not IMAGE.fullmatch(keys.image):
-        section.notes.mistake(section.at("image"), f"{quoted(keys.image)} is not an image", 'Write one such as "redis:8"')
+    if not IMAGE.fullmatch(draft.image):
+        section.notes.mistake(section.at("image"), f"{quoted(draft.image)} is not an image", 'Write one such as "redis:8"')
     if section.text("network_mode") == "host":
-        keys.host_network = True
+        draft.network = Network(NetworkMode.HOST)
     section.own(*WITHOUT_NEED)
-    _read_command(section, keys, stack)
-    read_ports(section, keys, stack)
-    read_mounts(section, keys, stack)
-    _read_files(section, keys, stack)
-    read_environment(section, keys, stack)
-    _read_devices(section, keys)
-    read_options(section, keys, stack)
-    read_resources(section, keys)
-    read_order(name, section, keys, stack)
-    read_health_check(name, section, keys, stack)
-    _replace_addresses(keys, stack)
+    _read_command(section, draft, stack)
+    read_ports(section, draft, stack)
+    read_mounts(section, draft, stack)
+    _read_files(section, draft, stack)
+    read_environment(section, draft, stack)
+    _read_devices(section, draft)
+    read_options(section, draft, stack)
+    read_resources(section, draft)
+    read_order(name, section, draft, stack)
+    read_health_check(name, section, draft, stack)
+    draft.container = _replace_addresses(draft.container, stack.replaced)
     if stack.target.is_app:
-        _hide_passwords(keys, stack)
-    _note_lost_data(section, keys, stack)
-    if "DOCKER_MODS" in keys.environment:  # images of linuxserver.io install these at the start
+        _hide_passwords(draft, stack)
+    _note_lost_data(section, draft, stack)
+    if "DOCKER_MODS" in draft.environment:  # images of linuxserver.io install these at the start
         section.notes.differ(section.at("environment"), Difference.OWN_FILES, "So its mods are fetched at each start")
     section.skip("volumes_from")  # when all services are read
     section.finish(LEFT)
 
 
-def _read_command(section: Section, keys: Keys, stack: Stack) -> None:
+def _read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     for key in ("entrypoint", "command"):
         words = list(section.texts(key))
         if key in section and not any(words) and len(words) < 2:
             words = []
             if key == "entrypoint":
-                keys.options.append("--entrypoint=")  # not that of the image
+                draft.container = replace(draft.container, entrypoint=())  # not that of the image
         if len(words) == 1 and not section.is_list(key):
             words = _split(section, key, words[0])
-        keys.plain_command += words
+        draft.plain_command += words
         if not all(map(is_argument, words)):
             section.notes.mistake(section.at(key), "it has control characters", "Write a script, and mount that")
         elif words and key == "command":
-            keys.others["command"] = words
+            draft.container = replace(draft.container, command=tuple(words))
         elif words:
-            keys.options.append(f"--entrypoint={json.dumps(words, ensure_ascii=False)}")
+            draft.container = replace(draft.container, entrypoint=tuple(words))
         if has_password(words) and not stack.target.is_app:
             problem = "a password stands in the command, and so in the inventory"
             section.notes.change(section.at(key), problem, "Let the program read it from a variable or a file, if it can")
 
 
-def _hide_passwords(keys: Keys, stack: Stack) -> None:
-    """Words of the command and options with a password move to a file among the secrets (man 5 systemd.exec)."""
+def _hide_passwords(draft: ServiceDraft, stack: Stack) -> None:
+    """Move commands, entry points, labels and annotations with a password to a secret file (man 5 systemd.exec)."""
     lines: list[str] = []
-    known = {**stack.notes.variables, **keys.passwords}
+    variables = {**stack.notes.variables, **draft.passwords}
 
-    def hidden(word: str) -> str:
-        name, escaped = f"PICLUSTER_WORD_{len(lines)}", re.sub(r'["\\`$]', r"\\\g<0>", word)
+    def hide_word(word: str) -> str:
+        name = f"PICLUSTER_WORD_{len(lines)}"
+        escaped = re.sub(r'["\\`$]', r"\\\g<0>", word)
         lines.append(f'{name}="{escaped}"\n')
         return f"${{{name}}}"
 
-    def is_private(option: str) -> bool:
-        kind, _, value = option.partition("=")
-        if kind == "--entrypoint":
-            return bool(value) and (has_password(json.loads(value)) or has_secret(value, known))
-        if value.startswith("traefik.") and "auth" not in value:
-            return False  # they are read later
-        return kind in ("--label", "--annotation") and (is_secret(*value.partition("=")[::2]) or has_secret(value, known))
+    def is_private_command(words: Sequence[str]) -> bool:
+        return has_password(words) or has_secret(" ".join(words), variables)
 
-    command = keys.others.get("command")
-    if isinstance(command, list) and (has_password(command) or has_secret(" ".join(command), known)):
-        keys.others["command"] = [hidden(word) for word in command]
-    keys.options = [hidden(option) if is_private(option) else option for option in keys.options]
+    def is_private_label(name: str, value: str) -> bool:
+        is_route = name.startswith("traefik.") and "auth" not in f"{name}={value}"
+        return not is_route and (is_secret(name, value) or has_secret(f"{name}={value}", variables))
+
+    container = draft.container
+    private = Container(
+        container.image,
+        entrypoint=container.entrypoint if is_private_command(container.entrypoint or ()) else None,
+        labels=tuple(pair for pair in container.labels if is_private_label(*pair)),
+        annotations=tuple(pair for pair in container.annotations if is_private_label(*pair)),
+    )
+    draft.container = replace(
+        container,
+        command=tuple(map(hide_word, container.command)) if is_private_command(container.command) else container.command,
+        entrypoint=None if private.entrypoint else container.entrypoint,
+        labels=tuple(pair for pair in container.labels if pair not in private.labels),
+        annotations=tuple(pair for pair in container.annotations if pair not in private.annotations),
+        secret_options=tuple(map(hide_word, write_options(private))),
+    )
     if lines:
-        keys.secrets[WORDS_FILE] = f"{keys.name}.words"
-        stack.private[keys.secrets[WORDS_FILE]] = "".join(lines)
+        pairs = enumerate((*container.labels, *container.annotations))
+        positions = tuple(position for position, pair in pairs if is_private_label(*pair))
+        draft.spelling = replace(draft.spelling, secret_labels=positions)
+        draft.secrets[WORDS_FILE] = f"{draft.name}.words"
+        stack.private[draft.secrets[WORDS_FILE]] = "".join(lines)
 
 
 def _split(section: Section, key: str, text: str) -> list[str]:
@@ -170,7 +192,7 @@ def _split(section: Section, key: str, text: str) -> list[str]:
     return words
 
 
-def _read_files(section: Section, keys: Keys, stack: Stack) -> None:
+def _read_files(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """The file's `configs` and `secrets`, which Compose mounts from its own folder."""
     for kind, folder in (("configs", "/"), ("secrets", "/run/secrets/")):
         for item in section.items(kind):
@@ -184,9 +206,9 @@ def _read_files(section: Section, keys: Keys, stack: Stack) -> None:
             if shared is None:
                 stack.notes.mistake(section.at(kind), f"the file has no {name} below {kind}:", "Add it there")
             elif kind == "configs" and not has_secret(shared.content, stack.notes.variables):
-                keys.files[path] = _config(stack, name, shared, mode or 0)
+                draft.files[path] = _config(stack, name, shared, mode or 0)
             else:
-                keys.secrets[path] = _secret(section, stack, name, shared)
+                draft.secrets[path] = _secret(section, stack, name, shared)
 
 
 def _config(stack: Stack, name: str, shared: Shared, mode: int) -> str:
@@ -214,36 +236,45 @@ def _secret(section: Section, stack: Stack, name: str, shared: Shared) -> str:
     return place
 
 
-def _read_devices(section: Section, keys: Keys) -> None:
+def _read_devices(section: Section, draft: ServiceDraft) -> None:
     for item in section.items("devices"):
         if isinstance(item, str):
-            source, _, inside = item.partition(":")
+            device = parse_device(item)
         else:
-            source, inside = item.text("source") or "", item.text("target") or ""
-            inside += f":{item.text('permissions')}" if "permissions" in item else ""
-        inside = inside.removesuffix(":rwm")
-        if not source.startswith("/dev/") or ".." in source:
-            section.notes.leave(section.at("devices"), f"{source} is not a path of a device", "Write one below /dev")
+            device = Device(item.text("source") or "", item.text("target") or "", item.text("permissions") or "")
+        if device.permissions == "rwm":
+            device = replace(device, permissions="")
+        if not device.source.startswith("/dev/") or ".." in device.source:
+            section.notes.leave(section.at("devices"), f"{device.source} is not a path of a device", "Write one below /dev")
             continue
-        keys.devices.append(source)
-        if inside not in ("", source):
-            keys.options.append(f"--device={source}:{inside}")
-    keys.devices = list(dict.fromkeys(keys.devices))
+        draft.devices.append(device.source)
+        if device.permissions or device.target not in ("", device.source):
+            draft.container = replace(draft.container, devices=(*draft.container.devices, device))
 
 
-def _note_lost_data(section: Section, keys: Keys, stack: Stack) -> None:
-    if (
-        not keys.volumes
-        and keeps_no_data(option_reader.read_options(Container(keys.image), keys.options))
-        and not facts_in(stack.target.images, keys.image).volumes
-    ):
+def _note_lost_data(section: Section, draft: ServiceDraft, stack: Stack) -> None:
+    if not draft.mounts and keeps_no_data(draft.container) and not facts_in(stack.target.images, draft.image).volumes:
         problem = "this database has no volume, so its data is not copied or backed up, and a failover finds it empty"
         section.notes.change(section.path, problem, "Add a volume for its data to the compose file")
 
 
-def _replace_addresses(keys: Keys, stack: Stack) -> None:
-    """Fixed addresses of containers, where options and commands name them."""
-    keys.options = [with_new_addresses(option, stack.replaced) for option in keys.options]
-    for key in ("command", "ready"):
-        if isinstance(words := keys.others.get(key), list):
-            keys.others[key] = [with_new_addresses(word, stack.replaced) for word in words]
+def _replace_addresses(container: Container, replaced: Mapping[str, str]) -> Container:
+    """Return the container with the present addresses of other containers, wherever it names their fixed ones."""
+
+    def renew_words(words: Sequence[str]) -> tuple[str, ...]:
+        return tuple(with_new_addresses(word, replaced) for word in words)
+
+    def renew_values(pairs: Sequence[tuple[str, str]]) -> tuple[tuple[str, str], ...]:
+        return tuple((name, with_new_addresses(value, replaced)) for name, value in pairs)
+
+    hosts = tuple(Host(host.name, replaced.get(host.address, host.address)) for host in container.network.hosts)
+    return replace(
+        container,
+        command=renew_words(container.command),
+        entrypoint=container.entrypoint and renew_words(container.entrypoint),
+        ready=renew_words(container.ready),
+        health=renew_words(container.health),
+        labels=renew_values(container.labels),
+        annotations=renew_values(container.annotations),
+        network=replace(container.network, hosts=hosts, dns_servers=renew_words(container.network.dns_servers)),
+    )

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.document import Document
-from picluster.apps.compose.draft import Declared, Files, Keys, Shared, Stack, Target, Volume, joined
+from picluster.apps.compose.draft import Declared, Files, ServiceDraft, Shared, Stack, Target, Volume, joined
 from picluster.apps.compose.folders import add_image_volumes, add_volumes_from, join_folders
 from picluster.apps.compose.network import (
     add_hosts,
@@ -28,6 +28,7 @@ from picluster.errors import InventoryError, Mistake
 from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quoted
 from picluster.services.containers.name_server import GATEWAY
+from picluster.services.containers.podman_command import write_options
 
 MOST_SERVICES = 100
 OF_ANOTHER = ("service:", "container:")
@@ -35,7 +36,7 @@ OF_ANOTHER = ("service:", "container:")
 
 @dataclass(frozen=True, slots=True)
 class Imported:
-    services: tuple[Keys, ...]
+    services: tuple[ServiceDraft, ...]
     volumes: tuple[Volume, ...]
     files: Mapping[str, str]
     """To write beside the inventory."""
@@ -46,7 +47,7 @@ class Imported:
     changed: tuple[Mistake, ...]
     """What works differently."""
     own: tuple[str, ...]
-    """Keys that need no place in an inventory."""
+    """ServiceDraft that need no place in an inventory."""
     executables: Mapping[str, int]
     """The modes of those files that are programs."""
     names: tuple[str, ...]
@@ -63,6 +64,8 @@ class Imported:
     without_socket: tuple[str, ...]
     """The services that had Docker's socket."""
     weighed: tuple[tuple[Weight, str], ...]
+    unreachable_notes: tuple[Mistake, ...]
+    """The notes that hold only while no other file uses its networks."""
 
 
 def convert(document: Document, variables: Mapping[str, str], files: Files, target: Target) -> Imported:
@@ -85,30 +88,30 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
     _read_shared(top, stack)
     read_networks(top, services, stack)
     read_conditions(everything, services, stack)
-    all_keys = []
+    drafts = []
     for name, section in services.items():
-        keys = Keys(stack.names[name])
-        read_service(name, section, keys, stack)
-        add_hosts(name, section, keys, stack)
-        note_docker_addresses(section, keys)
-        if unreadable := [option for option in keys.options if not option.isprintable()]:
+        draft = ServiceDraft(stack.names[name])
+        read_service(name, section, draft, stack)
+        add_hosts(name, section, draft, stack)
+        note_docker_addresses(section, draft)
+        if unreadable := [word for word in (*write_options(draft.container), *draft.peers) if not word.isprintable()]:
             notes.mistake(section.path, f"{quoted(unreadable[0])} has characters that no option may have", "Remove them")
-        all_keys.append(keys)
-    by_name = dict(zip(services, all_keys, strict=True))
+        drafts.append(draft)
+    by_name = dict(zip(services, drafts, strict=True))
     for name, section in services.items():
         add_volumes_from(section, by_name[name], by_name, stack)
-    for name, keys in by_name.items() if target.is_app else ():
-        add_image_volumes(name, keys, stack)
-    join_folders(all_keys, stack)
+    for name, draft in by_name.items() if target.is_app else ():
+        add_image_volumes(name, draft, stack)
+    join_folders(drafts, stack)
     join_networks(by_name, stack)
     routes = read_routes(services, by_name, stack)
-    _choose_port_addresses(all_keys, target)
+    _choose_port_addresses(drafts, target)
     top.finish({})
     notes.raise_if_any()
-    if not all_keys:
+    if not drafts:
         raise InventoryError(notes.left)
     return Imported(
-        tuple(all_keys),
+        tuple(drafts),
         tuple(stack.volumes.values()),
         stack.copies,
         stack.private,
@@ -125,6 +128,7 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         tuple(published_hosts(by_name, stack)),
         tuple(stack.without_socket),
         tuple(notes.weighed),
+        tuple(stack.unreachable_notes),
     )
 
 
@@ -132,12 +136,12 @@ def _by_line(notes: Sequence[Mistake]) -> tuple[Mistake, ...]:
     return tuple(sorted(dict.fromkeys(notes), key=lambda note: note.line or 0))
 
 
-def _choose_port_addresses(services: Sequence[Keys], target: Target) -> None:
+def _choose_port_addresses(services: Sequence[ServiceDraft], target: Target) -> None:
     """Ports stay open at all addresses where a container may look for them on its node."""
-    via_node = any(keys.host_network or any(option.endswith(f":{GATEWAY}") for option in keys.options) for keys in services)
-    for keys in services if target.own_ports and not via_node else ():
-        if keys.ports:
-            keys.others["ports_at"] = "address"
+    via_node = any(draft.host_network or any(host.address == GATEWAY for host in draft.network.hosts) for draft in services)
+    for draft in services if target.own_ports and not via_node else ():
+        if draft.ports:
+            draft.has_ports_at_address = True
 
 
 def _joined_networks(services: dict[str, Section], notes: Notes) -> dict[str, str]:

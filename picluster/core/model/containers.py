@@ -254,6 +254,25 @@ class PodmanOption:
 
 
 @dataclass(frozen=True, slots=True)
+class Spelling:
+    """How the owner's files have ordered and spelled a container's settings. It has no effect on the container.
+
+    The digests of versions on nodes and in backups are taken of its options as words, and so depend on this.
+    """
+
+    options: tuple[str, ...] = ()
+    """All its words, if an inventory has the key `options`. The other fields are for Compose files."""
+    limits: tuple[tuple[str, str], ...] = ()
+    """Fields of `Limits`, each with its text, such as `1g`."""
+    extra_hosts: int = 0
+    """How many hosts come from `extra_hosts`."""
+    tmpfs_volumes: int = 0
+    """How many tmpfs come from `volumes`."""
+    secret_labels: tuple[int, ...] = ()
+    """The positions that the last `secret_options` had among the labels and annotations."""
+
+
+@dataclass(frozen=True, slots=True)
 class Container:
     """How Podman runs a service. `picluster.services.containers.podman_command` turns it into Podman's words."""
 
@@ -322,7 +341,7 @@ class Container:
     unknown_options: tuple[PodmanOption, ...] = ()
     """Options for which there is no field, or whose value cannot be read. Podman gets them as they are."""
     options: tuple[str, ...] = field(default=(), compare=False, repr=False)
-    """The key `options` in the spelling of its inventory. Only the JSON form of earlier releases may use it."""
+    spelling: Spelling = field(default=Spelling(), compare=False, repr=False)
 
     @property
     def host_network(self) -> bool:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Iterator
 
-from picluster.core.model.containers import Container, Host
+from picluster.core.model.containers import Container, Host, Network
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.model.services import Service
-from picluster.services.containers.podman_command import write_options
+from picluster.services.containers.podman_command import spell_options, write_options
 
 
 def export_container(container: Container) -> dict[str, Plain]:
@@ -18,7 +18,7 @@ def export_container(container: Container) -> dict[str, Plain]:
         "host_network": container.host_network,
         "environment": container.environment,
         "mounts": container.mounts,
-        "options": container.options or write_options(container),
+        "options": spell_options(container),
         "ready": container.ready,
         "oneshot": container.oneshot,
         "health": container.health,
@@ -30,25 +30,23 @@ def export_container(container: Container) -> dict[str, Plain]:
     return {name: plain(value) for name, value in fields.items()}
 
 
-def collect_written_settings(service: Service) -> object:
-    """Return what picluster 0.5.0 took the digest of. The service has to come from the text that 0.5.0 had."""
-    if service.container is None:
+def collect_version_settings(service: Service) -> object:
+    """Return the settings that count for the service's version, in the form of which picluster 0.5.0 took the digest."""
+    container = service.container
+    if container is None:
         return []
-    fields = export_container(replace(service.container, image=""))
-    settings = [(name, value) for name, value in fields.items() if value]
+    unchosen = write_options(Container("", network=Network(hosts=tuple(_find_unchosen_hosts(container)))))
+    fields = export_container(container)
+    fields["options"] = [word for word in spell_options(container) if word not in unchosen]
+    settings = [(name, value) for name, value in fields.items() if value and name != "image"]
     return settings and (settings, plain(service.ports), service.devices)
 
 
-def collect_version_settings(service: Service) -> object:
-    """Return the settings that count for the service's version. For an app they depend on no spelling and no order of
-    options, and not on the names that Docker would give its containers, since the owner has not chosen these."""
-    container = service.container
-    if container and container.like_docker:
-        hosts = tuple(host for host in container.network.hosts if not _is_docker_name(host))
-        container = replace(container, options=(), network=replace(container.network, hosts=hosts))
-    return collect_written_settings(replace(service, container=container))
-
-
-def _is_docker_name(host: Host) -> bool:
-    """Compose names a container PROJECT-SERVICE-1."""
-    return host.name.endswith("-1") and host.name.count("-") > 1 and host.address.startswith("10.88.")
+def _find_unchosen_hosts(container: Container) -> Iterator[Host]:
+    """Yield the names PROJECT-SERVICE-1 that an app gets unasked. 0.5.0 gave it only those in a variable or its command."""
+    hosts = container.network.hosts if container.like_docker else ()
+    texts = " ".join((*dict(container.environment).values(), *container.command))
+    for host in hosts:
+        endings = tuple(f"-{other.name}-1" for other in hosts if other.address == host.address)
+        if host.name.endswith(endings) and host.name not in texts:
+            yield host

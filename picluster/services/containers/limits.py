@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from picluster.core.model.containers import Limits
 
@@ -32,23 +33,23 @@ def parse_size(text: str) -> int:
     return size_mb
 
 
-def parse_swap_size(text: str) -> int:
+def _parse_swap_size(text: str) -> int:
     return -1 if text == "-1" else parse_size(text)
 
 
-def parse_cpus(text: str) -> float:
+def _parse_cpus(text: str) -> float:
     return float(_require_match(r"[0-9]{1,4}(?:\.[0-9]{0,9})?|\.[0-9]{1,9}", text))
 
 
-def parse_cpu_shares(text: str) -> int:
+def _parse_cpu_shares(text: str) -> int:
     return int(_require_match(r"[0-9]{1,6}", text))
 
 
-def parse_cpu_set(text: str) -> str:
+def _parse_cpu_set(text: str) -> str:
     return _require_match(r"[0-9]{1,4}(?:[-,][0-9]{1,4})*", text)
 
 
-def parse_process_limit(text: str) -> int:
+def _parse_process_limit(text: str) -> int:
     return max(0, int(_require_match(r"-1|[0-9]{1,7}", text)))
 
 
@@ -74,3 +75,14 @@ def build_limit_settings(limits: Limits) -> Iterator[str]:
         yield f"AllowedCPUs={limits.cpu_set}"
     if limits.processes:
         yield f"TasksMax={limits.processes + PODMAN_TASKS}"
+
+
+LIMIT_OPTIONS: dict[str, tuple[str, Callable[[str], Any]]] = {
+    "memory_mb": ("--memory", parse_size),
+    "memory_and_swap_mb": ("--memory-swap", _parse_swap_size),
+    "cpus": ("--cpus", _parse_cpus),
+    "cpu_shares": ("--cpu-shares", _parse_cpu_shares),
+    "cpu_set": ("--cpuset-cpus", _parse_cpu_set),
+    "processes": ("--pids-limit", _parse_process_limit),
+}
+"""Each field of `Limits` has its option, and the function that reads its value there and in a Compose file."""

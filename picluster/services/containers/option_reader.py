@@ -86,14 +86,14 @@ def _apply_option(container: Container, option: PodmanOption) -> Container:
     if value is None:
         raise ValueError("it has no value")
     if option == PodmanOption("--network", "none") and container.network.is_default_bridge:
-        return set_field(container, "network.mode", NetworkMode.NONE)
+        return _set_field(container, "network.mode", NetworkMode.NONE)
     if option.name == "--annotation" and value.partition("=")[0] == INTERNAL:
-        return set_field(container, "network.is_internal", value=True)
+        return _set_field(container, "network.is_internal", value=True)
     if option.name.startswith("--health") and option.name[2:] in KNOWN:
         return _extend_field(container, "podman_health", [option])
     if option.name in SINGLE_VALUES:
         field, parse = SINGLE_VALUES[option.name]
-        return set_field(container, field, parse(value))
+        return _set_field(container, field, parse(value))
     if option.name in LIST_ITEMS:
         field, parse = LIST_ITEMS[option.name]
         items = value.split(",") if option.name in COMMA_SEPARATED else [value]
@@ -101,7 +101,7 @@ def _apply_option(container: Container, option: PodmanOption) -> Container:
     raise ValueError("it is unknown")
 
 
-def set_field(container: Container, field: str, value: Any) -> Container:
+def _set_field(container: Container, field: str, value: Any) -> Container:
     """Return the container with this value in a field such as `user` or `network.address`."""
     name, _, inner_name = field.partition(".")
     if inner_name:
@@ -110,7 +110,7 @@ def set_field(container: Container, field: str, value: Any) -> Container:
 
 
 def _extend_field(container: Container, field: str, items: Sequence[object]) -> Container:
-    return set_field(container, field, (*attrgetter(field)(container), *items))
+    return _set_field(container, field, (*attrgetter(field)(container), *items))
 
 
 def parse_tmpfs(text: str) -> Tmpfs:
@@ -234,12 +234,7 @@ SINGLE_VALUES: dict[str, tuple[str, Callable[[str], object]]] = {
     "--uts": ("namespaces.uts", str),
     "--pid": ("namespaces.pid", str),
     "--userns": ("namespaces.user", str),
-    "--memory": ("limits.memory_mb", limits.parse_size),
-    "--memory-swap": ("limits.memory_and_swap_mb", limits.parse_swap_size),
-    "--cpus": ("limits.cpus", limits.parse_cpus),
-    "--cpu-shares": ("limits.cpu_shares", limits.parse_cpu_shares),
-    "--cpuset-cpus": ("limits.cpu_set", limits.parse_cpu_set),
-    "--pids-limit": ("limits.processes", limits.parse_process_limit),
+    **{option: (f"limits.{field}", parse) for field, (option, parse) in limits.LIMIT_OPTIONS.items()},
 }
 """Each option has its field, and a function that reads its value or raises ValueError."""
 LIST_ITEMS: dict[str, tuple[str, Callable[[str], object]]] = {

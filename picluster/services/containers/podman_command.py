@@ -16,30 +16,16 @@ from picluster.core.model.containers import (
     Network,
     NetworkMode,
     PortRange,
+    Spelling,
     UnmanagedMount,
 )
 from picluster.core.model.services import Service
-from picluster.services.containers.container_mounts import STARTER, earlier_places, mounts_of
 from picluster.services.containers.docker_defaults import add_docker_defaults
+from picluster.services.containers.limits import LIMIT_OPTIONS
 from picluster.services.containers.name_server import HOOKS, INTERNAL, add_name_server, has_name_server
 
 PODMAN = "/usr/bin/podman"
 IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
-
-
-def build_run_command(
-    service: Service, container: Container, number: str, declared: Sequence[str], log: str
-) -> tuple[str, ...]:
-    """`number` is the ID of the image, which declares volumes at the paths `declared`. `log` is a file for its output."""
-    mounts = mounts_of(service, container, declared)
-    moved = [mount for mount in mounts.filled if service.app and mount.target in declared]
-    folders = [
-        path for mount in moved for earlier in earlier_places(service, mount) for path in (mount.source, f"from:{earlier}")
-    ]
-    folders += [path for mount in mounts.filled for path in (mount.source, mount.target)]
-    folders += [path for mount in mounts.parts for path in (mount.source, "")]
-    starter = [STARTER, service.name, number, container.user, *folders, "--"] if folders else []
-    return (*starter, *build_podman_command(service, container, number, mounts.bound, log))
 
 
 def build_podman_command(
@@ -67,12 +53,21 @@ def write_options(container: Container) -> tuple[str, ...]:
     The digests of versions depend on the order and the spelling, so these must stay as they are.
     """
     network = container.network
+    spelling = container.spelling
+    hosts = [f"--add-host={host.name}:{host.address}" for host in network.hosts]
+    tmpfs = [f"--tmpfs={_join_parts(mount.target, ','.join(mount.flags))}" for mount in container.tmpfs]
+    labels = [*_write_pairs("--label", container.labels), *_write_pairs("--annotation", container.annotations)]
+    first_secret_label = len(container.secret_options) - len(spelling.secret_labels)
+    for position, word in zip(spelling.secret_labels, container.secret_options[first_secret_label:], strict=True):
+        labels.insert(position, word)
     return (
+        *container.secret_options[:first_secret_label],
         *_write_entrypoint(container.entrypoint),
         *map(_write_ports, network.unmanaged_ports),
         *map(_write_mount, container.unmanaged_mounts),
         *_write_value("--image-volume", container.image_volume_mode),
         *_write_value("--tz", container.time_zone),
+        *tmpfs[: spelling.tmpfs_volumes],
         *_write_each("--env-file", container.environment_files),
         *_write_each("--unsetenv", container.unset_variables),
         *map(_write_device, container.devices),
@@ -89,24 +84,29 @@ def write_options(container: Container) -> tuple[str, ...]:
         *_write_each("--dns-search", network.dns_search),
         *_write_each("--dns-option", network.dns_options),
         *_write_each("--group-add", container.groups),
-        *(f"--tmpfs={_join_parts(tmpfs.target, ','.join(tmpfs.flags))}" for tmpfs in container.tmpfs),
+        *tmpfs[spelling.tmpfs_volumes :],
         *_write_pairs("--sysctl", container.sysctls),
-        *_write_pairs("--label", container.labels),
-        *_write_pairs("--annotation", container.annotations),
-        *container.secret_options,
+        *labels,
         *_write_value("--privileged", container.is_privileged),
         *_write_value("--init", container.has_init),
         *_write_value("--read-only", container.is_read_only),
         *_write_value("--tty", container.has_terminal),
         *_write_value("--interactive", container.keeps_input_open),
+        *hosts[: spelling.extra_hosts],
         *_write_each("--security-opt", container.security_options),
         *([] if container.shared_memory_mb is None else [f"--shm-size={container.shared_memory_mb}m"]),
         *(f"--ulimit={ulimit.name}={ulimit.soft}:{ulimit.hard}" for ulimit in container.ulimits),
-        *_write_limits(container.limits),
+        *_write_limits(container.limits, spelling),
         *_write_network(network),
+        *hosts[spelling.extra_hosts :],
         *map(str, container.podman_health),
         *map(str, container.unknown_options),
     )
+
+
+def spell_options(container: Container) -> tuple[str, ...]:
+    """Return the container's key `options`, with the owner's own words as they were written."""
+    return container.spelling.options or write_options(container)
 
 
 def _add_defaults(service: Service, container: Container) -> Container:
@@ -120,7 +120,7 @@ def _add_defaults(service: Service, container: Container) -> Container:
         # With a new MAC address at each start, the others would use the old one until their ARP entry expires.
         octets = ":".join(f"{int(number):02x}" for number in network.address.split("."))
         network = replace(network, mac_address=f"02:70:{octets}")
-    return replace(container, network=network, limits=Limits())
+    return replace(container, network=network, limits=Limits(), spelling=Spelling())
 
 
 def _write_supervision(service: Service, container: Container, log: str) -> Iterator[str]:
@@ -165,16 +165,17 @@ def _write_namespaces(namespaces: Namespaces) -> Iterator[str]:
     yield from _write_each("--uidmap", namespaces.uid_maps)
 
 
-def _write_limits(limits: Limits) -> Iterator[str]:
-    if limits.memory_mb:
-        yield f"--memory={limits.memory_mb}m"
-    if limits.memory_and_swap_mb:
-        yield "--memory-swap=-1" if limits.memory_and_swap_mb < 0 else f"--memory-swap={limits.memory_and_swap_mb}m"
-    if limits.cpus:
-        yield f"--cpus={limits.cpus:.9f}".rstrip("0").rstrip(".")
-    yield from _write_value("--cpu-shares", limits.cpu_shares)
-    yield from _write_value("--cpuset-cpus", limits.cpu_set)
-    yield from _write_value("--pids-limit", limits.processes)
+def _write_limits(limits: Limits, spelling: Spelling) -> Iterator[str]:
+    texts = dict(spelling.limits)
+    for field in dict.fromkeys((*texts, *LIMIT_OPTIONS)):
+        option, parse = LIMIT_OPTIONS[field]
+        value = getattr(limits, field)
+        if field in texts and parse(texts[field]) == value:
+            yield f"{option}={texts[field]}"
+        elif value and isinstance(value, float):
+            yield f"{option}={value:.9f}".rstrip("0").rstrip(".")
+        elif value:
+            yield f"{option}={value}m" if field.endswith("_mb") and value > 0 else f"{option}={value}"
 
 
 def _write_network(network: Network) -> Iterator[str]:
@@ -184,7 +185,6 @@ def _write_network(network: Network) -> Iterator[str]:
     if network.is_internal:
         yield f"--annotation={INTERNAL}=yes"
     yield from _write_value("--ip", network.address)
-    yield from (f"--add-host={host.name}:{host.address}" for host in network.hosts)
 
 
 def _write_ports(ports: PortRange) -> str:

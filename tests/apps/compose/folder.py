@@ -8,6 +8,7 @@ from picluster.apps.compose.inventory_text import written
 from picluster.apps.compose.stack import convert
 from picluster.apps.compose.variables import parse_environment_file
 from picluster.inventory import load
+from picluster.services.sections.writer import write_spec
 
 HOME = """\
 [cluster]
@@ -47,9 +48,7 @@ def converted(text, files=None, target=None):
 
 def inventory_of(imported):
     """As text, which an inventory accepts."""
-    for keys in imported.services:
-        keys.others |= {"app": "app"} if "restart" in keys.others else {}
-    text = written(imported, "app", "pi1", "192.168.1.50")
+    text = written(imported, "app", "pi1", "192.168.1.50").replace("\nrestart = ", '\napp = "app"\nrestart = ')
     load(f"{HOME}{text}", "home.toml")
     return text
 
@@ -64,3 +63,8 @@ def service(keys, files=None, more=""):
 
 def said(notes):
     return [f"{note.line}: {note.key}: {note.wrong}" for note in notes]
+
+
+def written_keys(draft):
+    """Return the keys of the section that is written for a translated service."""
+    return tomllib.loads(write_spec(draft.build_spec("app")))["services"][draft.name]

@@ -6,10 +6,10 @@ from contextlib import suppress
 import pytest
 import yaml
 
-from picluster.apps.compose.options import FLAGS, LISTS, PAIRS, TEXTS
 from picluster.apps.compose.service import LEFT, WITHOUT_NEED
 from picluster.errors import InventoryError
 from tests.apps.compose.folder import converted, inventory_of
+from tests.apps.compose.generated_apps import VALUES
 
 SEED = 20_261_220
 FILES = 150
@@ -47,10 +47,7 @@ KEYS = (
         "volumes_from",
         "cpus",
         "mem_reservation",
-        *TEXTS,
-        *LISTS,
-        *PAIRS,
-        *FLAGS,
+        *VALUES,
         *LEFT,
         *WITHOUT_NEED,
     ),

@@ -8,6 +8,7 @@ import pytest
 
 from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.files import read_inventory
+from picluster.services.containers.podman_command import write_options
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
 from tests.support.tables import cases
@@ -90,7 +91,10 @@ def test_a_folder_may_begin_with_the_name_of_another(desk):
         "variables are added": ('environment = { B = "3", C = "4" }', {"A": "1", "B": "3", "C": "4"}),
         "mounts are added": ('volumes = ["news/b:/b"]', ["news/a:/a", "news/b:/b"]),
         "a command is replaced": ('command = ["other"]', ["other"]),
-        "a check is replaced": ('check = { command = ["/bin/true"] }', {"command": ["/bin/true"]}),
+        "a check is replaced": (
+            'check = { command = ["/bin/true"] }',
+            {"command": ["/bin/true"], "every_s": 5, "timeout_s": 3, "failures": 3},
+        ),
         "a number is replaced": ("start_s = 600", 600),
     },
 )
@@ -101,7 +105,9 @@ def test_keys_for_one_container(desk, line, value):
 
 
 def container_addresses(desk):
-    found = {name: re.search(r"--ip=([\d.]+)", str(service.container.options)) for name, service in desk.services().items()}
+    found = {
+        name: re.search(r"--ip=([\d.]+)", str(write_options(service.container))) for name, service in desk.services().items()
+    }
     return {name: ip_address(address[1]) for name, address in found.items()}
 
 
@@ -133,4 +139,4 @@ def test_an_app_knows_only_the_names_of_apps_in_its_networks(desk, network, know
     file = "services: {%s: {image: a, networks: [one]}}\nnetworks: {one: {name: %s}}"
     desk.write({"news/compose.yml": file % ("web", "front"), "proxy/compose.yml": file % ("nginx", network)})
     proxy = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "news"').services()["proxy-nginx"]
-    assert ("--add-host=web:" in str(proxy.container.options)) is knows
+    assert ("--add-host=web:" in str(write_options(proxy.container))) is knows

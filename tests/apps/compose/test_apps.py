@@ -17,6 +17,7 @@ from picluster.inventory.files import read_for_nodes, read_inventory
 from picluster.inventory.loader import warnings_of
 from picluster.provision.secrets import Secrets
 from picluster.services.containers.install import unit_text
+from picluster.services.containers.podman_command import write_options
 from picluster.services.install.service_files import read_service_files
 from tests.apps.compose.folder import HOME, converted
 
@@ -234,7 +235,7 @@ def test_included_and_extended_files_have_their_own_folders_and_variables(desk):
         }
     )
     web, cache = (desk.services()[name].container for name in ("news-web", "news-cache"))
-    assert (web.environment, "--user=7" in web.options) == ((("FROM", "base"),), True)
+    assert (web.environment, web.user) == ((("FROM", "base"),), "7")
     assert (cache.image, cache.command) == ("docker.io/library/redis:8", ("a", "$b", "hello"))
     assert (desk.mounts("news-web"), desk.mounts("news-cache")) == ({"/d": "/srv/news/base/d"}, {"/d": "/srv/news/cache/d"})
     assert len(apps_of(read_inventory(desk.path))["news"].sources) == 6
@@ -249,14 +250,14 @@ def test_apps_at_one_address_know_each_other_in_a_shared_network(desk):
     file = "services: {%s: {image: a, networks: [both]}}\nnetworks: {both: {external: true}}"
     desk.write({"news/compose.yml": file % "web", "proxy/compose.yml": file % "nginx"})
     services = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "news"').services()
-    [own] = [option.removeprefix("--ip=") for option in services["news-web"].container.options if option.startswith("--ip=")]
-    assert f"--add-host=web:{own}" in services["proxy-nginx"].container.options
+    address = services["news-web"].container.network.address
+    assert f"--add-host=web:{address}" in write_options(services["proxy-nginx"].container)
 
 
 def test_a_client_uses_the_network_of_its_tunnel(desk):
     file = "services: {client: {image: a, network_mode: 'service:vpn'}, vpn: {image: b, ports: ['8080:8080']}}"
     client = desk.write({"news/compose.yml": file}).services()["news-client"]
-    assert (client.container.network_of, client.after, client.container.options) == ("news-vpn", ("news-vpn",), ())
+    assert (client.container.network_of, client.after, write_options(client.container)) == ("news-vpn", ("news-vpn",), ())
 
 
 def test_an_edit_of_the_inventory_leaves_the_app_as_it_is_written(desk):
@@ -267,8 +268,8 @@ def test_apps_at_different_addresses_know_each_other_by_their_published_ports(de
     file = "services: {%s: {image: a, networks: [both], ports: [%s]}}\nnetworks: {both: {external: true}}"
     desk.write({"news/compose.yml": file % ("web", "'8080:8080'"), "proxy/compose.yml": file % ("nginx", "'81:80'")})
     services = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "192.168.1.61"').services()
-    assert "--add-host=web:192.168.1.60" in services["proxy-nginx"].container.options
-    assert not [option for option in services["news-web"].container.options if "nginx" in option]
+    assert "--add-host=web:192.168.1.60" in write_options(services["proxy-nginx"].container)
+    assert not [option for option in write_options(services["news-web"].container) if "nginx" in option]
     assert desk.warnings() == ""
     desk.write({"news/compose.yml": file.replace("image: a", "image: a, command: [--to=nginx]") % ("web", "'8080:8080'")})
     assert "apps.proxy.address: news is in its network, but" in desk.warnings()
@@ -289,7 +290,7 @@ def test_a_site_opens_the_port_that_it_names_and_no_other_of_the_loopback(desk):
     site = '[addresses.web]\naddress = "192.168.1.9"\n[sites."news.home"]\nservice = "news"\nport = 8000'
     web = desk.keys(site).services()["news-web"]
     assert ([(port.at, port.number) for port in web.ports], web.sites) == ([("192.168.1.60", 8000)], ("http://news.home/",))
-    assert "--publish=127.0.0.1:9000:90/tcp" in web.container.options
+    assert "--publish=127.0.0.1:9000:90/tcp" in write_options(web.container)
 
 
 def test_a_health_check_without_a_test_is_that_of_the_image(desk):

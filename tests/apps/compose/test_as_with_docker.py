@@ -10,7 +10,6 @@ import pytest
 from picluster.apps.compose.differences import Difference
 from picluster.inventory.apps import apps_of
 from picluster.inventory.files import read_inventory
-from picluster.services.containers.container_mounts import option_values
 from picluster.services.containers.image_facts import with_facts
 from picluster.services.containers.install import unit_text
 from tests.apps.compose.folder import HOME
@@ -85,12 +84,10 @@ def test_a_container_has_the_names_of_those_in_its_networks(tmp_path):
     networks = {"web": "[front, back]", "db": "[back]", "proxy": "[front]"}
     lines = "".join(f"  {name}: {{image: a, networks: {some}}}\n" for name, some in networks.items())
     desk = Desk(tmp_path).write({"news/compose.yml": f"services:\n{lines}networks: {{front: , back: {{internal: true}}}}"})
-    options = {name: service.container.options for name, service in desk.services().items()}
-    names = {
-        name: sorted(host.partition(":")[0] for host in option_values(some, "--add-host")) for name, some in options.items()
-    }
+    networks = {name: service.container.network for name, service in desk.services().items()}
+    names = {name: sorted(host.name for host in network.hosts) for name, network in networks.items()}
     assert names == {"news-web": ["db", "proxy", "web"], "news-db": ["db", "web"], "news-proxy": ["proxy", "web"]}
-    assert [name for name, some in options.items() if option_values(some, "--annotation")] == ["news-db"]
+    assert [name for name, network in networks.items() if network.is_internal] == ["news-db"]
 
 
 def test_only_folders_beside_the_file_are_seeds_and_never_that_of_the_inventory(tmp_path):

@@ -16,7 +16,7 @@ def imported(files, place):
         [app] = ComposeProject(place / "compose.yml").converted(Target("app", "pi1"), place / "home.toml").services
     except PiclusterError:
         return None
-    return {"environment": {**app.environment, **app.passwords}, "command": app.others.get("command")}
+    return {"environment": {**app.environment, **app.passwords}, "command": list(app.container.command)}
 
 
 def expected(answer):

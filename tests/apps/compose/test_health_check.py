@@ -5,7 +5,7 @@ import pytest
 from picluster.apps.compose.amounts import file_mode, seconds
 from picluster.apps.compose.draft import Target
 from picluster.errors import InventoryError
-from tests.apps.compose.folder import converted, inventory_of
+from tests.apps.compose.folder import converted, inventory_of, written_keys
 from tests.support.tables import cases
 
 WAITING = ", web: {image: b, depends_on: {db: {condition: service_healthy}}}"
@@ -32,7 +32,7 @@ def checked(check, others="", is_app=True):
 def test_a_check_with_a_password_becomes_a_secret_script(test, script, others, is_app):
     keys, imported = checked(f"test: {test}", others, is_app)
     assert "sesame" not in inventory_of(imported)
-    shell, path = keys.others["check"]["inside"] if is_app else keys.others["ready"]
+    shell, path = keys.container.health if is_app else keys.container.ready
     assert (shell, imported.secrets[keys.secrets[path]]) == ("/bin/sh", f"exec {script}\n")
 
 
@@ -47,7 +47,7 @@ def test_a_check_with_a_password_becomes_a_secret_script(test, script, others, i
     },
 )
 def test_the_command_of_an_app(check, command):
-    assert checked(check)[0].others.get("check", {}).get("inside") == command
+    assert written_keys(checked(check)[0]).get("check", {}).get("inside") == command
 
 
 @cases(
@@ -61,7 +61,7 @@ def test_the_command_of_an_app(check, command):
     },
 )
 def test_its_times(times, every_s, timeout_s, failures, start_s):
-    found = checked(f"test: [CMD, ask], {times}")[0].others
+    found = written_keys(checked(f"test: [CMD, ask], {times}")[0])
     assert found["check"] == {"inside": ["ask"], "every_s": every_s, "timeout_s": timeout_s, "failures": failures}
     assert found["start_s"] == start_s
 

@@ -4,7 +4,7 @@ import pytest
 
 from picluster.apps.compose.draft import Target
 from picluster.errors import InventoryError
-from tests.apps.compose.folder import converted
+from tests.apps.compose.folder import converted, written_keys
 from tests.support.tables import cases
 
 FILES = {"site.conf": "listen 80;", "logo.png": None, "old.conf/": "", "/opt/big": None, "/opt/old.conf/": ""}
@@ -47,7 +47,7 @@ def assert_told(imported, note):
 )
 def test_a_mount(mount, volumes, note):
     imported = mounted(mount)
-    assert imported.services[0].volumes == volumes
+    assert written_keys(imported.services[0]).get("volumes", []) == volumes
     assert_told(imported, note)
 
 
@@ -86,7 +86,7 @@ def test_from_where_the_data_of_a_named_volume_is_brought(declared, origin, note
 )
 def test_a_named_volume_that_is_never_copied(options, path, note):
     imported = mounted("'data:/d'", f"driver_opts: {{{options}}}")
-    assert (imported.volumes, imported.services[0].volumes) == ((), [f"{path}:/d"])
+    assert (imported.volumes, written_keys(imported.services[0])["volumes"]) == ((), [f"{path}:/d"])
     assert_told(imported, note)
 
 

@@ -4,7 +4,8 @@ import pytest
 
 from picluster.apps.compose.draft import Target
 from picluster.errors import InventoryError
-from tests.apps.compose.folder import converted, said
+from picluster.services.containers.podman_command import write_options
+from tests.apps.compose.folder import converted, said, written_keys
 from tests.support.tables import cases
 
 
@@ -39,8 +40,10 @@ def app(keys):
 def test_a_port(port, ports, published, note):
     imported = app(f"ports: [{port}]")
     [keys] = imported.services
-    options = [option.removeprefix("--publish=") for option in keys.options if option.startswith("--publish=")]
-    assert (keys.ports, options) == (ports, published)
+    options = [
+        option.removeprefix("--publish=") for option in write_options(keys.container) if option.startswith("--publish=")
+    ]
+    assert (written_keys(keys).get("ports", []), options) == (ports, published)
     assert [note in found.mend for found in imported.changed] == ([True] if note else [])
 
 
@@ -80,7 +83,7 @@ RULE, PORT = "traefik.http.routers.a.rule=Host(`News.home`)", "traefik.http.serv
 )
 def test_an_import_opens_the_port_of_a_plain_rule_only(labels, keys, ports, site_port):
     imported = converted(f"services: {{app: {{image: a, labels: {labels}, {keys}}}}}")
-    assert imported.services[0].ports == ports
+    assert written_keys(imported.services[0]).get("ports", []) == ports
     site = f'[sites."news.home"], service = "app" and port = {site_port}'
     assert any(note.mend.endswith(site) for note in imported.changed) is (site_port is not None)
     assert ("no proxy reads its labels" in str(said(imported.left))) is (site_port is None)
@@ -101,4 +104,5 @@ def test_a_container_that_traefik_was_to_ignore_is_not_opened():
 )
 def test_whether_ports_are_open_only_at_the_address_of_the_app(neighbour, at):
     text = f"services: {{web: {{image: a, ports: ['80:80']}}, other: {{image: b, {neighbour}}}}}"
-    assert converted(text, target=Target("app", "", is_app=True, own_ports=True)).services[0].others.get("ports_at") == at
+    imported = converted(text, target=Target("app", "", is_app=True, own_ports=True))
+    assert written_keys(imported.services[0]).get("ports_at") == at

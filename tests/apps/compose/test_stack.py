@@ -67,8 +67,8 @@ def test_names_and_addresses_that_are_taken_are_not_used_again():
     imported = converted(BLOG, target=target)
     assert [keys.name for keys in imported.services] == ["app-web", "app-db-2", "app-cache", "app-proxy"]
     assert imported.volumes[0].name == "app-html-3"
-    assert imported.services[0].options[0] == "--ip=10.88.128.9"
-    assert imported.services[0].others["after"] == ["app-db-2"]
+    assert imported.services[0].network.address == "10.88.128.9"
+    assert imported.services[0].after == ("app-db-2",)
 
 
 @pytest.mark.parametrize(

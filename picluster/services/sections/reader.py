@@ -1,0 +1,243 @@
+"""Reads a section `[services.NAME]` into a `ServiceSpec`. `picluster.services.sections.validation` judges the values."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+from picluster.core.model.containers import Container, Network, NetworkMode, Port, Seed, Spelling
+from picluster.core.model.services import Check, CheckKind, Run
+from picluster.inventory.service_spec import MountSpec, ServiceSpec
+from picluster.inventory.system import read_packages
+from picluster.inventory.value_reader import Table, quoted
+from picluster.services.containers.inventory import is_argument
+from picluster.services.containers.option_reader import read_options
+
+CONTAINER_KEYS = (
+    "command",
+    "network",
+    "environment",
+    "options",
+    "ready",
+    "oneshot",
+    "ports_at",
+    "shares",
+    "seeds",
+    "door_ports",
+)
+"""These keys need an `image`."""
+PORT = re.compile(r"(?:(\d{1,5}):)?(\d{1,5})(?:/(tcp|udp))?")
+UNIT = re.compile(r"[A-Za-z0-9:_.\\-]+(?:@[A-Za-z0-9:_.\\-]*)?\.service")
+"""Names of systemd's units (man 5 systemd.unit)."""
+OUR_UNITS = re.compile(r"picluster.*")
+HOST = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?")
+IMAGE_EXAMPLE = '"eclipse-mosquitto:2"'
+DEVICES_EXAMPLE = '["/dev/serial/by-id/usb-ITead_Sonoff-if00"]'
+FILES_EXAMPLE = '{ "/etc/dnsmasq.d/home.conf" = "names/home.conf" }'
+MOUNT_ADVICE = 'Write the volume and the path in the container, "home:/config", and :ro after it for reading only'
+
+
+def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
+    """Return `base` with the keys of the section. For a part of an app, `base` is what its Compose file says.
+
+    Tables, `options`, `volumes` and `after` add to the base. Any other key replaces its value.
+    """
+    container = _read_container(section, base.container)
+    check = base.check
+    if "check" in section:
+        check, health = _read_check(section)
+        if container is not None:
+            container = replace(container, health=health)
+        elif health and "image" not in section:
+            section.add("check", "only a container has an inside", "Write command instead")
+    ports_at = section.choice("ports_at", ("node", "address"), "address" if base.has_ports_at_address else "node")
+    usual_restart = "" if container and container.oneshot else base.restart
+    return ServiceSpec(
+        base.name,
+        unit="" if container or "image" in section else _read_unit(section, base.name),
+        run=Run(section.choice("run", tuple(run.value for run in Run), base.run.value)),
+        address=section.text("address", '"web"') if "address" in section else base.address,
+        container=container,
+        ports=tuple(_read_ports(section)) if "ports" in section else base.ports,
+        has_ports_at_address=ports_at == "address",
+        door_ports=base.door_ports or _read_door_ports(section),
+        mounts=(*base.mounts, *(mount for mount in _read_mounts(section) if mount not in base.mounts)),
+        seeds=tuple({(seed.volume, seed.path): seed for seed in (*base.seeds, *_read_seeds(section))}.values()),
+        packages=read_packages(section, '["dnsmasq"]') if "packages" in section else base.packages,
+        devices=(section.names("devices", DEVICES_EXAMPLE) or ()) if "devices" in section else base.devices,
+        files=_read_pairs(section, "files", FILES_EXAMPLE, base.files),
+        node_files=_read_pairs(section, "node_files", FILES_EXAMPLE, base.node_files),
+        secrets=_read_pairs(section, "secrets", '{ "/etc/app/password" = "app-password" }', base.secrets),
+        after=tuple(dict.fromkeys((*base.after, *(section.names("after", '["database"]') or ())))),
+        check=check,
+        memory_mb=section.whole("memory_mb", 0, 1 << 20, base.memory_mb),
+        start_s=section.whole("start_s", 1, 3_600, base.start_s),
+        stop_s=section.whole("stop_s", 1, 600, base.stop_s),
+        watch_s=section.whole("watch_s", 0, 3_600, base.watch_s),
+        dump=section.text("dump", '"pg_dumpall --file=/data/dump.sql"') or base.dump,
+        app=section.text("app", '"immich"') or base.app,
+        restart=section.text("restart", '"on-failure"') or usual_restart,
+        essential=section.flag("essential", default=True) if "essential" in section else base.essential,
+        is_rehearsed=section.flag("rehearse", default=False) if "rehearse" in section else base.is_rehearsed,
+        is_held=section.flag("held", default=base.is_held),
+        priority=section.whole("priority", 0, 100, 0) if "priority" in section else base.priority,
+        local_domain=section.text("local_domain", '"lan"'),
+        dhcp_range=section.text("dhcp_range", '"192.168.1.100-192.168.1.199"'),
+    )
+
+
+def _read_unit(section: Table, service: str) -> str:
+    """Return an empty name if the unit is missing or not valid."""
+    unit = section.text("unit", f'"{service}.service"', required=True)
+    if unit is None:
+        return ""
+    if "." not in unit:
+        unit += ".service"
+    if OUR_UNITS.fullmatch(unit):
+        section.add("unit", f"{unit} is a part of picluster itself", "Name the service that you want to run")
+        return ""
+    if not UNIT.fullmatch(unit) or unit.endswith("@.service"):
+        problem = f"{quoted(unit)} is not a systemd service"
+        section.add("unit", problem, 'Write its name as "systemctl list-unit-files" shows it, such as "dnsmasq.service"')
+        return ""
+    return unit
+
+
+def _read_container(section: Table, base: Container | None) -> Container | None:
+    """Return None if the service has no image."""
+    image = section.text("image", IMAGE_EXAMPLE)
+    container = base if image is None else replace(base or Container(image), image=image)
+    if container is None:
+        for key in CONTAINER_KEYS:
+            if key in section and "image" not in section:
+                section.add(key, "only containers have this", f"Add image = {IMAGE_EXAMPLE}, or delete it")
+        return None
+    if "unit" in section:
+        section.add("unit", "a container gets its own unit", "Delete unit, or image")
+    options = (
+        section.words("options", '["--cap-add=NET_ADMIN"]', may_be_empty=base is not None) if "options" in section else ()
+    )
+    container = replace(
+        container,
+        command=_read_command(section, "command", '["--verbose"]') or container.command,
+        network=_read_network(section, container.network),
+        environment=_read_pairs(section, "environment", '{ TZ = "Europe/Berlin" }', container.environment),
+        ready=_read_command(section, "ready", '["pg_isready", "-h", "localhost"]') or container.ready,
+        oneshot=section.flag("oneshot", default=container.oneshot),
+        shares=section.words("shares", '["/mnt/nas"]') if "shares" in section else container.shares,
+        spelling=_add_spelling(base, options),
+    )
+    return read_options(container, options)
+
+
+def _add_spelling(base: Container | None, options: tuple[str, ...]) -> Spelling:
+    if base is None:
+        return Spelling(options)
+    from picluster.services.containers.podman_command import spell_options  # noqa: PLC0415  nodes translate no apps
+
+    return Spelling((*spell_options(base), *options)) if options else base.spelling
+
+
+def _read_command(section: Table, key: str, example: str) -> tuple[str, ...]:
+    return section.words(key, example, is_argument) if key in section else ()
+
+
+def _read_pairs(section: Table, key: str, example: str, base: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
+    return tuple((dict(base) | section.settings(key, example)).items())
+
+
+def _read_network(section: Table, base: Network) -> Network:
+    text = section.text("network", '"host"')
+    if text is None:
+        return base
+    if text.startswith("container:"):
+        owner = text.removeprefix("container:")
+        return replace(base, mode=NetworkMode.CONTAINER if owner else NetworkMode.BRIDGE, owner=owner)
+    return replace(base, mode=NetworkMode(section.choice("network", ("bridge", "host"), "bridge")), owner="")
+
+
+def _read_ports(section: Table) -> Iterator[Port]:
+    for text in section.names("ports", '["8080:80"]') or ():
+        match = PORT.fullmatch(text)
+        port = Port(int(match[1] or match[2]), int(match[2]), match[3] or "tcp") if match else None
+        if port and 0 < port.number < 65_536 and 0 < port.inside < 65_536:
+            yield port
+        else:
+            fix = 'Write the port on the node and the one in the container, "8080:80", or one for both, "53/udp"'
+            section.add("ports", f"{quoted(text)} is not a port", fix)
+
+
+def _read_door_ports(section: Table) -> tuple[int, ...]:
+    texts = section.names("door_ports", '["3000"]') or ()
+    if all(re.fullmatch(r"[1-9][0-9]{0,4}", text) for text in texts):
+        return tuple(map(int, texts))
+    section.add("door_ports", "these have to be numbers of ports", 'Write ["3000"], or delete the line')
+    return ()
+
+
+def _read_mounts(section: Table) -> Iterator[MountSpec]:
+    """The key `volumes` has names of volumes, folders in them such as `media/new`, and paths of the node."""
+    for text in section.names("volumes", '["home:/config"]') or ():
+        source, _, rest = text.partition(":")
+        target, _, access = rest.partition(":")
+        volume, _, folder = source.partition("/")
+        if access in ("", "ro", "rw"):
+            yield MountSpec(volume, folder if volume else source, target, read_only=access == "ro")
+        else:
+            section.add("volumes", f"{quoted(text)} is not a volume of a container", MOUNT_ADVICE)
+
+
+def _read_seeds(section: Table) -> Iterator[Seed]:
+    for place, source in section.settings("seeds", '{ "home/config" = "config:ro" }').items():
+        volume, _, path = place.partition("/")
+        yield Seed(volume, path, source.removesuffix(":ro"), read_only=source.endswith(":ro"))
+
+
+def _read_check(section: Table) -> tuple[Check | None, tuple[str, ...]]:
+    """Return the check, and the command that the container's unit repeats for it."""
+    table = section.table("check")
+    if table is None:
+        return None, ()
+    kinds = [key for key in (*(kind.value for kind in CheckKind), "inside") if key in table]
+    if len(kinds) != 1:
+        problem = "it names no kind of check" if not kinds else f"it has {' and '.join(kinds)}"
+        section.add(
+            "check", problem, 'Write one of tcp, http, dns and command, such as check = { http = "http://localhost/" }'
+        )
+        return None, ()
+    kind = CheckKind.COMMAND if "inside" in table else CheckKind(kinds[0])
+    defaults = Check(kind, () if "inside" in table else _read_target(table, kind))
+    check = replace(
+        defaults,
+        every_s=table.whole("every_s", 1, 3_600, defaults.every_s),
+        timeout_s=table.whole("timeout_s", 1, 60, defaults.timeout_s),
+        failures=table.whole("failures", 1, 100, defaults.failures),
+    )
+    return check, _read_command(table, "inside", '["pg_isready", "-q"]')
+
+
+def _read_target(table: Table, kind: CheckKind) -> tuple[str, ...]:
+    if kind is CheckKind.TCP:
+        return (str(table.whole("tcp", 1, 65_535, 80)),)
+    if kind is CheckKind.COMMAND:
+        return table.words("command", '["/usr/bin/pg_isready", "-q"]')
+    example = '"http://localhost:8123/"' if kind is CheckKind.HTTP else '"router.lan"'
+    value = table.text(kind.value, example)
+    if value is None:
+        return ()
+    if kind is CheckKind.HTTP and not _is_url(value):
+        table.add("http", f"{quoted(value)} is no URL", f"Write http = {example}")
+        return ()
+    if kind is CheckKind.DNS and not HOST.fullmatch(value):
+        table.add("dns", f"{quoted(value)} is not a name", f"Write dns = {example}")
+    return (value,)
+
+
+def _is_url(text: str) -> bool:
+    try:
+        parts = urlsplit(text)
+        return parts.scheme in ("http", "https") and bool(parts.hostname) and (parts.port is None or parts.port > 0)
+    except ValueError:
+        return False

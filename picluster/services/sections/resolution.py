@@ -1,0 +1,102 @@
+"""Makes a `Service` of a `ServiceSpec`: it looks up the volumes, and fills in all that follows from other keys."""
+
+from __future__ import annotations
+
+import posixpath
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+from picluster.core.model.containers import SEEDS, Mount, Port, Seed, Volume, health_file, place_of, unit_of
+from picluster.core.model.services import Check, CheckKind, Run, Service
+from picluster.inventory.service_spec import ServiceSpec
+from picluster.services.containers.inventory import full_reference
+from picluster.services.containers.podman_command import spell_options
+
+READ_HEALTH = (
+    "sh",
+    "-c",
+    '[ -e "$1" ] || [ ! -r "$0" ] || grep -qF picluster-health "$0" || exit 0; cat "$1" && test ! -s "$1"',
+)
+"""Checks run without privileges, so they cannot enter a container. Its unit `$0` does that, and notes the result in a file.
+A new check reaches a node before the unit that runs it, and stays if that update is undone. It passes meanwhile."""
+DNS_PORT = 53
+DNS_PRIORITY = 90
+
+
+def resolve_service(spec: ServiceSpec, volumes: Mapping[str, Volume], held_address: str) -> Service:
+    """`held_address` is the IPv4 address that moves with the service, if any. Mounts of unknown volumes are left out."""
+    door_ports = [Port(_choose_door_port(spec.name, inside), inside, at=held_address) for inside in spec.door_ports]
+    ports = (*(replace(port, at=held_address) if spec.has_ports_at_address else port for port in spec.ports), *door_ports)
+    container = spec.container and replace(
+        spec.container,
+        image=full_reference(spec.container.image),
+        mounts=tuple(_resolve_mounts(spec, volumes)),
+        door_ports=tuple(port.number for port in door_ports),
+        options=spell_options(spec.container),
+        like_docker=bool(spec.app),
+    )
+    usual_priority = DNS_PRIORITY if any(port.number == DNS_PORT for port in ports) else 0
+    return Service(
+        spec.name,
+        spec.unit or unit_of(spec.name),
+        spec.run,
+        spec.address,
+        packages=spec.packages,
+        files=(*spec.files, *spec.node_files),
+        secrets=spec.secrets,
+        ports=ports,
+        volumes=tuple(dict.fromkeys(volumes[mount.volume] for mount in spec.mounts if mount.volume in volumes)),
+        container=container,
+        after=tuple(dict.fromkeys((*spec.after, container.network_of)))
+        if container and container.network_of
+        else spec.after,
+        devices=spec.devices,
+        check=spec.check and _resolve_check(spec, spec.check, ports),
+        memory_mb=spec.memory_mb,
+        start_s=spec.start_s,
+        stop_s=spec.stop_s,
+        watch_s=spec.watch_s,
+        dump=spec.dump,
+        app=spec.app,
+        restart=(spec.restart or "always") if spec.has_restart_policy else "",
+        essential=spec.essential,
+        seeds=tuple(_resolve_seed(spec.name, seed) for seed in spec.seeds),
+        is_rehearsed=spec.run is Run.ONCE and (bool(spec.app) if spec.is_rehearsed is None else spec.is_rehearsed),
+        is_held=spec.is_held,
+        priority=usual_priority if spec.priority is None else spec.priority,
+    )
+
+
+def _choose_door_port(service: str, inside: int) -> int:
+    """The port on the node follows from the service's name, and is below those of outgoing connections."""
+    return 20_000 + zlib.crc32(f"{service} {inside}".encode()) % 12_000
+
+
+def _resolve_mounts(spec: ServiceSpec, volumes: Mapping[str, Volume]) -> Iterator[Mount]:
+    for mount in spec.mounts:
+        if not mount.volume:
+            yield Mount(mount.path, mount.target or mount.path, mount.read_only)
+        elif volume := volumes.get(mount.volume):
+            source = posixpath.normpath(f"{volume.path}/{mount.path}") if mount.path else volume.path
+            yield Mount(source, mount.target or source, mount.read_only)
+    for path, _ in (*spec.files, *spec.secrets):
+        yield Mount(place_of(spec.name, path), path, read_only=True)
+
+
+def _resolve_seed(service: str, seed: Seed) -> Seed:
+    number = zlib.crc32(f"{seed.volume}/{seed.path}".encode())
+    return replace(seed, path=posixpath.normpath(seed.path), archive=f"{SEEDS}/{service}/{number:08x}")
+
+
+def _resolve_check(spec: ServiceSpec, check: Check, ports: Sequence[Port]) -> Check:
+    """A check of the node's loopback goes to the address at which that port is open."""
+    if spec.container and spec.container.health:
+        return replace(check, target=(*READ_HEALTH, f"/etc/systemd/system/{unit_of(spec.name)}", health_file(spec.name)))
+    number = check.target[0] if check.kind is CheckKind.TCP else ""
+    if check.kind is CheckKind.HTTP and check.target:
+        url = urlsplit(check.target[0])
+        if url.hostname in ("localhost", "127.0.0.1", "::1"):
+            number = str(url.port or (443 if url.scheme == "https" else 80))
+    return replace(check, at=next((port.at for port in ports if str(port) == number), ""))

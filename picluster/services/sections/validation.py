@@ -1,0 +1,123 @@
+"""Finds the mistakes of one `ServiceSpec`, whether it comes from a section or from a Compose file."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from picluster.core.model.containers import Container
+from picluster.core.model.services import Run
+from picluster.inventory.service_spec import ServiceSpec
+from picluster.inventory.system import SECRET
+from picluster.inventory.value_reader import Table, quoted, suggestion
+from picluster.services.containers.inventory import IMAGE, RESTART, VARIABLE
+from picluster.services.sections.reader import DEVICES_EXAMPLE, IMAGE_EXAMPLE, MOUNT_ADVICE
+from picluster.volumes.inventory import is_path
+
+PATH_ADVICE = "Write it without .. and special characters"
+
+
+def check_spec(section: Table, spec: ServiceSpec, volumes: Collection[str], held_address: str) -> None:
+    """Note the mistakes at the keys of `section`. `held_address` is the IPv4 address that moves with the service, if any."""
+    if spec.address is None and spec.run is Run.ONCE and "address" not in section:
+        problem = "a service that runs once needs a floating address"
+        section.add("address", problem, 'Add a line such as address = "web", or write run = "everywhere"')
+    if spec.container is not None:
+        _check_container(section, spec, spec.container)
+    _check_ports(section, spec, held_address)
+    _check_data(section, spec, volumes)
+    _check_files(section, spec)
+    for path in spec.devices:
+        if not path.startswith("/dev/") or ".." in path.split("/"):
+            section.add(
+                "devices", f"{quoted(path)} is not a device", f"Write its path below /dev, devices = {DEVICES_EXAMPLE}"
+            )
+    if spec.is_rehearsed and spec.run is not Run.ONCE:
+        section.add("rehearse", "a service that runs everywhere is not started by a takeover", "Delete it")
+    if spec.restart and not spec.has_restart_policy:
+        section.add("restart", "only the containers of an app have this, without oneshot", "Delete it")
+    elif spec.restart and not RESTART.fullmatch(spec.restart):
+        section.add(
+            "restart", f"{quoted(spec.restart)} is no policy", 'Write "always", "no", "on-failure" or "on-failure:3"'
+        )
+
+
+def _check_container(section: Table, spec: ServiceSpec, container: Container) -> None:
+    if not IMAGE.fullmatch(container.image):
+        section.add(
+            "image", f"{quoted(container.image)} is not an image", f"Write its name and tag, image = {IMAGE_EXAMPLE}"
+        )
+    for key, value in {"ready": container.ready, "check": spec.check, "ports": spec.ports, "dump": spec.dump}.items():
+        if container.oneshot and (value or key in section):
+            section.add(key, "the container has exited by then", f"Delete {key}, or oneshot")
+    if container.network_of and (spec.ports or "ports" in section):
+        section.add("ports", "it has no network of its own", f"Move them to [services.{container.network_of}]")
+    for name, text in container.environment:
+        if not VARIABLE.fullmatch(name):
+            section.add("environment", f"{quoted(name)} is not a variable name", "Use letters, digits and underscores")
+        if set(text) & set("\r\0"):
+            section.add(
+                "environment", f"the value of {name} has control characters", "Put it into a file, with the key files"
+            )
+    for path in container.shares:
+        if not is_path(path):
+            section.add("shares", f"{quoted(path)} is not a path", 'Write one such as "/mnt/nas"')
+
+
+def _check_ports(section: Table, spec: ServiceSpec, held_address: str) -> None:
+    is_mapped = spec.container is not None and not spec.container.host_network
+    if spec.has_ports_at_address and not (is_mapped and held_address):
+        problem = "only a container that runs once, with a network of its own and an IPv4 address, can choose this"
+        section.add("ports_at", problem, "Delete the line")
+    for port in spec.ports:
+        if port.number != port.inside and not is_mapped:
+            problem = f'"{port.number}:{port.inside}" names two ports, but the service uses the node\'s network'
+            section.add("ports", problem, f'Write "{port.inside}"')
+    if spec.container and not all(is_mapped and held_address and 0 < number < 65_536 for number in spec.door_ports):
+        problem = "these have to be numbers of a container that runs once, with a network of its own and an IPv4 address"
+        section.add("door_ports", problem, 'Write ["3000"], or delete the line')
+
+
+def _check_data(section: Table, spec: ServiceSpec, volumes: Collection[str]) -> None:
+    for mount in spec.mounts:
+        if not mount.volume and mount.path:
+            if not is_path(mount.path):
+                section.add("volumes", f"{quoted(mount.path)} is not a path", PATH_ADVICE)
+        elif mount.volume not in volumes:
+            fix = (
+                suggestion(mount.volume, tuple(volumes)) if volumes else f"Add a section [volumes.{mount.volume or 'data'}]"
+            )
+            section.add("volumes", f"{quoted(mount.volume)} names no volume", fix)
+        elif not is_path(f"/{mount.path}"):
+            section.add("volumes", f"{quoted(mount.path)} is not a folder", PATH_ADVICE)
+        if mount.target and not is_path(mount.target):
+            section.add("volumes", f"{quoted(str(mount))} is not a volume of a container", MOUNT_ADVICE)
+    used_volumes = {mount.volume for mount in spec.mounts if mount.volume in volumes}
+    for seed in spec.seeds:
+        if seed.volume not in used_volumes or not seed.path or not is_path(f"/{seed.path}") or not seed.source:
+            problem = f"{quoted(f'{seed.volume}/{seed.path}')} is not a folder in one of its volumes"
+            section.add("seeds", problem, 'Write one such as "home/config"')
+    if spec.dump and not used_volumes:
+        section.add(
+            "dump", "the service has no volume to write it to", 'Add one, such as volumes = ["home"], or delete dump'
+        )
+
+
+def _check_files(section: Table, spec: ServiceSpec) -> None:
+    for key, files in (("files", spec.files), ("node_files", spec.node_files)):
+        for path, source in files:
+            _check_file_path(section, key, path)
+            if not source or source.startswith("/") or ".." in source.split("/"):
+                problem = f"{quoted(source)} is not a file in the inventory's folder"
+                section.add(key, problem, "Write a path relative to the inventory's folder, without ..")
+    for path, secret in spec.secrets:
+        _check_file_path(section, "secrets", path)
+        if not SECRET.fullmatch(secret):
+            problem = f"{quoted(secret)} is not a name of a file in the cluster's secrets"
+            section.add("secrets", problem, "Write letters, digits, dots, hyphens and underscores")
+    for path in dict(spec.node_files).keys() & dict((*spec.files, *spec.secrets)).keys():
+        section.add("node_files", f"{quoted(path)} is also in files or secrets", "Delete one of the two")
+
+
+def _check_file_path(section: Table, key: str, path: str) -> None:
+    if not path.startswith("/") or ".." in path.split("/") or path.endswith("/") or not path.isprintable():
+        section.add(key, f"{quoted(path)} is not an absolute path of a file", 'Write one such as "/etc/dnsmasq.d/home.conf"')

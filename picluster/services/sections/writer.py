@@ -1,0 +1,73 @@
+"""Writes a `ServiceSpec` as a section in format 1 of the inventory, which nodes with picluster 0.5.0 read too."""
+
+from __future__ import annotations
+
+from picluster.core.model.containers import Container, NetworkMode, Port
+from picluster.core.model.services import Check, CheckKind
+from picluster.inventory.service_spec import ServiceSpec
+from picluster.inventory.toml.writer import write_section
+from picluster.services.containers.podman_command import spell_options
+
+
+def write_spec(spec: ServiceSpec) -> str:
+    """Return the section from which `read_spec` reads this value. Keys that have their default are left out."""
+    defaults = _collect_keys(ServiceSpec(spec.name))
+    keys = {key: value for key, value in _collect_keys(spec).items() if value != defaults[key]}
+    return write_section(("services", spec.name), keys)
+
+
+def _collect_keys(spec: ServiceSpec) -> dict[str, object]:
+    container = spec.container or Container("")
+    networks = {NetworkMode.HOST: "host", NetworkMode.CONTAINER: f"container:{container.network.owner}"}
+    return {
+        "unit": spec.unit,
+        "image": container.image,
+        "run": spec.run.value,
+        "address": spec.address,
+        "network": networks.get(container.network.mode),
+        "ports": [_write_port(port) for port in dict.fromkeys(spec.ports)],
+        "volumes": [str(mount) for mount in dict.fromkeys(spec.mounts)],
+        "shares": container.shares,
+        "packages": spec.packages,
+        "devices": spec.devices,
+        "files": dict(spec.files),
+        "node_files": dict(spec.node_files),
+        "secrets": dict(spec.secrets),
+        "command": container.command,
+        "memory_mb": spec.memory_mb,
+        "after": spec.after,
+        "oneshot": container.oneshot,
+        "restart": spec.restart,
+        "stop_s": spec.stop_s,
+        "ready": container.ready,
+        "check": spec.check and _collect_check_keys(spec.check, container.health),
+        "start_s": spec.start_s,
+        "watch_s": spec.watch_s,
+        "ports_at": "address" if spec.has_ports_at_address else "node",
+        "options": spell_options(container),
+        "environment": dict(container.environment),
+        "app": spec.app,
+        "seeds": {f"{seed.volume}/{seed.path}": seed.source + (":ro" if seed.read_only else "") for seed in spec.seeds},
+        "priority": spec.priority,
+        "held": spec.is_held,
+        "rehearse": spec.is_rehearsed,
+        "essential": spec.essential,
+        "dump": spec.dump,
+        "local_domain": spec.local_domain,
+        "dhcp_range": spec.dhcp_range,
+        "door_ports": [str(number) for number in spec.door_ports],
+    }
+
+
+def _write_port(port: Port) -> str:
+    numbers = str(port.inside) if port.number == port.inside else f"{port.number}:{port.inside}"
+    return numbers if port.protocol == "tcp" else f"{numbers}/{port.protocol}"
+
+
+def _collect_check_keys(check: Check, health: tuple[str, ...]) -> dict[str, object]:
+    times = {"every_s": check.every_s, "timeout_s": check.timeout_s, "failures": check.failures}
+    if health:
+        return {"inside": health, **times}
+    if check.kind is CheckKind.COMMAND:
+        return {"command": check.target, **times}
+    return {check.kind.value: int(check.target[0]) if check.kind is CheckKind.TCP else check.target[0], **times}
