@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import Any, TypeVar
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.services import Service
-from picluster.errors import InventoryError
-from picluster.inventory import load
+from picluster.inventory.stored import read_installed as read_installed  # noqa: PLC0414
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, admit
 from picluster.volumes.rules.folders import Folder, FolderNeed
@@ -145,15 +143,6 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
 
 def _each(kind: type[Value], found: Mapping[str, Any]) -> dict[str, Value]:
     return {name: rebuilt(kind, words) for name, words in found.items()}
-
-
-@lru_cache(maxsize=16)
-def read_installed(text: str) -> Inventory | None:
-    """None if it is not valid. Most nodes have the same text."""
-    try:
-        return load(text, "cluster.toml") if text else None
-    except InventoryError:
-        return None
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
@@ -10,6 +9,8 @@ from picluster.agent.install.agent import INVENTORY
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import listed
+from picluster.errors import InventoryError
+from picluster.inventory.stored import StoredInventory
 from picluster.provision.facts import Facts
 
 
@@ -18,10 +19,10 @@ def new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -
     installed = [known.files[INVENTORY].content for known in facts.values() if INVENTORY in known.files]
     if not facts or None in installed:  # too long to be sent
         return {}
-    new = _service_names(content).difference(*(_service_names(text or b"") for text in installed))
+    new = _service_names(content).difference(*(_service_names(text or b"") for text in {*installed}))
     apps: dict[str, list[Service]] = {}
     for service in inventory.services:
-        apps.setdefault(service.title, []).append(service)
+        apps.setdefault(service.app_name, []).append(service)
     return {name: services for name, services in apps.items() if all(service.name in new for service in services)}
 
 
@@ -37,6 +38,6 @@ def describe_new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, 
 
 
 def _service_names(text: bytes) -> set[str]:
-    with suppress(ValueError, TypeError):
-        return set(tomllib.loads(text.decode("utf-8-sig")).get("services", ()))
+    with suppress(InventoryError):
+        return set(StoredInventory.read(text.decode(errors="replace")).services)
     return set()

@@ -1,0 +1,70 @@
+"""The inventory as nodes store it. It is read into values, changed as values, and written by `write_toml`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from typing import Any
+
+from picluster.core.model.inventory import Inventory
+from picluster.errors import InventoryError
+from picluster.inventory.apps import compose_files, compose_line
+from picluster.inventory.loader import load
+from picluster.inventory.toml.syntax import parse, plain
+from picluster.inventory.toml.writer import write_toml
+
+SOURCE = "the inventory of the Pis"
+Table = Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class StoredInventory:
+    """The tables of an inventory, or of a part of one. They keep the owner's keys, which earlier releases can read."""
+
+    tables: Table
+    compose_files: Mapping[str, str] = field(default_factory=dict)
+    """The path of each app's Compose file."""
+
+    @classmethod
+    def read(cls, text: str) -> StoredInventory:
+        """Read the stored format, or raise InventoryError."""
+        text = plain(text)
+        return cls(parse(text, SOURCE), {app: json.loads(path) for app, path in compose_files(text).items()})
+
+    def written(self) -> str:
+        return write_toml(self.tables) + "".join(compose_line(app, path) for app, path in self.compose_files.items())
+
+    @property
+    def services(self) -> Mapping[str, Table]:
+        services: Mapping[str, Table] = self.tables.get("services", {})
+        return services
+
+    def with_services(self, services: Mapping[str, Table], without: Collection[str] = ()) -> StoredInventory:
+        """Add or replace some services, and remove those in `without`."""
+        kept = {name: keys for name, keys in self.services.items() if name not in without}
+        return replace(self, tables={**self.tables, "services": {**kept, **services}})
+
+    def only_app(self, app: str) -> StoredInventory:
+        """Return nothing but the containers of this app."""
+        return StoredInventory({"services": {name: keys for name, keys in self.services.items() if keys.get("app") == app}})
+
+    def with_app(self, app: str, source: StoredInventory) -> StoredInventory:
+        """Give the app the containers that it has in `source`."""
+        return self.with_services(source.only_app(app).services, without=self.only_app(app).services)
+
+
+@lru_cache(maxsize=16)
+def load_installed(text: str) -> Inventory:
+    """Load a node's inventory, or raise InventoryError. Each text is parsed once, since most nodes have the same."""
+    return load(text, SOURCE)
+
+
+@lru_cache(maxsize=16)
+def read_installed(text: str) -> Inventory | None:
+    """Load a node's inventory. Returns None if it has none, or one that is not valid."""
+    try:
+        return load_installed(text) if text else None
+    except InventoryError:
+        return None
