@@ -23,6 +23,11 @@ class Group:
     """Other services that these need, and that may have data."""
 
     @property
+    def app_name(self) -> str:
+        """What messages call the group: its app, or else its first service."""
+        return self.services[0].app or self.name
+
+    @property
     def volumes(self) -> tuple[Volume, ...]:
         return tuple(dict.fromkeys(volume for service in self.services for volume in service.volumes))
 

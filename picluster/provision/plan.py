@@ -2,11 +2,30 @@
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Collection, Sequence
 from dataclasses import asdict, dataclass, replace
 
-from picluster.provision.steps import Step
+from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Remove, RemoveImages, Restore, Step, Write
 from picluster.provision.versions import VersionChange
+
+
+class TargetKind(enum.Enum):
+    FILE = enum.auto()
+    UNIT = enum.auto()
+    IMAGE = enum.auto()
+    UNUSED_IMAGES = enum.auto()
+    VERSION = enum.auto()
+    OTHER = enum.auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The thing on a node that a change acts on."""
+
+    kind: TargetKind
+    name: str = ""
+    """The path of a file, the name of a unit, or the service that has the image or version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,7 +35,7 @@ class Change:
     part: str
     """The value for `--only`: system, packages, ssh, network, agent …"""
     what: str
-    """The setting: a path, `package nftables`, `host name`."""
+    """The label for users: a path, `package nftables`, `host name`. Decisions go by `target`."""
     reason: str
     """The reason, for users: `missing`, `differs`, `runs with the old files`."""
     steps: tuple[Step, ...]
@@ -37,6 +56,22 @@ class Change:
     """Other parts that do not work without this change."""
     version: VersionChange | None = None
     """If it records another version of services."""
+
+    @property
+    def target(self) -> Target:
+        if self.version:
+            return Target(TargetKind.VERSION, min(self.version.new.stamp.services))
+        for step in self.steps:
+            match step:
+                case Write() | Remove() | Restore():
+                    return Target(TargetKind.FILE, step.path)
+                case ChangeUnit() | RefreshUnit():
+                    return Target(TargetKind.UNIT, step.name)
+                case LoadImage():
+                    return Target(TargetKind.IMAGE, step.service)
+                case RemoveImages():
+                    return Target(TargetKind.UNUSED_IMAGES)
+        return Target(TargetKind.OTHER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import enum
 import json
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from typing import Any, cast
 
 from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.model.services import Service
 
 STAMPS = "/var/lib/picluster/stamps"
 OFFERED = ".next"
@@ -17,8 +21,43 @@ CONSENT = "consent-{}"
 """By volume, a stamp with the digest of a version that the owner lets start on it without a trial, once."""
 
 
+class PartKind(enum.Enum):
+    IMAGE = "image"
+    SETTINGS = "settings"
+    PLACE = "place"
+    """On how many nodes the service runs, and which of its volumes are copied."""
+    FILE = "file"
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """One thing that the owner has chosen for a service, identified by its digest."""
+
+    service: str
+    digest: str
+    kind: PartKind
+    path: str = ""
+    """Where the node has it, if it is a file."""
+
+    @property
+    def name(self) -> str:
+        return self.path or self.kind.value
+
+    def stored(self) -> str:
+        """Return the form that the stamps of all releases have, and from which a version's digest is made."""
+        return f"{self.service} {self.digest} {self.name}"
+
+    @classmethod
+    def from_stored(cls, text: str) -> Part:
+        """Read the stored form, or raise ValueError."""
+        service, digest, name = text.split(" ", 2)
+        return cls(service, digest, PartKind.FILE, name) if name.startswith("/") else cls(service, digest, PartKind(name))
+
+
 @dataclass(frozen=True, slots=True)
 class Version:
+    """What a node records of a version, in one stamp for each service."""
+
     number: int = 0
     """When it was installed, in seconds since 1970; always higher than that of the version which it replaces."""
     digest: str = ""
@@ -28,9 +67,8 @@ class Version:
     services: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
     """The names of those that are copied."""
-    parts: tuple[str, ...] = ()
-    """`SERVICE DIGEST WHAT` for its `image`, `settings` and `place`, and for the path of each file."""
-    earlier: tuple[str, ...] = ()
+    parts: tuple[Part, ...] = ()
+    earlier: tuple[Part, ...] = ()
     """Parts that were replaced, the latest first."""
     replaces: tuple[str, ...] | None = None
     """The digests of the versions that this card had before, the latest first. None in a stamp of 0.4.0."""
@@ -49,6 +87,9 @@ class Version:
         earlier = _images(self.earlier)
         return earlier[: max((earlier.index(image) for image in self.images if image in earlier), default=0)]
 
+    def parts_of(self, service: str) -> frozenset[Part]:
+        return frozenset(part for part in self.parts if part.service == service)
+
     def after(self, *before: Version) -> Version:
         """This version, installed in the place of those."""
         digests = (digest for version in before for digest in (version.digest, *(version.replaces or ())) if digest)
@@ -64,29 +105,70 @@ class Version:
         update, number, digest = ("", "", "", *mark.split())[-3:]
         return cls(int(number), digest, update.strip("-")) if number.isdecimal() else cls()
 
+    def stored(self) -> dict[str, Any]:
+        """Return the JSON object that all releases read."""
+        fields = cast("dict[str, Any]", plain(replace(self, parts=(), earlier=())))
+        fields["parts"] = [part.stored() for part in self.parts]
+        fields["earlier"] = [part.stored() for part in self.earlier]
+        return fields
+
+    @classmethod
+    def from_stored(cls, fields: Mapping[str, Any]) -> Version:
+        """Read the stored form, or raise TypeError or ValueError."""
+        return replace(
+            rebuilt(cls, {**fields, "parts": [], "earlier": []}),
+            parts=tuple(Part.from_stored(str(text)) for text in fields.get("parts", ())),
+            earlier=tuple(Part.from_stored(str(text)) for text in fields.get("earlier", ())),
+        )
+
     def written(self) -> str:
-        return json.dumps(plain(self))
+        return json.dumps(self.stored())
 
     @classmethod
     def read(cls, text: str) -> Version:
         """A damaged stamp counts as none, so that `up` writes it again."""
         try:
-            return rebuilt(cls, json.loads(text))
+            return cls.from_stored(json.loads(text))
         except (ValueError, TypeError):
             return cls()
 
 
 @dataclass(frozen=True, slots=True)
-class VersionChange:
-    """What a change of a plan means for one node."""
+class AppVersion:
+    """One version of an app on a node: its containers, files and images.
 
-    version: Version
-    before: Version
+    A lone service is an app of one. Apps that share their data have their versions together.
+    """
+
+    services: tuple[Service, ...]
+    stamp: Version
+    """This identifies the images, the settings and the content of the files."""
+    inventory: str = ""
+    """The node's inventory that has these services, in its stored format."""
+
+    @property
+    def images(self) -> dict[str, str]:
+        """The reference of each container's image, by service."""
+        return {service.name: service.container.image for service in self.services if service.container}
+
+    def files_of(self, service: str) -> set[str]:
+        return {part.path for part in self.stamp.parts_of(service) if part.kind is PartKind.FILE}
+
+    def containers_of(self, app: str) -> tuple[Service, ...]:
+        return tuple(service for service in self.services if service.app == app)
+
+
+@dataclass(frozen=True, slots=True)
+class VersionChange:
+    """How the version that a node should have differs from the installed one."""
+
+    old: AppVersion
+    new: AppVersion
     changed: tuple[str, ...] = ()
     """The installed services whose parts differ. Empty if their earlier version could not come back."""
     goes_back: tuple[str, ...] = ()
     """The services that get a part which they had before."""
-    is_whole: bool = False
+    has_other_layout: bool = False
     """Whether an app gets other containers or folders, so that all of it takes part."""
 
 
@@ -94,5 +176,5 @@ def stamp_name(service: str) -> str:
     return f"version-{service}"
 
 
-def _images(parts: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(part.split()[1] for part in parts if part.split()[2:] == ["image"])
+def _images(parts: Iterable[Part]) -> tuple[str, ...]:
+    return tuple(part.digest for part in parts if part.kind is PartKind.IMAGE)

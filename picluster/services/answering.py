@@ -17,10 +17,8 @@ from picluster.core.console.log_lines import plain_line
 from picluster.core.model.services import Run, Service, ServiceState
 from picluster.core.model.snapshot import CHANGING, ClusterSnapshot, ServiceView
 from picluster.core.texts.services import describe_place
-from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
-from picluster.provision.nodes.shell import Shell
 from picluster.services.program_log import SEARCHED_LINES, program_lines
 
 ABSENT_S = 30.0
@@ -98,8 +96,8 @@ def until_all_answer(
                 silent.append(_silent(service, view, failure_of(cluster, service.name) if cluster else None))
         if not waiting:
             break
-        names = list(dict.fromkeys(one.title for one in services if one.name in waiting))
-        count = f"{len(names)} of {len({one.title for one in services})} apps and services"
+        names = list(dict.fromkeys(one.app_name for one in services if one.name in waiting))
+        count = f"{len(names)} of {len({one.app_name for one in services})} apps and services"
         report(f"waiting until {' and '.join(names) if len(names) <= 3 else count} answer{'s' * (len(names) == 1)}")
     return silent
 
@@ -177,7 +175,3 @@ class GetLastLines(CommandRequest[list[str]]):
 
     def read(self, reply: Reply) -> list[str]:
         return program_lines([plain_line(line) for line in reply.lines])
-
-
-def last_lines(shell: Shell, unit: str) -> list[str]:
-    return send(shell, GetLastLines(unit))

@@ -1,18 +1,17 @@
 """`up`, `rollback`, `backup` and `restore`: picluster's planners decide, and the model carries that out."""
 
 import os
-from argparse import Namespace
 from dataclasses import replace
 from types import SimpleNamespace
 
-from picluster.backup.commands.chosen_version import found_version
+from picluster.backup.commands import chosen_version
 from picluster.backup.restoring import targets_of
 from picluster.backup.versions import Version as Backup
 from picluster.backup.versions import compared, ordered
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.edits.holdings import read_holdings, runners
+from picluster.controller.plan import up
 from picluster.controller.plan.report import Report
-from picluster.controller.plan.up import _with_endings
 from picluster.core.model.serialization import plain
 from picluster.errors import PiclusterError, ProvisionError, VolumeError
 from picluster.inventory.groups import groups_of
@@ -53,6 +52,9 @@ class Updates(Rollout):
 
     def _installed(self, group, name):
         return self.home.pis[name].version(group.name).digest * self.home.pis[name].is_on
+
+    def send(self, node, pi, request):
+        return request.read_result(self.call(node, pi, *request.arguments()))
 
     def call(self, _node, pi, do, name, *words):
         if do == "finish":
@@ -131,6 +133,15 @@ class Verbs:
     def after_updates(self, guard):
         """`failed` and `updated` have names of services."""
 
+    def choose_newest(self, service):
+        return chosen_version.VersionChoice(service)
+
+    def stamp_of(self, change):
+        return change.new.stamp
+
+    def report_of(self, ending):
+        return up.add_endings(Report((), 0.0), [ending])
+
     def after_up(self, guard):
         """When the services have answered."""
 
@@ -140,7 +151,8 @@ class Verbs:
         for group in groups_of([service for service in inventory.services if pi.name in runners(inventory, service)]):
             [service] = group.services
             image = NodeImage(service.container.image, "", b"", f"tag {tag_of(service)}", ())
-            context = SimpleNamespace(facts=facts, now_s=self.home.now_s)
+            context = SimpleNamespace(facts=facts, now_s=self.home.now_s, text=lambda _path: "")
+            context.material = SimpleNamespace(inventory_text=b"")
             for change in GroupVersion("services", group, {service.name: Content((), image, True)}, context).changes(facts):
                 self.meanings.append(change.meaning)
                 yield service.name, change.version
@@ -159,7 +171,7 @@ class Verbs:
             for volume in service.volumes:
                 pi.at(volume.path).mkdir(parents=True, exist_ok=True)
             if name in changes and not changes[name].changed:
-                pi.install(name, tag_of(service), changes[name].version)
+                pi.install(name, tag_of(service), self.stamp_of(changes[name]))
                 pi.running.pop(name, None)
             pi.tags.setdefault(name, tag_of(service))
         return True
@@ -172,7 +184,7 @@ class Verbs:
     def _update(self, rollout, inventory, changes):
         for group in groups_of(inventory.services):
             name, tag = group.name, tag_of(group.services[0])
-            offers = {pi: some[name].version for pi, some in changes.items() if name in some and some[name].changed}
+            offers = {pi: self.stamp_of(some[name]) for pi, some in changes.items() if name in some and some[name].changed}
             for pi, version in offers.items():
                 number = max(other.number for other in offers.values())
                 pi.offers[name] = SimpleNamespace(tag=tag, version=replace(version, number=number, update="id"), data=None)
@@ -180,7 +192,7 @@ class Verbs:
                 ending = Ending((name,), "id")
                 self.decide(rollout, group, offers, ending)
                 (self.updated if ending.updated else self.failed).append(name)
-                report = _with_endings(Report((), 0.0), [ending])
+                report = self.report_of(ending)
                 lines = (*report.updates, *report.troubles)
                 if f"✓ {name} updated" in lines and tag not in self.home.oracle.tried[app_of(name)]:
                     raise Fault("untrue ✓", f"version {tag} of {name} is called updated, and had no trial")
@@ -240,7 +252,7 @@ class Verbs:
         """Where it runs. Returns whether that was done."""
         pi = self.home.runs_on(name)
         try:
-            version = found_version(self.versions(name), Namespace(service=name, at=None, id=""), replaces=True)
+            version = chosen_version.found_version(self.versions(name), self.choose_newest(name), replaces=True)
             if pi is not None:
                 self.replace_data(pi, pi.running[name], version, chosen=True)
         except PiclusterError as error:

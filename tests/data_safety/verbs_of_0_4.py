@@ -1,11 +1,14 @@
 """`recover` and `node replace` as 0.4.0 has them, and what else differs there. It runs with that release's package."""
 
+from argparse import Namespace
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 
 from picluster.backup.commands.chosen_services import known_services
 from picluster.backup.versions import Content
 from picluster.controller.edits.verdict import needs_up
+from picluster.controller.plan.report import Report
+from picluster.controller.plan.up import _with_endings
 from picluster.controller.recovery.decision import Found, Source, decide
 from picluster.controller.recovery.text import findings
 from picluster.errors import PiclusterError
@@ -32,6 +35,15 @@ class ReleasedVerbs(Verbs):
 
     def restoring(self, *_):
         return nullcontext()
+
+    def choose_newest(self, service):
+        return Namespace(service=service, at=None, id="")
+
+    def stamp_of(self, change):
+        return change.version
+
+    def report_of(self, ending):
+        return _with_endings(Report((), 0.0), [ending])
 
     def reversed_version(self, present, before, number):
         earlier = (*present.parts, *present.earlier)

@@ -11,14 +11,15 @@ from picluster.apps.moves.commands.hosts import host_and_rest, logged_in
 from picluster.apps.moves.commands.move_in import MoveIn, arriving, old_project
 from picluster.apps.moves.commands.old_versions import pin_images
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.controller.edits.guard import ask_holdings
 from picluster.controller.edits.holdings import Situation
+from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.edits.service_rules import judge_origins
 from picluster.controller.plan.report import Report
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource
 from picluster.inventory.files import read_inventory
 from picluster.provision.commands.ssh_session import Session
+from picluster.provision.nodes.calls import send
 
 ASK_S = 60.0
 
@@ -38,7 +39,7 @@ class ArrivingApps:
     def prepare(self) -> None:
         """Raises PiclusterError if the inventory is older than a move."""
         there = self._there
-        outcomes = there.pool.each(there.inventory.nodes, lambda _, shell: ask_holdings(shell), ASK_S, "asking")
+        outcomes = there.pool.each(there.inventory.nodes, lambda _, shell: send(shell, GetHoldings()), ASK_S, "asking")
         holdings = {node: outcome.value for node, outcome in outcomes.items() if outcome.value}
         there.watcher.leave()
         # The plan refuses this too, but by then the list of images would name Docker's old versions.

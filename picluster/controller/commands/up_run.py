@@ -17,13 +17,14 @@ from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.secrets import Makers, backup_material
 from picluster.controller.cluster.installed_inventory import Installed, installed_but
-from picluster.controller.edits.guard import EditGuard, ask_holdings
+from picluster.controller.edits.guard import EditGuard
+from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan import report as report_text
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.plan.new_apps import describe_new_apps, new_apps
 from picluster.controller.plan.node_planner import Images, NodePlanner
 from picluster.controller.plan.report import NodeReport, Report, State
-from picluster.controller.plan.up import Survey, Up
+from picluster.controller.plan.up import Survey, Up, Updates
 from picluster.controller.plan.wait import Arrivals, NodeWaiter, absent_plan, absent_report, expected, together
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
@@ -43,6 +44,7 @@ from picluster.provision.commands.ssh_session import Session, WayIn, alone, open
 from picluster.provision.facts import Facts
 from picluster.provision.needs import Needs
 from picluster.provision.node_context import BackupMaterial, Material
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.plan import Plan
@@ -55,8 +57,9 @@ from picluster.services.commands.container_images import container_images
 from picluster.services.commands.rollback import new_update_id
 from picluster.services.commands.start_stop import known
 from picluster.services.install.service_files import read_service_files
-from picluster.services.updates.of_plan import PlanUpdates
+from picluster.services.updates.planner import UpdatePlanner
 from picluster.services.updates.rollout import Rollout
+from picluster.services.updates.update import UpdateContext
 from picluster.sites.commands.site_certificates import prepare_certificates
 from picluster.sites.names import names_to_enter
 from picluster.volumes.commands.disk_erasure import Erasure
@@ -310,8 +313,10 @@ class UpRun:
 
     def _installed_but_named(self) -> Installed:
         inventory, content = read_for_nodes(self._session.path)
-        seen = self._session.pool.each(inventory.nodes, lambda _, shell: ask_holdings(shell), ASK_S, "asking").values()
-        names = [one.title for name in self._names for one in services_named(inventory, name)]
+        seen = self._session.pool.each(
+            inventory.nodes, lambda _, shell: send(shell, GetHoldings()), ASK_S, "asking"
+        ).values()
+        names = [service.app_name for name in self._names for service in services_named(inventory, name)]
         installed = installed_but(names, (outcome.value for outcome in seen if outcome.value), inventory, content)
         if not any(outcome.value and outcome.value.inventory for outcome in seen):
             raise PiclusterError("no Pi that answers has been set up yet. Run picluster up without a name")
@@ -358,23 +363,22 @@ class UpRun:
         images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
         cookbook = NodePlanner(inventory, self._material(inventory, content), self._software, images)
         allowed = self._settings.allow_downgrade
-        updates = self._updates(inventory, content)
+        updates = self._updates(inventory)
         pool = self._session.pool
         edits = EditGuard(
             inventory, content.decode(), pool, who(), self._settings.lost, self._expects_data, moving_apps=moving_apps
         )
         return Up(inventory, pool, cookbook, who(), reach, allow_downgrade=allowed, updates=updates, edits=edits)
 
-    def _updates(self, inventory: Inventory, content: bytes) -> PlanUpdates | None:
+    def _updates(self, inventory: Inventory) -> Updates | None:
         if not self._settings.undoes:
             return None
         rollout = Rollout(self._session.pool, inventory, who(), time.sleep, self._confirmed)
-        rehearses = self._settings.rehearses
-        updates = PlanUpdates(
-            rollout, inventory, content.decode(), new_update_id(), who(), rehearses, self._images.return_to
+        named = [service.name for name in self._names for service in services_named(inventory, name)]
+        return Updates(
+            UpdatePlanner(inventory.services, named if self._settings.keeps_versions else None),
+            UpdateContext(rollout, new_update_id(), self._settings.rehearses, self._images.return_to),
         )
-        wanted = [one.name for name in self._names for one in services_named(inventory, name)]
-        return replace(updates, are_left_out=self._settings.keeps_versions, wanted=wanted)
 
     def _confirmed(self, question: str) -> bool:
         self._session.watcher.leave()

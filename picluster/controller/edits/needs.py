@@ -64,7 +64,7 @@ class FolderNeeds:
         """About folders that are not what they were."""
         binding, noted = self.binding(node), self.noted(node)
         for volume in plain_volumes(self.inventory.services, node):
-            names = " and ".join(dict.fromkeys(service.title for service in self._users(volume)))
+            names = " and ".join(dict.fromkeys(service.app_name for service in self._users(volume)))
             if self.admitted(node, volume).verdict is Verdict.START:
                 if volume.path in noted.keys() - binding.keys() and self.seen[node].inventory is None:
                     yield f"{names} begins empty on {node}, since its data there has no backup"

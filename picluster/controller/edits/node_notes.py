@@ -45,7 +45,7 @@ class NodeNotes:
     def notices(self) -> Iterator[str]:
         for node in (node for node in self.planned if node in self.now.seen):
             yield from self._needs(self.now.seen).notices(node)
-        yield from (f"{one.title} waits for its earlier data: picluster recover" for one in self._held())
+        yield from (f"{one.app_name} waits for its earlier data: picluster recover" for one in self._held())
 
     def before_services(self) -> list[str]:
         """Returns the services that have waited for the voters, and need not any more. Raises ProvisionError."""

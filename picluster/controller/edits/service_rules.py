@@ -41,12 +41,12 @@ def judge_services(now: Situation, successors: Mapping[Service, Service]) -> Ite
 def judge_origins(now: Situation) -> Iterator[Refusal]:
     """Refuse to let an app wait for Docker's data that the Pis have run: that data would then replace the newer one."""
     started = [service for _, inventory in now.installed() for service in inventory.services if not service.is_held]
-    started_apps = {service.title for service in started}
-    asked_apps = {service.title for service in now.asked.services}
+    started_apps = {service.app_name for service in started}
+    asked_apps = {service.app_name for service in now.asked.services}
     # An app that takes one of these volumes is the same app under another name.
-    left_volumes = {volume.name for service in started if service.title not in asked_apps for volume in service.volumes}
+    left_volumes = {volume.name for service in started if service.app_name not in asked_apps for volume in service.volumes}
     for service in now.asked.services:
-        name = service.title
+        name = service.app_name
         if not service.is_held or name in now.moving_apps:
             continue
         if name in started_apps or any(left_volumes & {volume.name, volume.was} for volume in service.volumes):

@@ -20,9 +20,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.core.model.inventory import Node
 from picluster.errors import AccessError, TrustError
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.prompts import Watcher
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
 
@@ -37,6 +39,16 @@ FIRST_BOOT = "test -e /run/cloud-init/enabled && ! test -e /run/cloud-init/resul
 """cloud-init was started in this boot, and has not written its result (cloud-init's documentation, "Reported status"); any
 user may read that. `cloud-init status --wait` would keep the connection open, and takes seconds to start on a small Pi."""
 STILL_BOOTING = "cloud-init is still running there"
+
+
+class IsInFirstBoot(CommandRequest[bool]):
+    timeout_s = ANSWER_S
+
+    def command(self) -> str:
+        return FIRST_BOOT
+
+    def read(self, reply: Reply) -> bool:
+        return reply.code == 0
 
 
 class NobodyAskedError(AccessError):
@@ -129,8 +141,7 @@ class Arrivals:
 
 def _why_not_yet(_node: Node, shell: Shell) -> str:
     """In the node's thread: why the node is not ready; empty if it is."""
-    code = shell.run(FIRST_BOOT, lambda _line: None, timeout_s=ANSWER_S)
-    return STILL_BOOTING if code == 0 else ""
+    return STILL_BOOTING if send(shell, IsInFirstBoot()) else ""
 
 
 # ── the combined result ─────────────────────────────────────────────────────────────────────────────────────────────────

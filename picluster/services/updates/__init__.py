@@ -1,9 +1,12 @@
 """Updates of services that undo themselves (docs/guides/updates.md).
 
     versions    the version that a node should have                         on the controller
-    of_plan     holds the changes of new versions back                      on the controller
+    planner     which apps get an update                                    on the controller
+    update      `Update(old, new)`, which describes and carries out itself  on the controller
+    deployment  what nodes do before and after the updates                  on the controller
     rollout     stages an update on all nodes, tries it on one, concludes   on the controller
-    record      an update as a node stores it
+    requests    what the controller asks a node's program
+    record      an update as a node stores it; `items` are its files, images and stamps
     trial       whether a new version works
     system      the node's part: its files, the data, and the program that changes both
 

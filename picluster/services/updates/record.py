@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import enum
 import json
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, replace
+from typing import Any, cast
 
-from picluster.core.model.containers import MOUNTS, SEEDS, unit_of
 from picluster.core.model.file_format import newer_format
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.errors import ProvisionError
 from picluster.provision.versions import Version
+from picluster.services.updates.items import Item, read_item, store_item
 
-PROGRAM = ("/opt/picluster/bin/python3", "-m", "picluster.services.updates.system.program")
+ITEM_FIELDS = ("new", "old", "leftovers")
+VERSION_FIELDS = ("version", "version_before")
 
 
 class Phase(enum.Enum):
@@ -55,8 +55,8 @@ class UpdateVolume:
 
 
 @dataclass(frozen=True, slots=True)
-class Update:
-    """A change of the services that share their data: mostly of one."""
+class UpdateRecord:
+    """One node's part in an update of the services that share their data."""
 
     name: str
     """The first of these services, in alphabetical order."""
@@ -66,11 +66,11 @@ class Update:
     changed: tuple[str, ...]
     """The names of those that change."""
     volumes: tuple[UpdateVolume, ...] = ()
-    new: tuple[str, ...] = ()
-    """The steps that put the new version in place, each as JSON (`picluster.provision.steps.encoded`)."""
-    old: tuple[str, ...] = ()
+    new: tuple[Item, ...] = ()
+    """The files, images and stamps of the new version, as far as they differ from the old one's."""
+    old: tuple[Item, ...] = ()
     inventory: str = ""
-    """The text that describes the new version."""
+    """The inventory with the new version, in its stored format."""
     inventory_before: str = ""
     reloads: bool = False
     """Whether a reload is enough, if the units can do that."""
@@ -88,8 +88,8 @@ class Update:
     version_before: Version | None = None
     app: str = ""
     """With a name, that app's sections in the node's inventory are exchanged too, and with them its set of containers."""
-    leftovers: tuple[str, ...] = ()
-    """The steps that remove the containers which the new version lacks. They follow its conclusion."""
+    leftovers: tuple[Item, ...] = ()
+    """The files and images of containers that the new version lacks. The controller removes them after the update."""
     excused: tuple[str, ...] = ()
     """Side parts that did not work before either. They restart, and are not judged."""
 
@@ -109,15 +109,21 @@ class Update:
         return f"{'rolled-back' if self.rolls_back else 'before'}-{self.id}"
 
     def written(self) -> str:
-        return json.dumps(plain(self))
+        """Return the stored form, which all releases since 0.3.0 read."""
+        fields = cast("dict[str, Any]", plain(replace(self, new=(), old=(), leftovers=())))
+        fields |= {name: [store_item(item) for item in getattr(self, name)] for name in ITEM_FIELDS}
+        fields |= {name: version.stored() for name in VERSION_FIELDS if (version := getattr(self, name))}
+        return json.dumps(fields)
 
     @classmethod
-    def read(cls, text: str) -> Update:
-        """Raises ProvisionError."""
+    def read(cls, text: str) -> UpdateRecord:
+        """Read the stored form, or raise ProvisionError."""
         try:
-            found = json.loads(text)
-            if not (problem := newer_format(found)):
-                return rebuilt(cls, found)
+            fields = {**json.loads(text)}
+            if not (problem := newer_format(fields)):
+                values: dict[str, Any] = {name: tuple(map(read_item, fields.pop(name, ()))) for name in ITEM_FIELDS}
+                values |= {name: Version.from_stored(fields.pop(name)) for name in VERSION_FIELDS if fields.get(name)}
+                return replace(rebuilt(cls, fields), **values)
         except (ValueError, TypeError) as error:
             problem = str(error)
         raise ProvisionError(f"the record of an update cannot be read: {problem}")
@@ -150,20 +156,35 @@ class Result:
     """Whether the earlier version has failed too."""
 
 
+class Conclusion(enum.Enum):
+    """How a node without a trial ends an update."""
+
+    OLD = "old"
+    NEW = "new"
+    FOLLOW = "follow"
+    """The node takes the new version when that version's data has arrived."""
+
+
+@dataclass(frozen=True, slots=True)
+class TrialOptions:
+    """How a node tries an update. On the command line, each option that is set is a word."""
+
+    stage: bool = False
+    """The node first stages the update, which may only change settings of containers. Nodes know this since 0.6.0."""
+    rehearse: bool = False
+    unsaved: bool = False
+    """The owner agrees that some data cannot go back."""
+    first: bool = False
+    """No other node has tried the update yet, so it is watched for the whole `watch_s`."""
+
+    def as_arguments(self) -> tuple[str, ...]:
+        return tuple(name for name in self.__match_args__ if getattr(self, name))
+
+    @classmethod
+    def from_arguments(cls, arguments: tuple[str, ...]) -> TrialOptions:
+        return cls(*(name in arguments for name in cls.__match_args__))
+
+
 def offer_name(name: str) -> str:
-    """The stamp in which the controller hands an update to a node."""
+    """Return the name of the stamp in which the controller hands an update to a node."""
     return f"update-{name}"
-
-
-def is_of_parts(subject: str, names: Iterable[str]) -> bool:
-    """Whether this unit, or this path on a node, belongs to one of these containers alone."""
-    places = (
-        place
-        for name in names
-        for place in (f"/etc/systemd/system/{unit_of(name)}", f"{MOUNTS}/{name}/", f"{SEEDS}/{name}/")
-    )
-    return (subject if subject.startswith("/") else f"/etc/systemd/system/{subject}").startswith((*places,))
-
-
-def step_texts(steps: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
-    return tuple(json.dumps(step, sort_keys=True) for step in steps)

@@ -8,28 +8,28 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import dataclass, field, replace
 
 from picluster import __version__
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import RestartService
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.model.serialization import rebuilt
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.errors import ControlError, ProvisionError
 from picluster.inventory.groups import Group
 from picluster.provision.facts import Question
-from picluster.provision.nodes.calls import Call, call
-from picluster.provision.nodes.node_client import Labelled, apply_steps, ask_facts
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.node_client import apply_steps, ask_facts, labelled
 from picluster.provision.nodes.pool import NodePool, Task, Value
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.shell import Shell
+from picluster.provision.plan import Change
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import Version, stamp_name
-from picluster.services.updates.record import PROGRAM, Result, Update, Verdict, offer_name
+from picluster.services.updates.record import Conclusion, Result, TrialOptions, UpdateRecord, Verdict, offer_name
+from picluster.services.updates.requests import FinishUpdate, StageUpdate, TryUpdate, UpdateRequest
 
 ANSWER_S, MOVING_S = 300.0, 60.0
 TRIAL_S = 30_000.0
@@ -55,13 +55,20 @@ class Ending:
     """Whether the new version itself has failed."""
     reloads: bool = False
     """Whether a reload is enough, if the units can do that."""
-    app: str = ""
+    title: str = ""
+    """What messages call these services, such as their app."""
     tags: tuple[str, ...] = ()
     """For each image whose tag changes: `1.25.4 → 1.25.5`, with the service if there are several."""
 
     @property
     def subject(self) -> str:
-        return self.app or " and ".join(self.names)
+        return self.title or " and ".join(self.names)
+
+    def describe(self) -> str:
+        """Return the line for an update that has not failed."""
+        if not self.is_tried:
+            return f"! {self.subject} has its new version without a trial"
+        return f"✓ {self.subject} updated{': ' if self.tags else ''}{', '.join(self.tags)}"
 
 
 class Rollout:
@@ -78,20 +85,21 @@ class Rollout:
         self._pool, self._inventory, self._who, self._confirm = pool, inventory, who, confirm
         self.cluster = Cluster(pool, inventory, pause)
 
-    def update(self, group: Group, offers: Mapping[str, Update], ending: Ending, *, rehearses: bool) -> None:
-        """`offers` by node. They may contain secrets, so they travel as a step. Failures are in the ending."""
+    def update(
+        self, group: Group, offers: Mapping[str, UpdateRecord], ending: Ending, *, rehearses: bool, at_once: bool = False
+    ) -> None:
+        """Stage each node's offer, try it, and conclude it. A failure is noted in the ending.
 
-        def stage(node: Node, shell: Shell) -> None:
-            step = Stamp(offer_name(group.name), offers[node.name].written())
-            apply_steps(
-                shell, node.name, [Labelled(step, f"the new version of {group.name}")], (), self._who, lambda _: None
-            )
-            self.call(node, shell, "stage", group.name)
-
+        With `at_once`, the trial begins while the other nodes are still staging.
+        """
+        nodes = list(offers)
+        digests = {offer.version.digest for offer in offers.values() if offer.version}
         try:
-            self.on(list(offers), stage)
-            digests = {offer.version.digest for offer in offers.values() if offer.version}
-            self.decide(group, list(offers), ending, rehearses=rehearses, digests=digests)
+            if at_once and (place := self._find_place_at_once(group, nodes)):
+                self._update_at_once(group, offers, ending, place, digests)
+            else:
+                self.on(nodes, lambda node, shell: self._stage(node, shell, offers[node.name]))
+                self.decide(group, nodes, ending, rehearses=rehearses, digests=digests)
         except ProvisionError as error:
             unknown = f"the update of {ending.subject} did not end: {error}"
             ending.failure = ending.failure or f"{unknown}\nIts data decides which version starts. Run picluster up again"
@@ -105,47 +113,90 @@ class Rollout:
         rehearses: bool,
         follows: bool = False,
         digests: Collection[str] = (),
+        tried: Mapping[str, Result] | None = None,
     ) -> None:
-        """Try what is staged on these nodes, and conclude it on all of them. `follows`: it brings other data, so it needs a
-        trial, and the other nodes change when that data has reached them. `digests` are those of the staged version."""
-        places, waiting, options = self._places(group, nodes), list(nodes), ["rehearse"] if rehearses else []
+        """Try what is staged on these nodes, and conclude it on all of them.
+
+        With `follows`, it brings other data: so it needs a trial, and the other nodes change when that data has reached
+        them. `digests` are those of the staged version. `tried` has the result by node, if the trial was made already.
+        """
+        places = list(tried or self._find_places(group, nodes)[0])
+        waiting = list(nodes)
+        options = TrialOptions(rehearse=rehearses)
         for name in places:
-            result = self._try(group, name, ending, options)
+            result = tried[name] if tried else self._try(group, name, ending, options)
             if result.verdict is Verdict.UNSAVED:
                 risk = f"{' and '.join(result.unsaved)} on {name} is too large to copy, and has no backup: {result.reason}"
                 if not self._confirm(f"{risk}. If the new version fails, this data cannot go back. Go on?"):
                     ending.failure = f"{ending.subject} stays as it was, since {risk}"
-                    self._finish(group, waiting, ending, "old")
-                    return
-                options.append("unsaved")
+                    break
+                options = replace(options, unsaved=True)
                 result = self._try(group, name, ending, options)
             ending.notes += [f"{name}: {note}" for note in result.notes]
             if result.verdict is Verdict.IDLE:
                 continue
             waiting.remove(name)
             if result.verdict is not Verdict.PROVEN:
-                ending.failure, ending.is_undone = _describe_failure(result, name, ending, group), True
-                self._finish(group, waiting, ending, "old")
-                return
+                ending.failure = _describe_failure(result, name, ending, group)
+                ending.is_undone = True
+                break
             ending.updated.append(name)
-        if not ending.updated:
+        if not ending.updated and not ending.failure:
             users = self._users_apart(group, nodes)
             ending.is_tried = any(self._installed(group, name) in digests for name in users)
             if follows or (users and not ending.is_tried) or not nodes:
                 fix = f"Run this again with {' and '.join(users)}" if users else "Run this again"
                 ending.failure = f"{ending.subject} stays as it was, since no node has tried it. {fix}"
-                self._finish(group, waiting, ending, "old")
-                return
-        self._finish(group, waiting, ending, "follow" if follows and group.run is Run.ONCE else "new")
+        if ending.failure:
+            self.send_each(waiting, FinishUpdate(group.name, ending.id, Conclusion.OLD))
+            return
+        conclusion = Conclusion.FOLLOW if follows and group.run is Run.ONCE else Conclusion.NEW
+        self.send_each(waiting, FinishUpdate(group.name, ending.id, conclusion))
         ending.updated += waiting
         self._start(group, waiting, every=group.run is Run.EVERYWHERE or bool({*places} & {*waiting}))
 
+    def _find_place_at_once(self, group: Group, nodes: Sequence[str]) -> str | None:
+        """Return the only node for the trial, if its release can stage and try in one request."""
+        places, snapshot = self._find_places(group, nodes)
+        if snapshot is None or len(places) != 1:
+            return None
+        return next((node.name for node in snapshot.nodes if node.name in places and node.version == __version__), None)
+
+    def _update_at_once(
+        self, group: Group, offers: Mapping[str, UpdateRecord], ending: Ending, place: str, digests: Collection[str]
+    ) -> None:
+        """A node that fails to stage is like one that is off: it does not start on the data of the new version."""
+        tried: dict[str, Result] = {}
+
+        def stage_or_try(node: Node, shell: Shell) -> None:
+            if node.name == place:
+                self._hand_over(node, shell, offers[place])
+                tried[place] = self.send(node, shell, TryUpdate(group.name, ending.id, TrialOptions(stage=True, first=True)))
+            else:
+                self._stage(node, shell, offers[node.name])
+
+        failures = self.try_on(offers, stage_or_try, TRIAL_S)
+        self._pool.prompts.watcher.hear(Progress(place, Kind.ENDED, ""))
+        if place not in failures:
+            staged = [node for node in offers if node not in failures]
+            self.decide(group, staged, ending, rehearses=False, digests=digests, tried=tried)
+        _raise_failures(failures)
+
+    def _stage(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
+        self._hand_over(node, shell, offer)
+        self.send(node, shell, StageUpdate(offer.name))
+
+    def _hand_over(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
+        """An offer may contain secrets, so it travels as a step, and not in a command line."""
+        step = Stamp(offer_name(offer.name), offer.written())
+        self.apply(node, shell, [Change("services", f"the new version of {offer.name}", "", (step,))])
+
     def _users_apart(self, group: Group, nodes: Sequence[str]) -> list[str]:
         """The other nodes on which the services run, or may run for all that is known."""
-        seen, names = self.snapshot(nodes), {service.name for service in group.services}
+        seen = self.snapshot(nodes)
         users = [node.name for node in self._inventory.candidates(group.services[0])]
         if seen is not None:
-            users = [node for view in seen.services if _is_of(view, names, group.services[0].app) for node in view.active_on]
+            users = [node for view in seen.services if _is_of(view, group) for node in view.active_on]
             users += filter(None, [holder_of(seen, group.services[0].address)] if group.run is Run.ONCE else [])
         apart = (node for node in dict.fromkeys(users) if node not in nodes)
         return [node for node in apart if not any(service.data_elsewhere(node) for service in group.services)]
@@ -155,7 +206,7 @@ class Rollout:
         stamp = stamp_name(group.services[0].name)
         with suppress(ProvisionError):
             facts = self.on([name], lambda _node, shell: ask_facts(shell, Question(stamps=(stamp,))))[name]
-            return Version.read(facts.stamps.get(stamp, "")).digest if facts else ""
+            return Version.read(facts.stamps.get(stamp, "")).digest
         return ""
 
     def unaware(self, absent: Sequence[str], nodes: Sequence[str]) -> list[str]:
@@ -163,26 +214,34 @@ class Rollout:
         seen = self.snapshot(nodes) if absent else None
         return sorted({*absent} - {node.name for node in (seen.nodes if seen else ()) if node.version == __version__})
 
-    def _finish(self, group: Group, nodes: Sequence[str], ending: Ending, how: str) -> None:
-        self.on(nodes, lambda node, shell: self.call(node, shell, "finish", group.name, how, f"id={ending.id}"))
+    def on(self, names: Collection[str], task: Task[Value], silence_s: float = ANSWER_S) -> dict[str, Value]:
+        """Run the task on these nodes side by side, and return its values."""
+        values: dict[str, Value] = {}
 
-    def on(self, names: Sequence[str], task: Task[Value], silence_s: float = ANSWER_S) -> dict[str, Value | None]:
+        def keep_value(node: Node, shell: Shell) -> None:
+            values[node.name] = task(node, shell)
+
+        _raise_failures(self.try_on(names, keep_value, silence_s))
+        return {name: values[name] for name in names if name in values}
+
+    def try_on(self, names: Collection[str], task: Task[None], silence_s: float = ANSWER_S) -> dict[str, str]:
+        """Run the task on these nodes side by side, and return the failures by node instead of raising."""
         nodes = [node for node in self._inventory.nodes if node.name in names]
         outcomes = self._pool.each(nodes, task, silence_s, quietly=True)
-        if failures := [f"{name}: {outcome.failure}" for name, outcome in outcomes.items() if not outcome.ok]:
-            raise ProvisionError("; ".join(failures))
-        return {name: outcome.value for name, outcome in outcomes.items()}
+        return {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
 
-    def call(self, node: Node, shell: Shell, *arguments: str) -> Any:
-        """The result of the node's program. In the node's thread."""
+    def send_each(
+        self, names: Collection[str], request: UpdateRequest[Value], silence_s: float = ANSWER_S
+    ) -> dict[str, Value]:
+        return self.on(names, lambda node, shell: self.send(node, shell, request), silence_s)
 
-        def report(text: str) -> None:
-            self._pool.prompts.emit(Progress(node.name, Kind.STAGE, text))
+    def send(self, node: Node, shell: Shell, request: UpdateRequest[Value]) -> Value:
+        """Send a request from the node's thread, and show its progress."""
+        return send(shell, request, on_progress=lambda text: self._pool.prompts.emit(Progress(node.name, Kind.STAGE, text)))
 
-        reply = call(shell, Call(arguments, PROGRAM, only_reads=arguments[0] == "previous"), on_progress=report)
-        if reply.result is None or "error" in reply.result:
-            raise ProvisionError(reply.result["error"] if reply.result else reply.problem)
-        return reply.result["result"]
+    def apply(self, node: Node, shell: Shell, changes: Sequence[Change]) -> None:
+        """Apply changes from the node's thread, without showing them."""
+        apply_steps(shell, node.name, labelled(changes), (), self._who, lambda _progress: None)
 
     def snapshot(self, nodes: Sequence[str]) -> ClusterSnapshot | None:
         for name in nodes:
@@ -190,23 +249,22 @@ class Rollout:
                 return self.cluster.snapshot(name)
         return None
 
-    def _try(self, group: Group, name: str, ending: Ending, options: Sequence[str]) -> Result:
-        words = ("try", group.name, *options, *([] if ending.updated else ["first"]), f"id={ending.id}")
+    def _try(self, group: Group, name: str, ending: Ending, options: TrialOptions) -> Result:
+        request = TryUpdate(group.name, ending.id, replace(options, first=not ending.updated))
         if group.run is Run.EVERYWHERE and ending.reloads:
             self.cluster.before_reload(name, group.services)
         elif group.run is Run.EVERYWHERE:
             self.cluster.before_restart(name, [service.name for service in group.services])
         try:
-            return rebuilt(Result, self.on([name], lambda node, shell: self.call(node, shell, *words), TRIAL_S)[name])
+            return self.send_each([name], request, TRIAL_S)[name]
         finally:
             self._pool.prompts.watcher.hear(Progress(name, Kind.ENDED, ""))
 
-    def _places(self, group: Group, nodes: Sequence[str]) -> list[str]:
-        """The nodes for trials, in their order. A service that is just moving or starting is waited for."""
-        names, holder, app = {service.name for service in group.services}, None, group.services[0].app
+    def _find_places(self, group: Group, nodes: Sequence[str]) -> tuple[list[str], ClusterSnapshot | None]:
+        """Return the nodes for trials in their order, and the last snapshot. A move or a start is waited for."""
         for _ in self.cluster.waiting(MOVING_S):
             seen = self.snapshot(nodes)
-            views = [view for view in seen.services if _is_of(view, names, app) and not view.stopped] if seen else []
+            views = [view for view in seen.services if _is_of(view, group) and not view.stopped] if seen else []
             views = [view for view in views if not view.is_side_part] or views
             holder = seen and holder_of(seen, group.services[0].address)
             states = [report.state for view in views for report in view.nodes if report.node == holder]
@@ -214,8 +272,8 @@ class Rollout:
             if group.run is Run.EVERYWHERE or is_settled or (seen and not views):
                 break
         if group.run is Run.ONCE:
-            return [name for name in nodes if holder in (name, None)]
-        return sorted(nodes, key=lambda name: name == holder)
+            return [name for name in nodes if holder in (name, None)], seen
+        return sorted(nodes, key=lambda name: name == holder), seen
 
     def _start(self, group: Group, nodes: Sequence[str], *, every: bool) -> None:
         """On nodes without a trial, services that have failed get a new chance. `every`: all of them are started."""
@@ -227,9 +285,14 @@ class Rollout:
                     self.cluster.ask(node, RestartService(view.name))
 
 
-def _is_of(view: ServiceView, names: Collection[str], app: str) -> bool:
+def _raise_failures(failures: Mapping[str, str]) -> None:
+    if failures:
+        raise ProvisionError("; ".join(f"{node}: {failure}" for node, failure in failures.items()))
+
+
+def _is_of(view: ServiceView, group: Group) -> bool:
     """The installed version of an app may have other parts."""
-    return view.name in names or view.app == app != ""
+    return any(view.name == service.name or view.app_name == service.app_name for service in group.services)
 
 
 def _describe_failure(result: Result, node: str, ending: Ending, group: Group) -> str:

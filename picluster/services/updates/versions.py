@@ -4,24 +4,23 @@ one. A version is what the owner has chosen, not the units that picluster makes 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from picluster.agent.install.agent import INVENTORY
 from picluster.core.model.containers import MOUNTS, is_within, place_of
-from picluster.core.model.serialization import plain
 from picluster.core.model.services import Service
-from picluster.errors import PiclusterError
-from picluster.inventory import load
 from picluster.inventory.groups import Group
+from picluster.inventory.stored import read_installed
 from picluster.provision.facts import Facts, Question
 from picluster.provision.node_context import NodeContext, NodeImage
 from picluster.provision.plan import Change
 from picluster.provision.resources import TextFile
 from picluster.provision.steps import Stamp
-from picluster.provision.versions import EARLIER_IMAGES, Version, VersionChange, stamp_name
+from picluster.provision.versions import EARLIER_IMAGES, AppVersion, Part, PartKind, Version, VersionChange, stamp_name
 from picluster.services.containers.install import image_marker
+from picluster.services.containers.json_form import collect_version_settings
 from picluster.services.install.service_resources import listed, unit_entry
 
 MOST_EARLIER = 100
@@ -55,95 +54,112 @@ class GroupVersion:
         return Question(stamps=(*map(stamp_name, self.contents), EARLIER_IMAGES))
 
     def changes(self, facts: Facts) -> Iterator[Change]:
-        stamps = [Version.read(facts.stamps.get(stamp_name(name), "")) for name in self.contents]
-        before = max(stamps, key=lambda version: version.number)
-        installed = [service for service in self.group.services if unit_entry(service.unit) in listed(self.context.facts)]
-        recorded = {name: _own(stamp.parts, name) for name, stamp in zip(self.contents, stamps, strict=True)}
-        had = {service.name: (before.parts and recorded[service.name]) or self._unrecorded(service) for service in installed}
-        wanted = {service.name: self._wanted(service) for service in self.group.services}
-        wanted |= {name: parts for name, parts in had.items() if not self.contents[name].is_able}
-        parts = tuple(sorted(part for some in wanted.values() for part in some))
-        # One that returns gets a new number: its data may have had a service of another name meanwhile.
-        returns = any(content.is_able and name not in had for name, content in self.contents.items())
-        if all(stamp.parts == parts for stamp in stamps) and not returns:
+        stamps = {name: Version.read(facts.stamps.get(stamp_name(name), "")) for name in self.contents}
+        recorded = max(stamps.values(), key=lambda version: version.number)
+        installed = self._installed_parts(stamps, is_recorded=bool(recorded.parts))
+        wanted = {service.name: self._wanted_parts(service) for service in self.group.services}
+        wanted |= {name: parts for name, parts in installed.items() if not self.contents[name].is_able}
+        parts = _sort_parts(wanted)
+        # A service that returns gets a new number: its data may have had a service of another name meanwhile.
+        returns = any(content.is_able and name not in installed for name, content in self.contents.items())
+        if all(stamp.parts == parts for stamp in stamps.values()) and not returns:
             return
-        earlier = tuple(part for part in dict.fromkeys((*before.parts, *before.earlier)) if part not in parts)
-        volumes = tuple(volume.name for volume in self.group.volumes if volume.is_copied)
-        # A node that cannot get an image has another digest than the others, and must not count as ahead of them.
-        is_whole = all(self.contents[service.name].image for service in self.group.services if service.container)
-        number = max(int(self.context.now_s) if is_whole else 0, before.number + 1)
-        version = Version(number, _digest(parts), "", tuple(wanted), volumes, parts, earlier[:MOST_EARLIER]).after(*stamps)
-        new = [part for name, own in had.items() for part in wanted[name] - own]
-        # The other daemons follow the inventory at once, so the earlier version could not come back to its place.
-        changed = [] if any(part.endswith(" place") for part in new) else [name for name in had if had[name] != wanted[name]]
-        app = self.group.services[0].app
-        if has_other_parts := bool(app) and self._has_other_parts(app):
-            changed = [name for name in wanted if name in had or self.contents[name].is_able]
-        # A service that was removed has left its stamp and its data behind.
-        left = {name: own for name, own in recorded.items() if own and name not in had and self.group.volumes}
-        untried = [part for name, own in left.items() for part in wanted[name] - own if part.endswith(" image")]
-        untried *= not (app and changed)
-        untried += [] if changed else [part for part in new if part.endswith(" image")]
-        unrecorded = tuple(sorted(part for own in had.values() for part in own))
-        generated = {path for service in installed for path, _ in service.generated_files} | {"place"}
-        known = {*before.earlier, *facts.stamps.get(EARLIER_IMAGES, "").splitlines()}
-        again = [part.split(" ", 2) for part in {*new, *untried} if part in known]
-        goes_back = tuple(sorted(f"{name} ({what})" for name, _, what in again if what not in generated))
-        meaning = f"{', '.join(goes_back)} goes back to what it had before. If another computer has newer files, copy those"
-        no_trial = f"{' and '.join(sorted(part.split()[0] for part in untried))} gets its new image without a trial"
+        old = self._old_version(recorded if recorded.parts else Version(parts=_sort_parts(installed)))
+        new = self._new_version(parts, recorded, stamps.values())
+        new_parts = {part for name in installed for part in wanted[name] - installed[name]}
+        if has_other_layout := self._has_other_layout(old):
+            changed = tuple(name for name in wanted if name in installed or self.contents[name].is_able)
+        elif any(part.kind is PartKind.PLACE for part in new_parts):
+            changed = ()  # the daemons follow the inventory at once, so the earlier version could not come back
+        else:
+            changed = tuple(name for name in installed if installed[name] != wanted[name])
+        untried = set() if changed else _images_among(new_parts)
+        if self.group.volumes and not (self.group.services[0].app and changed):
+            for name in wanted.keys() - installed.keys():
+                if left_parts := stamps[name].parts_of(name):  # it was removed, and has left its stamp and its data
+                    untried |= _images_among(wanted[name] - left_parts)
+        goes_back = self._name_returning_parts((new_parts | untried) & {*recorded.earlier, *_read_earlier_images(facts)})
         yield Change(
             self.part,
-            f"version of {self.group.services[0].app or self.group.name}",
-            "differs" if before.parts else "is not recorded",
-            stamps_of(version),
-            meaning=". ".join(text for text, applies in ((meaning, goes_back), (no_trial, untried)) if applies),
-            version=VersionChange(
-                version, before if before.parts else Version(parts=unrecorded), (*changed,), goes_back, has_other_parts
-            ),
+            f"version of {self.group.app_name}",
+            "differs" if recorded.parts else "is not recorded",
+            stamps_of(new.stamp),
+            meaning=". ".join(_describe_risks(goes_back, untried)),
+            version=VersionChange(old, new, changed, goes_back, has_other_layout),
         )
 
-    def _has_other_parts(self, app: str) -> bool:
-        """Whether the node runs the app with other containers, or with other folders of the same volumes."""
-        with suppress(KeyError, PiclusterError):
-            known = load((self.context.facts.files[INVENTORY].content or b"").decode(errors="replace"), "the inventory")
-            old, new = ([one for one in some.services if one.app == app] for some in (known, self.context.inventory))
-            if any(unit_entry(one.unit) in listed(self.context.facts) for one in old) and can_exchange(old, new):
-                return _layout(old) != _layout(new)
-        return False
+    def _old_version(self, stamp: Version) -> AppVersion:
+        text = self.context.text(INVENTORY)
+        inventory = read_installed(text)
+        apps = {service.app_name for service in self.group.services}
+        services = inventory.services if inventory else ()
+        members = tuple(service for service in services if service.app_name in apps or service.name in self.contents)
+        return AppVersion(members, stamp, text)
 
-    def _wanted(self, service: Service) -> set[str]:
+    def _new_version(self, parts: tuple[Part, ...], recorded: Version, replaced: Iterable[Version]) -> AppVersion:
+        earlier = tuple(part for part in dict.fromkeys((*recorded.parts, *recorded.earlier)) if part not in parts)
+        # A node that cannot get an image has another digest than the others, and must not count as ahead of them.
+        has_all_images = all(self.contents[service.name].image for service in self.group.services if service.container)
+        stamp = Version(
+            number=max(int(self.context.now_s) if has_all_images else 0, recorded.number + 1),
+            digest=_digest(tuple(part.stored() for part in parts)),
+            services=tuple(service.name for service in self.group.services),
+            volumes=tuple(volume.name for volume in self.group.volumes if volume.is_copied),
+            parts=parts,
+            earlier=earlier[:MOST_EARLIER],
+        )
+        text = self.context.material.inventory_text.decode(errors="surrogateescape")
+        return AppVersion(self.group.services, stamp.after(*replaced), text)
+
+    def _has_other_layout(self, old: AppVersion) -> bool:
+        """Tell whether the node runs the app with other containers, or with other folders of the same volumes."""
+        if not (app := self.group.services[0].app):
+            return False
+        before = old.containers_of(app)
+        after = [service for service in self.context.inventory.services if service.app == app]
+        return any(map(self._is_installed, before)) and can_exchange(before, after) and _layout(before) != _layout(after)
+
+    def _name_returning_parts(self, parts: Iterable[Part]) -> tuple[str, ...]:
+        generated = {path for service in self.group.services for path, _ in service.generated_files}
+        chosen = (part for part in parts if part.kind is not PartKind.PLACE and part.path not in generated)
+        return tuple(sorted(f"{part.service} ({part.name})" for part in chosen))
+
+    def _is_installed(self, service: Service) -> bool:
+        return unit_entry(service.unit) in listed(self.context.facts)
+
+    def _wanted_parts(self, service: Service) -> frozenset[Part]:
         content = self.contents[service.name]
         files = {file.path: (hashlib.sha256(file.content).hexdigest(), file.mode) for file in content.files}
-        return _parts(service, content.release, files)
+        return _make_parts(service, content.release, files)
 
-    def _unrecorded(self, service: Service) -> set[str]:
-        """From the node's inventory and files: picluster 0.3.0 has recorded no versions."""
-        found, content = self.context.facts.files, self.contents[service.name]
-        kept = {path for path, _ in (*service.files, *service.secrets)}
-        with suppress(KeyError, PiclusterError):
-            known = load((found[INVENTORY].content or b"").decode(errors="replace"), "the inventory").services
-            service = {other.name: other for other in known}[service.name]
-        marker = found.get(image_marker(service.name))
-        is_same = not marker or (content.image and marker.digest == content.image.digest)
-        files = {file.path: (found[file.path].digest, found[file.path].mode) for file in content.files if file.path in found}
-        gone = (path for path, _ in (*service.files, *service.secrets) if path not in kept)
-        removed = dict.fromkeys(place_of(service.name, path) if service.container else path for path in gone)
-        return _parts(service, content.release if is_same else "another", {**files, **removed})
+    def _installed_parts(self, stamps: Mapping[str, Version], *, is_recorded: bool) -> dict[str, frozenset[Part]]:
+        installed = {}
+        for service in filter(self._is_installed, self.group.services):
+            parts = stamps[service.name].parts_of(service.name)
+            installed[service.name] = parts if parts and is_recorded else self._unrecorded_parts(service)
+        return installed
 
-
-def _layout(parts: Sequence[Service]) -> object:
-    return {
-        (one.name, *(mount for mount in one.container.mounts if not is_within(mount.source, MOUNTS)))
-        for one in parts
-        if one.container
-    }
+    def _unrecorded_parts(self, wanted: Service) -> frozenset[Part]:
+        """Derive the parts from the node's inventory and files, since picluster 0.3.0 has recorded no versions."""
+        present = self.context.facts.files
+        content = self.contents[wanted.name]
+        service = next((old for old in self._old_version(Version()).services if old.name == wanted.name), wanted)
+        marker = present.get(image_marker(service.name))
+        has_same_image = not marker or (content.image and marker.digest == content.image.digest)
+        files: dict[str, tuple[str, int] | None] = {
+            file.path: (present[file.path].digest, present[file.path].mode) for file in content.files if file.path in present
+        }
+        for path in dict((*service.files, *service.secrets)).keys() - dict((*wanted.files, *wanted.secrets)).keys():
+            files[place_of(service.name, path) if service.container else path] = None
+        return _make_parts(service, content.release if has_same_image else "another", files)
 
 
 def can_exchange(old: Sequence[Service], new: Sequence[Service]) -> bool:
-    """Whether a trial can put these parts of an app in the place of those. Volumes and addresses change at once."""
+    """Tell whether a trial can replace an app's old containers by the new ones. Volumes and addresses change at once."""
 
-    def needs(parts: Sequence[Service]) -> object:
-        return {volume.name for one in parts for volume in one.volumes}, {(one.run, one.address) for one in parts}
+    def needs(services: Sequence[Service]) -> object:
+        volumes = {volume.name for service in services for volume in service.volumes}
+        return volumes, {(service.run, service.address) for service in services}
 
     return needs(old) == needs(new)
 
@@ -152,25 +168,45 @@ def stamps_of(version: Version) -> tuple[Stamp, ...]:
     return tuple(Stamp(stamp_name(name), version.written()) for name in version.services)
 
 
-def paths_of(service: str, *versions: Version) -> set[str]:
-    """The files that the service has in any of them."""
-    return {part.split(" ", 2)[2] for version in versions for part in _own(version.parts, service) if " /" in part}
-
-
-def _parts(service: Service, image: str | None, files: Mapping[str, object]) -> set[str]:
-    """Settings without a value are left out, so that a release with a new one changes nothing."""
-    container = plain(service.container and replace(service.container, image=""))
-    settings = [item for item in container.items() if item[1]] if isinstance(container, dict) else []
-    values = {
-        "place": (service.run.value, [volume.name for volume in service.volumes if volume.is_copied]),
-        "settings": settings and (settings, plain(service.ports), service.devices),
-        "image": image,
+def _layout(services: Sequence[Service]) -> object:
+    return {
+        (service.name, *(mount for mount in service.container.mounts if not is_within(mount.source, MOUNTS)))
+        for service in services
+        if service.container
     }
-    return {f"{service.name} {_digest(value)} {what}" for what, value in {**values, **files}.items()}
 
 
-def _own(parts: Iterable[str], service: str) -> set[str]:
-    return {part for part in parts if part.startswith(f"{service} ")}
+def _describe_risks(goes_back: Sequence[str], untried: Collection[Part]) -> Iterator[str]:
+    if goes_back:
+        yield f"{', '.join(goes_back)} goes back to what it had before. If another computer has newer files, copy those"
+    if untried:
+        yield f"{' and '.join(sorted(part.service for part in untried))} gets its new image without a trial"
+
+
+def _read_earlier_images(facts: Facts) -> Iterator[Part]:
+    for line in facts.stamps.get(EARLIER_IMAGES, "").splitlines():
+        with suppress(ValueError):  # a damaged line names no image
+            yield Part.from_stored(line)
+
+
+def _make_parts(service: Service, image: str | None, files: Mapping[str, tuple[str, int] | None]) -> frozenset[Part]:
+    """Make the same digests as earlier releases, since the data names them. `files` has a digest and a mode by path."""
+    values = {
+        PartKind.PLACE: (service.run.value, [volume.name for volume in service.volumes if volume.is_copied]),
+        PartKind.SETTINGS: collect_version_settings(service),
+        PartKind.IMAGE: image,
+    }
+    parts = [Part(service.name, _digest(value), kind) for kind, value in values.items()]
+    parts += [Part(service.name, _digest(value), PartKind.FILE, path) for path, value in files.items()]
+    return frozenset(parts)
+
+
+def _images_among(parts: Iterable[Part]) -> set[Part]:
+    return {part for part in parts if part.kind is PartKind.IMAGE}
+
+
+def _sort_parts(by_service: Mapping[str, Iterable[Part]]) -> tuple[Part, ...]:
+    return tuple(sorted((part for parts in by_service.values() for part in parts), key=Part.stored))
 
 
 def _digest(value: object) -> str:

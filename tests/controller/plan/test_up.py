@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from picluster.controller.plan.report import Report, State, lines
-from picluster.controller.plan.up import Up, doubles, split
+from picluster.controller.plan.up import Up, find_duplicate_nodes, split
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.errors import AccessError, ProvisionError
 from picluster.power.reboots import BOOT_ID
@@ -372,7 +372,7 @@ def test_two_nodes_that_are_one_machine_are_told_apart() -> None:
         "pi4": Facts(),
         "pi5": Facts(),
     }
-    found = doubles(facts)
+    found = find_duplicate_nodes(facts)
     assert sorted(found) == ["pi1", "pi2"]
     assert found["pi1"].startswith("pi1 and pi2 lead to the same machine (host name raspberrypi)")
 

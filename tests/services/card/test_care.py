@@ -20,7 +20,7 @@ from picluster.provision.remote.lock import alone
 from picluster.services.card.places import REQUEST, USAGE
 from picluster.services.card.system.care import check_card
 from picluster.services.card.system.usage_file import read_usage
-from picluster.services.updates.record import Update, UpdateVolume
+from picluster.services.updates.record import UpdateRecord, UpdateVolume
 from picluster.services.updates.system.data import CopiedFiles
 from tests.loops import MISSING, small_file_system
 
@@ -130,7 +130,7 @@ def test_kept_data_is_not_brought_back_if_it_would_fill_the_card(node):
 
 
 def test_a_folder_is_copied_for_an_update_only_if_that_leaves_room(node):
-    update = Update("wiki", "first", ("wiki.service",), ("wiki",))
+    update = UpdateRecord("wiki", "first", ("wiki.service",), ("wiki",))
     data = CopiedFiles(UpdateVolume("wiki", str(node.at("/srv/wiki"))), update, node.at(kept.UPDATES))
     put(node, "/srv/wiki/page", 5 * MB)
     assert data.can_save()

@@ -16,7 +16,7 @@ from picluster.provision.plan import Plan
 from picluster.provision.steps import Blob, LoadImage, RefreshUnit, Restore, Stamp, Write
 from picluster.services.commands.rollback import left_out
 from picluster.services.containers.install import image_marker
-from picluster.services.updates.of_plan import updates_of, without
+from picluster.services.updates.planner import UpdatePlanner
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
 from tests.services.updates.earlier_release import INSTALLED_BY_0_3
 
@@ -37,6 +37,7 @@ def planned(text, facts, version="1", conf=b"blue\n"):
     cluster = load(INVENTORY + text, "home.toml")
     image = NodeImage("docker.io/library/notes:1", version * 64, b"{}", version * 64, (Blob(b"layer"),))
     material = replace(MATERIAL, images={image.reference: image}, service_files={"conf": Source(conf, 0o644)})
+    material = replace(material, inventory_text=(INVENTORY + text).encode())
     plan = plan_for(cluster, cluster.node("pi1"), material, facts, now_s=NOW_S)
     return cluster, Plan((plan,)).only(["services"])
 
@@ -74,9 +75,8 @@ both_releases = pytest.mark.parametrize("installed", [installed, of_release_3])
 
 def split(text, facts, version="1"):
     cluster, plan = planned(text, facts, version)
-    held = {update.group.name: update for update in updates_of(cluster, plan)}
-    later = [change for update in held.values() for change in update.changes["pi1"]]
-    return without(plan.nodes[0], later).steps, held
+    deployment = UpdatePlanner(cluster.services).plan(plan.nodes, {"pi1": facts})
+    return deployment.preparation(plan.nodes[0]).steps, {update.group.name: update for update in deployment.updates}
 
 
 def test_a_new_service_is_no_update():
@@ -102,9 +102,10 @@ def test_services_that_share_a_volume_are_one_update():
     text = f'{NOTES}after = ["database"]\n{DATABASE}'
     [group] = groups(text)
     assert [service.name for service in group.services] == ["database", "notes"]
-    assert {name: one.changed for name, one in split(text, installed(text), "2")[1].items()} == {
-        "database": ("database", "notes")
-    }
+    assert {
+        name: tuple(service.name for service in update.changed)
+        for name, update in split(text, installed(text), "2")[1].items()
+    } == {"database": ("database", "notes")}
 
 
 COPIED = NOTES.replace('nodes = ["pi1"]', 'nodes = ["pi1", "pi2"]\nkeep = "10 s"')
@@ -132,7 +133,7 @@ OWN_DATABASE = '[volumes.rows]\nnodes = ["pi1"]\n' + DATABASE.replace("notes:/da
 
 def noted(text):
     changed = text.replace('files = { "/etc/notes.conf"', 'files = { "/etc/other.conf"')
-    return [note for update in split(changed, installed(text))[1].values() for note in update.notes()]
+    return [note for update in split(changed, installed(text))[1].values() for note in update.describe()]
 
 
 def test_a_database_at_the_same_address_goes_back_with_its_app():
@@ -157,9 +158,9 @@ def test_a_database_that_does_not_move_with_the_app_is_named_before_the_update()
 def test_a_setting_of_an_app_restarts_one_container_and_an_image_all():
     text = f'{NOTES}app = "a"\n{DATABASE}app = "a"\n'
     [group], facts = groups(text), installed(text)
-    assert split(text, facts, "2")[1]["database"].group == group
+    assert split(text, facts, "2")[1]["database"].restarted == group
     part = split(text.replace("/etc/notes.conf", "/etc/other.conf"), facts)[1]["database"]
-    assert ([service.name for service in part.group.services], part.running.volumes) == (["notes"], group.volumes)
+    assert ([service.name for service in part.restarted.services], part.running[0].volumes) == (["notes"], group.volumes)
     assert noted(text) == ["if the update of notes fails, the data of database, which keeps running, is not put back"]
 
 
@@ -185,7 +186,7 @@ def test_a_version_is_recorded_once():
 
 def version_for(facts, image="1", conf=b"blue\n"):
     [node] = planned(COPIED, facts, image, conf)[1].nodes
-    return next(change.version.version for change in node.changes if change.version)
+    return next(change.version.new.stamp for change in node.changes if change.version)
 
 
 def test_a_new_node_has_the_version_of_one_that_was_updated_and_one_that_was_off_has_not():
@@ -206,3 +207,36 @@ def test_a_node_whose_device_is_unplugged_gets_the_update_too():
     text = f'{COPIED}devices = ["/dev/ttyUSB0"]\n'
     facts = installed(text, replace(BOOKWORM, devices=frozenset({"/dev/ttyUSB0"})))
     assert list(split(text, replace(facts, devices=frozenset()), "2")[1]) == ["notes"]
+
+
+def test_no_label_decides_what_belongs_to_an_update():
+    facts = installed(NOTES)
+    cluster, plan = planned(NOTES.partition("files =")[0], facts, "2")
+    [node] = plan.nodes
+    unlabelled = replace(node, changes=tuple(replace(change, what="", reason="") for change in node.changes))
+    [usual], [other] = (
+        UpdatePlanner(cluster.services).plan([given], {"pi1": facts}).updates for given in (node, unlabelled)
+    )
+    assert Restore(CONF) in other.steps()
+    assert other.steps() == usual.steps()
+
+
+LONE = '[services.{}]\nimage = "notes:1"\naddress = "web"\n'
+SUCCESSORS = {
+    "nothing": "",
+    "the same": NOTES,
+    "another service": LONE.format("wiki"),
+    "another app": LONE.format("wiki") + 'app = "wiki"\n',
+    "both": NOTES + LONE.format("wiki"),
+    "no container": '[services.plain]\nunit = "plain"\naddress = "web"\n',
+}
+
+
+@pytest.mark.parametrize("second", SUCCESSORS)
+@pytest.mark.parametrize("first", SUCCESSORS)
+def test_one_run_is_enough_whatever_replaces_an_updated_service(first, second):
+    facts = installed(NOTES, installed(NOTES), "2")
+    for text in (SUCCESSORS[first], SUCCESSORS[second]):
+        facts = installed(text, facts, "3")
+        steps = planned(text, facts, "3")[1].nodes[0].steps
+        assert [step for step in steps if isinstance(step, Stamp | Write | Restore | LoadImage)] == []

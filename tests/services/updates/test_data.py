@@ -8,12 +8,12 @@ from dataclasses import replace
 import pytest
 
 from picluster.errors import VolumeError
-from picluster.services.updates.record import Update, UpdateVolume
+from picluster.services.updates.record import UpdateRecord, UpdateVolume
 from picluster.services.updates.system.data import CopiedFiles, Snapshots, version_for
 from tests.loops import MISSING
 from tests.volumes.system.pi import Pi
 
-UPDATE = Update("diary", "first", ("diary.service",), ("diary",))
+UPDATE = UpdateRecord("diary", "first", ("diary.service",), ("diary",))
 
 
 def data_on(pi, update=UPDATE):

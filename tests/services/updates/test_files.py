@@ -1,6 +1,6 @@
 """The exchange of a version's files on a node, interrupted at every step."""
 
-import itertools
+import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -8,23 +8,21 @@ import pytest
 
 from picluster.core.model.services import Run, Service
 from picluster.errors import ProvisionError
-from picluster.provision.remote import apply
-from picluster.provision.steps import Restore, Stamp, Write, encoded
-from picluster.provision.versions import Version
-from picluster.services.updates.record import Side, Update, step_texts
+from picluster.provision.remote.failure import Failure
+from picluster.provision.steps import Stamp, Write
+from picluster.provision.versions import Part, PartKind, Version
+from picluster.services.updates.items import FileItem, StampItem
+from picluster.services.updates.places import lasting_hook_path
+from picluster.services.updates.record import Conclusion, Side, UpdateRecord
+from picluster.services.updates.system.actions import finish, reversed_update
 from picluster.services.updates.system.files import UpdateFiles
-from picluster.services.updates.system.program import finish, reversed_update
 from tests.provision.remote.stage import OWN, Pretended
 
 HOOK = "/etc/systemd/system/home.service.d/picluster.update.conf"
 PATHS = ("/etc/home/changed", "/etc/home/added", "/etc/home/removed", "/var/lib/picluster/stamps/home")
 OLD, NEW = ["1", None, "1", None], ["2", "2", None, "2"]
-STEPS = (Write(PATHS[0], b"2"), Write(PATHS[1], b"2", 0o600), Restore(PATHS[2]), Stamp("home", "2"))
-OFFER = Update("home", "first", ("home.service",), ("home",), new=step_texts(map(encoded, STEPS)))
-
-
-class PowerCutError(Exception):
-    pass
+STEPS = (FileItem(PATHS[0], b"2"), FileItem(PATHS[1], b"2", 0o600), FileItem(PATHS[2], None), StampItem("home", "2"))
+OFFER = UpdateRecord("home", "first", ("home.service",), ("home",), new=STEPS)
 
 
 @pytest.fixture
@@ -40,30 +38,22 @@ def version(node):
     return [node.at(path).read_text() if node.at(path).exists() else None for path in PATHS]
 
 
-def cut_after(steps, files, update, monkeypatch):
-    left = itertools.count(steps, -1)
-
-    def until_cut(do):
-        def step(work, words):
-            if next(left) == 0:
-                raise PowerCutError
-            return do(work, words)
-
-        return step
-
-    with monkeypatch.context() as patch, pytest.raises(PowerCutError):  # noqa: PT012
-        for name, do in list(apply.DOES.items()):
-            patch.setitem(apply.DOES, name, until_cut(do))
-        files.switch(update, Side.NEW)
+def cut_after(steps, files, update):
+    """The item of that number cannot be written."""
+    stored = files.open().new
+    broken = FileItem("/etc/home", b"")
+    with pytest.raises(Failure):
+        files.switch(replace(update, new=(*stored[:steps], broken, *stored[steps:])), Side.NEW)
+    files.note(replace(files.open(), new=stored))
 
 
 @pytest.mark.parametrize(("side", "wanted"), [(Side.OLD, OLD), (Side.NEW, NEW)])
 @pytest.mark.parametrize("steps", range(len(STEPS)))
-def test_an_interrupted_exchange_ends_as_one_whole_version(node, monkeypatch, steps, side, wanted):
+def test_an_interrupted_exchange_ends_as_one_whole_version(node, steps, side, wanted):
     files = UpdateFiles(node.node(), "home")
     update = files.stage(OFFER)
     assert version(node) == OLD
-    cut_after(steps, files, update, monkeypatch)
+    cut_after(steps, files, update)
     assert files.open().side is Side.MIXED
     assert "prepare home" in node.at(HOOK).read_text(), "no start comes before it"
     files.conclude(files.open(), side)
@@ -93,7 +83,7 @@ def test_a_plan_made_from_the_files_of_an_interrupted_trial_still_knows_both_ver
 def test_the_previous_version_outlasts_a_failed_update_but_not_a_direct_change(node):
     files = UpdateFiles(node.node(), "home")
     files.conclude(files.stage(OFFER), Side.NEW)
-    third = replace(OFFER, id="second", new=step_texts([encoded(Write(PATHS[0], b"3"))]))
+    third = replace(OFFER, id="second", new=(FileItem(PATHS[0], b"3"),))
     files.conclude(files.switch(files.stage(third), Side.NEW), Side.OLD)
     assert files.previous().id == "first"
     node.do(Write(PATHS[0], b"4"))
@@ -104,9 +94,9 @@ def test_the_verdict_of_one_update_does_not_conclude_another(node):
     files = UpdateFiles(node.node(), "home")
     files.stage(replace(OFFER, id="second"))
     with pytest.raises(ProvisionError, match="another controller"):
-        finish(files, "new", "first")
+        finish(files, Conclusion.NEW, "first")
     assert version(node) == OLD
-    assert finish(files, "new", "second")
+    assert finish(files, Conclusion.NEW, "second")
     assert version(node) == NEW
 
 
@@ -120,14 +110,17 @@ def test_an_interrupted_update_is_continued_when_its_group_has_another_name(node
 
 def test_the_previous_version_outlasts_what_a_new_release_adds_to_a_unit(node):
     files, unit = UpdateFiles(node.node(), "home"), "/etc/systemd/system/container-home.service"
-    offer = replace(OFFER, new=step_texts([encoded(Write(unit, b"ExecStart=podman run 2\n"))]))
+    offer = replace(OFFER, new=(FileItem(unit, b"ExecStart=podman run 2\n"),))
     files.conclude(files.stage(offer), Side.NEW)
     node.do(Write(unit, b"ExecStart=podman run --no-healthcheck 2\n"))
     assert files.previous().id == "first"
 
 
 def test_a_version_is_offered_until_its_trial_has_ended_and_a_direct_change_ends_the_way_back(node):
-    files, version = UpdateFiles(node.node(), "home"), Version(7, "new", "first", ("home",), parts=("home 1 image",))
+    files, version = (
+        UpdateFiles(node.node(), "home"),
+        Version(7, "new", "first", ("home",), parts=(Part("home", "1", PartKind.IMAGE),)),
+    )
     offered = node.at("/var/lib/picluster/stamps/version-home.next")
     for side, digest in ((Side.OLD, ""), (Side.NEW, "new")):
         update = files.stage(replace(OFFER, version=version))
@@ -150,3 +143,35 @@ def test_an_update_of_release_3_is_concluded_and_rolled_back(node):
     assert Version.of_mark(back.mark).number == 9, "so it is later than what the upgrade has recorded"
     files.conclude(files.stage(back), Side.NEW)
     assert version(node)[0] == "1"
+
+
+def test_a_record_is_written_as_earlier_releases_read_it():
+    stored = json.loads(Path(__file__).with_name("update-0.3.0.json").read_text())
+    stamp = {"number": 7, "digest": "d", "update": "first", "services": ["home"], "volumes": [], "replaces": ["c"]}
+    stored["version"] = stamp | {"parts": ["home 1 image", "home 2 /etc/my image"], "earlier": ["home 3 settings"]}
+    stored["leftovers"] = [
+        '{"do": "image_link", "service": "db", "target": "/store/1"}',
+        '{"do": "restore", "path": "/etc/a"}',
+        '{"do": "stamp", "name": "a", "value": null}',
+    ]
+    record = UpdateRecord.read(json.dumps(stored))
+    assert record.version.images == ("1",)
+    assert json.loads(record.written()).items() >= stored.items()
+
+
+@pytest.mark.parametrize("damage", [{"new": ["{}"]}, {"old": 7}, {"version": {"parts": ["home"]}}, {"version": 7}])
+def test_a_damaged_record_is_an_error_with_a_reason(damage):
+    with pytest.raises(ProvisionError, match="cannot be read"):
+        UpdateRecord.read(json.dumps(json.loads(OFFER.written()) | damage))
+
+
+def test_the_container_of_an_app_needs_one_reload_for_its_update(node, tmp_path):
+    (node.programs / "systemctl").write_text(f"#!/bin/sh\necho $1 >>'{tmp_path}/calls'\n")
+    node.put(lasting_hook_path("home.service"), "")
+    files = UpdateFiles(node.node(), "home")
+    marker = node.at("/var/lib/picluster/updates/home.service.open")
+    update = files.stage(replace(OFFER, new=(FileItem("/etc/systemd/system/home.service", b"2"),)))
+    assert marker.read_text() == "home\n"
+    files.conclude(files.switch(update, Side.NEW), Side.NEW)
+    assert not marker.exists()
+    assert (tmp_path / "calls").read_text() == "daemon-reload\n"

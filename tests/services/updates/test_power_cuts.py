@@ -13,12 +13,12 @@ from picluster.errors import DataElsewhereError
 from picluster.provision.remote.commands import Commands
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.steps.files import put_file
-from picluster.provision.steps import Write, encoded
-from picluster.provision.versions import Version
-from picluster.services.updates.record import Phase, Update, UpdateVolume, step_texts
+from picluster.provision.versions import Part, PartKind, Version
+from picluster.services.updates.items import FileItem
+from picluster.services.updates.record import Conclusion, Phase, UpdateRecord, UpdateVolume
+from picluster.services.updates.system.actions import finish
 from picluster.services.updates.system.data import Snapshots
 from picluster.services.updates.system.files import UpdateFiles
-from picluster.services.updates.system.program import finish
 from picluster.services.updates.system.updater import Updater
 from picluster.volumes.system.btrfs import VolumeFiles
 from picluster.volumes.system.data_versions import check_version, mark_of
@@ -30,8 +30,8 @@ pytestmark = [
     pytest.mark.needs("btrfs", "mke2fs"),
     pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}"),
 ]
-OLD = Version(1, "old", "", ("diary",), ("diary",), ("diary 1 image",))
-NEW = replace(OLD, number=2, digest="new", update="first", parts=("diary 2 image",))
+OLD = Version(1, "old", "", ("diary",), ("diary",), (Part("diary", "1", PartKind.IMAGE),))
+NEW = replace(OLD, number=2, digest="new", update="first", parts=(Part("diary", "2", PartKind.IMAGE),))
 PROGRAM, HOOK = "/etc/program", "/etc/systemd/system/diary.service.d/picluster.update.conf"
 CHANGING = {"fsync", "setxattr", "replace", "rename", "unlink", "fork_exec"}
 
@@ -72,9 +72,11 @@ class Card(Pi):
         return self.node.text(PROGRAM), self.file.read_text() if self.file.exists() else ""
 
     def stage(self):
-        steps = step_texts([encoded(Write(PROGRAM, b"new"))])
+        steps = (FileItem(PROGRAM, b"new"),)
         volumes = (UpdateVolume("diary", self.volume.path, snapshots=True),)
-        offer = Update("diary", "first", ("diary.service",), ("diary",), volumes, steps, version=NEW, version_before=OLD)
+        offer = UpdateRecord(
+            "diary", "first", ("diary.service",), ("diary",), volumes, steps, version=NEW, version_before=OLD
+        )
         return self.records.stage(offer)
 
     def update(self, *, succeeds=True):
@@ -171,7 +173,7 @@ def test_a_successor_starts_the_new_version_and_has_the_earlier_data(first, tmp_
     update, parent = second.stage(), first.send(second, 1)
     first.update()
     if is_told:
-        finish(second.records, "new", "first")
+        finish(second.records, Conclusion.NEW, "first")
     first.send(second, 1, parent)
     assert second.start(2) == ("new", "new")
     earlier = Snapshots(update.volumes[0], update, second.place).kept_as("another-name", OLD)

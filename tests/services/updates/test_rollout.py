@@ -11,7 +11,8 @@ from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, QuorumV
 from picluster.errors import ProvisionError
 from picluster.inventory.groups import Group
 from picluster.provision.nodes.pool import NodePool
-from picluster.services.updates.record import PROGRAM, Result, Verdict
+from picluster.services.updates.places import PROGRAM
+from picluster.services.updates.record import Result, Verdict
 from picluster.services.updates.rollout import Ending, Rollout
 from tests.controller.shells import Answering, Heard, inventory_of
 

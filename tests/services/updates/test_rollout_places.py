@@ -10,7 +10,8 @@ from picluster.core.model.services import Run, Service
 from picluster.errors import ProvisionError
 from picluster.inventory.groups import Group
 from picluster.provision.nodes.pool import NodePool
-from picluster.services.updates.record import Result, Update, Verdict
+from picluster.services.updates.record import Result, UpdateRecord, Verdict
+from picluster.services.updates.requests import StageUpdate
 from picluster.services.updates.rollout import Ending, Rollout
 from tests.controller.shells import Answering, Heard, inventory_of
 from tests.core.conditions.snapshots import FAILED, NAMES, RUNNING, STARTING, STOPPED, cluster, everywhere, once
@@ -85,7 +86,7 @@ def test_the_steps_of_an_update(snapshots, options, steps):
         return Answering([{"kind": "done"}], program=program)
 
     group = Group("wiki", (Service("wiki", "wiki.service", snapshots[0].services[0].run, "web"),))
-    ending, offers = Ending(("wiki",), **options), dict.fromkeys(NAMES, Update("wiki", "first", (), ()))
+    ending, offers = Ending(("wiki",), **options), dict.fromkeys(NAMES, UpdateRecord("wiki", "first", (), ()))
     with NodePool(enter, Heard().prompts()) as pool:
         rollout_with(agents, pool).update(group, offers, ending, rehearses=False)
     assert (ending.failure, ", ".join(agents.steps), sorted(ending.updated)) == ("", steps, list(NAMES))
@@ -122,7 +123,7 @@ def test_only_an_absent_node_of_this_release_is_known_to_check_versions(version,
 
 
 def called(*lines):
-    return rollout_with(None).call(None, Answering(program=lambda _line, _root: (0, lines)), "stage")
+    return rollout_with(None).send(None, Answering(program=lambda _line, _root: (0, lines)), StageUpdate("wiki"))
 
 
 def test_other_lines_do_not_hide_the_result_of_a_node():
@@ -133,3 +134,34 @@ def test_other_lines_do_not_hide_the_result_of_a_node():
 def test_without_a_result_its_last_words_are_the_error(lines, said):
     with pytest.raises(ProvisionError, match=said):
         called(*lines)
+
+
+@cases(
+    "release, failing, on_holder, updated",
+    {
+        "one request": (__version__, "", ["try wiki stage first"], NAMES),
+        "an earlier release stages first": ("0.5.0", "", ["stage wiki", "try wiki first"], NAMES),
+        "another node cannot stage": (__version__, "pi3", ["try wiki stage first"], ("pi1", "pi2")),
+        "no verdict": (__version__, "pi1", ["try wiki stage first"], ()),
+    },
+)
+def test_new_settings_are_tried_at_once(release, failing, on_holder, updated):
+    requests = {name: [] for name in NAMES}
+
+    def enter(node):
+        def program(line, _root):
+            requests[node.name].append(" ".join(word for word in line.split()[3:-1] if word != "id=first"))
+            return 0, [json.dumps({"error": "full"} if node.name == failing else {"result": plain(Result(Verdict.PROVEN))})]
+
+        return Answering([{"kind": "done"}], program=program)
+
+    group = Group("wiki", (Service("wiki", "wiki.service", Run.ONCE, "web"),))
+    ending = Ending(("wiki",), "first")
+    offers = dict.fromkeys(NAMES, UpdateRecord("wiki", "first", (), ()))
+    with NodePool(enter, Heard().prompts()) as pool:
+        rollout = rollout_with(Agents(cluster(once(), pi1={"version": release})), pool)
+        rollout.update(group, offers, ending, rehearses=False, at_once=True)
+    assert requests["pi1"] == on_holder
+    assert requests["pi2"] == (["stage wiki", "finish wiki new"] if updated else ["stage wiki"])
+    assert ending.updated == list(updated)
+    assert (f"{failing}: full" in ending.failure) is bool(failing)

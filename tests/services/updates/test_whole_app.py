@@ -1,20 +1,18 @@
 """An app's set of containers is a part of its version: what the plan holds back, and what a node exchanges."""
 
-import json
 from dataclasses import replace
 
 import pytest
 
 from picluster.agent.install.agent import INVENTORY as INSTALLED
 from picluster.inventory import load
-from picluster.inventory.app_sections import sections_of, with_sections
+from picluster.inventory.stored import StoredInventory
 from picluster.provision.facts import FileFact
-from picluster.provision.plan import Change, Plan
+from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, Restore, Write
-from picluster.services.updates.of_plan import PlanUpdates
 from picluster.services.updates.trial import Trial, UnitState
-from tests.services.updates.test_changes import INVENTORY, installed, planned
-from tests.services.updates.test_of_plan import Nodes
+from tests.services.updates.test_changes import INVENTORY, installed
+from tests.services.updates.test_deployment import Nodes, deploy
 from tests.support.tables import cases
 
 VOLUME = '[volumes.notes]\nnodes = ["pi1", "pi2"]\nkeep = "10 s"\n'
@@ -33,15 +31,12 @@ def updated(before, after, *, fails):
     """Returns the steps before the trial, the offer, and the steps after it."""
     facts, nodes, text = installed(before), Nodes(fails=fails), INVENTORY + after
     facts = replace(facts, files={**facts.files, INSTALLED: FileFact("", 0o644, "root:root", (INVENTORY + before).encode())})
-    inventory, plan = planned(after, facts)
-    whole = replace(
-        plan.nodes[0], changes=(Change("agent", INSTALLED, "", (Write(INSTALLED, text.encode()),)), *plan.nodes[0].changes)
+    rest, deployed = deploy(
+        after, (), nodes, facts=facts, more=[Change("agent", "", "", (Write(INSTALLED, text.encode()),))]
     )
-    updates = PlanUpdates(nodes, inventory, text, "first", "me")
-    first = updates.hold_back(Plan((whole,)), {"pi1": facts}, upgrades=True).nodes[0].steps
-    updates.carry_out(["pi1"])
     [(offer, _)] = nodes.offers
-    return first, offer, nodes.steps, [service.name for service in updates.in_place(inventory.services)], updates.unfinished
+    in_place = [service.name for service in deployed.services_in_place(load(text, "").services)]
+    return rest.steps, offer, nodes.steps, in_place, deployed.awaiting_inventory
 
 
 @pytest.mark.parametrize("fails", [False, True])
@@ -63,16 +58,21 @@ def test_nothing_of_it_is_in_effect_before_the_trial_or_after_a_failure(after, f
     assert not [step for step in first if isinstance(step, Restore) or (isinstance(step, ChangeUnit) and step.state)]
     assert (offer.app, sorted(offer.units)) == ("shop", sorted(f"container-{name}.service" for name in {*before, *after}))
     assert [volume.name for volume in offer.volumes] == ["notes"]
-    removed = {name for name in before if f"container-{name}.service" in json.dumps([s for s in last if s["do"] != "stamp"])}
+    removed = {
+        name
+        for name in before
+        if f"container-{name}.service" in [step.name for step in last if isinstance(step, ChangeUnit)]
+    }
     assert (removed, in_place) == ((set(), before) if fails else ({*before} - {*after}, after))
-    assert unfinished == ([] if fails else ["pi1"])
+    assert unfinished == (() if fails else ("pi1",))
 
 
 def test_sections_are_exchanged_whatever_stands_around_them():
     more = '[services.web.environment]\nA = "[services.db]"\n[services.other]\nunit = "a"\naddress = "web"\n'
     old, new = INVENTORY + app("web", "db") + more, INVENTORY + app("store") + more.partition('"\n')[2]
-    assert load(with_sections(new, "shop", sections_of(old, "shop")), "").services[1:] == load(old, "").services[:2]
-    assert with_sections(old, "shop", sections_of(old, "shop")) == old
+    stored = StoredInventory.read(old)
+    assert load(StoredInventory.read(new).with_app("shop", stored).written(), "").services[1:] == load(old, "").services[:2]
+    assert stored.with_app("shop", stored) == stored
 
 
 @cases(

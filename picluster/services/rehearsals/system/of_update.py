@@ -6,7 +6,6 @@ fails, the old one is rehearsed too, and only a difference between them counts.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -14,13 +13,14 @@ from pathlib import Path
 
 from picluster.core.model.services import Service
 from picluster.errors import GaveWayError, PiclusterError
-from picluster.inventory import load
 from picluster.inventory.groups import Group, group_of
+from picluster.inventory.stored import load_installed
 from picluster.services.program_log import LINES
 from picluster.services.rehearsals.system.second_copy import Ending, SecondCopy, lack_of_memory
 from picluster.services.rehearsals.system.snapshots import obstacle_of, snapshots_of
 from picluster.services.rehearsals.system.stage import stage
-from picluster.services.updates.record import Result, Update, Verdict
+from picluster.services.updates.items import Item
+from picluster.services.updates.record import Result, UpdateRecord, Verdict
 from picluster.volumes.space.system.image import measure_space
 from picluster.volumes.system.btrfs import PLACE
 
@@ -28,7 +28,7 @@ WATCH_S = 5
 REPEATS = 2
 
 
-def rehearse(update: Update, say: Callable[[str], None]) -> Result:
+def rehearse(update: UpdateRecord, say: Callable[[str], None]) -> Result:
     """The verdict is `IDLE` if it cannot be rehearsed. Raises PiclusterError or OSError."""
     for _ in range(REPEATS):
         try:
@@ -38,18 +38,16 @@ def rehearse(update: Update, say: Callable[[str], None]) -> Result:
     return _rehearse(update, say)
 
 
-def _rehearse(update: Update, say: Callable[[str], None]) -> Result:
-    inventory = load(update.inventory, "the inventory")
-    first = next(service for service in inventory.services if service.name in update.changed)
-    group, skipped = (
-        group_of(inventory.services, first.name),
-        f"{first.app or ' and '.join(update.changed)} cannot be rehearsed",
-    )
+def _rehearse(update: UpdateRecord, say: Callable[[str], None]) -> Result:
+    inventory = load_installed(update.inventory)
+    changed = [service for service in inventory.services if service.name in update.changed]
+    group = group_of(inventory.services, changed[0].name)
+    skipped = f"{' and '.join(dict.fromkeys(service.app_name for service in changed))} cannot be rehearsed"
 
-    def outcome(services: Sequence[Service], steps: Sequence[str]) -> Ending:
+    def outcome(services: Sequence[Service], items: Sequence[Item]) -> Ending:
         with stage() as reserved, snapshots_of(group.volumes) as place:
             judged = [service for service in services if service.name not in update.excused]
-            return SecondCopy(reserved, inventory, judged, place, [*map(json.loads, steps)]).start_once(WATCH_S, say)
+            return SecondCopy(reserved, inventory, judged, place, items).start_once(WATCH_S, say)
 
     if obstacle := _obstacle(group):
         return Result(Verdict.IDLE, notes=(f"{skipped}, since {obstacle}",))
@@ -59,7 +57,7 @@ def _rehearse(update: Update, say: Callable[[str], None]) -> Result:
     say(f"{ending.reason}; rehearsing the earlier version for comparison")
     before: dict[str, Service] = {}
     with suppress(PiclusterError):
-        before = {service.name: service for service in load(update.inventory_before, "the inventory").services}
+        before = {service.name: service for service in load_installed(update.inventory_before).services}
     earlier = [replace(before.get(service.name, service), volumes=service.volumes) for service in group.services]
     if update.app:
         earlier = list(

@@ -11,7 +11,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from picluster.core.model.containers import IMAGES, is_within
 from picluster.core.model.inventory import Inventory
@@ -37,6 +36,7 @@ from picluster.services.rehearsals.copy_units import (
 )
 from picluster.services.rehearsals.system.stage import SCRATCH, UNITS, Stage, free_memory, has_hit_its_limit
 from picluster.services.system.health_checks import problem_of
+from picluster.services.updates.items import FileItem, ImageItem, Item
 from picluster.services.updates.system.units import StartProgress, follow, journal_since, state_of, trials_of
 from picluster.services.updates.trial import Trial
 
@@ -53,7 +53,6 @@ ILLEGAL_INSTRUCTION = 132
 SHARE_S = 30.0
 KEPT_LINES = 60
 """The cause may stand before a long trace."""
-Step = Mapping[str, Any]
 _run = partial(run, most_s=120.0, kind=BackupError)
 
 
@@ -72,13 +71,13 @@ class Ending:
 
 
 class SecondCopy:
-    """Of these services, in the order of their start. Their volumes are at their paths below `place`; `steps` are those that
+    """Of these services, in the order of their start. Their volumes are at their paths below `place`; `items` are those that
     would put another version in place. Every method raises BackupError."""
 
     def __init__(
-        self, stage: Stage, inventory: Inventory, services: Sequence[Service], place: str, steps: Sequence[Step] = ()
+        self, stage: Stage, inventory: Inventory, services: Sequence[Service], place: str, items: Sequence[Item] = ()
     ) -> None:
-        self._stage, self._services, self._place, self._steps = stage, services, place, steps
+        self._stage, self._services, self._place, self._items = stage, services, place, items
         self._addresses = [str(floating.address) for floating in inventory.configuration.addresses]
         self._names = {service.name: f"{NAME}-{number}" if number else NAME for number, service in enumerate(services)}
         self._layers: dict[str, str] = {}
@@ -211,9 +210,7 @@ class SecondCopy:
         mounts = tuple(replace(mount, source=written.get(mount.source, mount.source)) for mount in container.mounts)
         seeds = (replace(seed, archive=written.get(seed.archive, seed.archive)) for seed in second.seeds)
         second = replace(second, seeds=tuple(seeds))
-        new = [
-            Path(step["target"]) for step in self._steps if step["do"] == "image_link" and step["service"] == service.name
-        ]
+        new = [Path(item.target) for item in self._items if isinstance(item, ImageItem) and item.service == service.name]
         image = new[-1] if new else Path(IMAGES, service.name)
         number = new[-1].name if new else image_number(service.name)
         health: tuple[str, ...] = ()
@@ -236,14 +233,16 @@ class SecondCopy:
     def _write_below(self, root: Path) -> dict[str, str]:
         """The files of the other version; returns where each is, by its path."""
         written = {}
-        for step in (step for step in self._steps if step["do"] == "write"):
-            file = Path(f"{root}{step['path']}")
+        for item in self._items:
+            if not isinstance(item, FileItem) or item.content is None:
+                continue
+            file = Path(f"{root}{item.path}")
             file.parent.mkdir(parents=True, exist_ok=True)
             file.unlink(missing_ok=True)  # a link would lead out of the folder
             file.touch(0o600)
-            file.write_bytes(base64.b64decode(step["content"]))
-            file.chmod(step["mode"])
-            written[step["path"]] = str(file)
+            file.write_bytes(item.content)
+            file.chmod(item.mode)
+            written[item.path] = str(file)
         return written
 
 

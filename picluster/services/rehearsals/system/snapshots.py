@@ -12,7 +12,7 @@ from picluster.core.system.programs import run
 from picluster.errors import VolumeError
 from picluster.inventory.groups import Group
 from picluster.provision.remote.edits.copies import find_newest_data
-from picluster.services.updates.system.files import RUN
+from picluster.services.updates.places import RUN
 from picluster.volumes.system.btrfs import PLACE
 
 SCRATCH = Path(RUN, "rehearsal")

@@ -17,14 +17,14 @@ from pathlib import Path
 from picluster.core.model.backup import REFILLING
 from picluster.core.system.programs import run, unmount
 from picluster.errors import VolumeError
-from picluster.provision.remote.edits import swap
+from picluster.provision.remote.edits import places, swap
 from picluster.provision.remote.edits.copies import list_applied
 from picluster.provision.versions import Version
-from picluster.services.updates.record import Phase, Update, UpdateVolume
-from picluster.volumes.system.btrfs import PLACE
+from picluster.services.updates.record import Phase, UpdateRecord, UpdateVolume
 from picluster.volumes.system.data_versions import MARK, mark_of
 from picluster.volumes.system.kept_data import BEFORE_UPDATE, KEPT_S
 
+PLACE = Path(places.PLACE)
 COPIES = Path("/var/lib/picluster-updates")
 LARGEST_COPY_BYTES = 1_000_000_000
 """The service is stopped while its files are copied."""
@@ -36,7 +36,7 @@ AT_FDCWD, RENAME_EXCHANGE = -100, 2
 class Snapshots:
     """A volume on btrfs. Methods raise VolumeError or OSError."""
 
-    def __init__(self, volume: UpdateVolume, update: Update, place: Path = PLACE) -> None:
+    def __init__(self, volume: UpdateVolume, update: UpdateRecord, place: Path = PLACE) -> None:
         self._path, self._update, self._source = Path(volume.path), update, update.data_from
         self._top, self.has_marks = place / volume.name, True
         self._live, self.kept = self._top / "live", self._top / "kept"
@@ -103,7 +103,7 @@ class CopiedFiles:
     """A plain directory, or a mirrored volume. The other node of a mirror gets every write of the trial, but not the copy:
     if it takes over, it goes on with the new version. Methods raise VolumeError or OSError."""
 
-    def __init__(self, volume: UpdateVolume, update: Update, place: Path = COPIES) -> None:
+    def __init__(self, volume: UpdateVolume, update: UpdateRecord, place: Path = COPIES) -> None:
         self._volume, self._path, self._update, self._source = volume, Path(volume.path), update, update.data_from
         self.kept = place / volume.name
         self.trial, self.saved = self.kept / f"update-{update.id}", self.kept / update.saved_name
@@ -218,13 +218,13 @@ class CopiedFiles:
             run("sync", "--file-system", str(self._path), most_s=COPY_S)
 
 
-def data_of(update: Update, place: Path = PLACE) -> list[Snapshots | CopiedFiles]:
+def data_of(update: UpdateRecord, place: Path = PLACE) -> list[Snapshots | CopiedFiles]:
     return [
         Snapshots(volume, update, place) if volume.snapshots else CopiedFiles(volume, update) for volume in update.volumes
     ]
 
 
-def version_for(update: Update, volumes: Sequence[Snapshots | CopiedFiles]) -> tuple[bool, bool]:
+def version_for(update: UpdateRecord, volumes: Sequence[Snapshots | CopiedFiles]) -> tuple[bool, bool]:
     """Whether the data is that of the new version, and whether only some of its volumes are: each is copied by itself. Only
     the later version can read both kinds of data, and for a rollback that is the old one."""
     marks = [data.has_new_data() for data in volumes if data.has_marks]

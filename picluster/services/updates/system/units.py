@@ -22,6 +22,9 @@ from picluster.services.updates.trial import Trial, UnitState
 
 PROPERTIES = ("ActiveState", "SubState", "InvocationID", "Result", "ExecMainStatus", "CanReload", "NRestarts")
 LOOK_S = 0.5
+QUICK_LOOK_S = 0.1
+QUICK_START_S = 3.0
+"""For so long, services that do not answer yet are looked at more often."""
 SYSTEMD_S = 120.0
 MARGIN_S = 60.0
 LOG_S = 5.0
@@ -119,9 +122,16 @@ def trials_of(
     return trials
 
 
-def follow(trials: Mapping[str, Trial], progress: StartProgress | None, interruption: Callable[[], str]) -> tuple[str, str]:
+def follow(
+    trials: Mapping[str, Trial],
+    progress: StartProgress | None,
+    interruption: Callable[[], str],
+    on_answer: Callable[[], None] = lambda: None,
+) -> tuple[str, str]:
     """Returns the unit that has failed and why, or two empty texts. `interruption` is called at each look, and may give a
-    reason to end."""
+    reason to end. `on_answer` is called once, when all services answer."""
+    has_answered = False
+    quick_until_s = time.monotonic() + QUICK_START_S
     left_s = MARGIN_S + sum(trial.service.stop_s + trial.service.patience_s + trial.watch_s for trial in trials.values())
     while True:
         began_s, states = time.monotonic(), {unit: state_of(unit) for unit in trials}
@@ -130,6 +140,9 @@ def follow(trials: Mapping[str, Trial], progress: StartProgress | None, interrup
         for unit, trial in trials.items():
             if reason := trial.look(time.monotonic(), states[unit]):
                 return unit, f"{trial.service.name} {reason}"
+        if not has_answered and all(trial.answers_s is not None for trial in trials.values()):
+            has_answered = True
+            on_answer()
         waiting = [unit for unit, trial in trials.items() if not trial.has_passed]
         if not waiting:
             return "", ""
@@ -137,7 +150,7 @@ def follow(trials: Mapping[str, Trial], progress: StartProgress | None, interrup
             return waiting[0], f"{trials[waiting[0]].service.name} was not started"
         if progress:
             progress.read_logs(trials)
-        time.sleep(LOOK_S)
+        time.sleep(LOOK_S if has_answered or began_s > quick_until_s else QUICK_LOOK_S)
         # Saving the data, and each start, have their own limits.
         if not any(states[unit].sub == "condition" or trial.is_starting for unit, trial in trials.items()):
             left_s -= time.monotonic() - began_s

@@ -2,6 +2,9 @@
 
 The trial only notes its phase and asks for a restart. Files and data are exchanged by `prepare`, which systemd runs before
 each start. So an undo, a takeover and the first start after a power cut all take the same way.
+
+New settings of containers take a shorter way. A running container notices no new files, so they are put in place before the
+restart, and `prepare` only has to see to the data.
 """
 
 from __future__ import annotations
@@ -18,13 +21,15 @@ from picluster.agent.requests import CheckResult, RestartService, UpdateEnded, U
 from picluster.agent.system.control import ask, local_status
 from picluster.core.model.service_notes import note_path, seed_note
 from picluster.core.model.services import Run, Service
+from picluster.core.model.snapshot import ServiceView
 from picluster.core.system.clock import BootClock
 from picluster.core.system.programs import run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
-from picluster.inventory import load
+from picluster.inventory.stored import load_installed, read_installed
 from picluster.provision.remote.failure import Failure
-from picluster.services.updates.record import Data, Phase, Result, Side, Update, Verdict
-from picluster.services.updates.system.data import data_of, version_for
+from picluster.services.updates.places import PREPARED
+from picluster.services.updates.record import Data, Phase, Result, Side, TrialOptions, UpdateRecord, Verdict
+from picluster.services.updates.system.data import PLACE, data_of, version_for
 from picluster.services.updates.system.files import UpdateFiles
 from picluster.services.updates.system.units import (
     StartProgress,
@@ -37,7 +42,6 @@ from picluster.services.updates.system.units import (
 )
 from picluster.services.updates.trial import Trial
 from picluster.volumes.requests import OpenVolume
-from picluster.volumes.system.btrfs import PLACE
 from picluster.volumes.system.replicator_socket import ask_replicator
 from picluster.volumes.system.service_leases import lease_end_ns
 
@@ -62,7 +66,7 @@ class Updater:
         """`place` has the copied volumes."""
         self._files, self._data, self._agent = files, partial(data_of, place=place), agent
 
-    def _announce(self, update: Update, what: str, *, is_undone: bool = False) -> None:
+    def _announce(self, update: UpdateRecord, what: str, *, is_undone: bool = False) -> None:
         text = f"the {'rollback' if update.rolls_back else 'update'} of {_names(update)} {what}"
         with suppress(ControlError):
             ask(self._agent, UpdateEnded(update.changed[0], text, is_undone))
@@ -87,12 +91,12 @@ class Updater:
             time.sleep(LOOK_S)
         raise ProvisionError("the other services with the same data do not stop, so the update cannot go on")
 
-    def _open_volumes(self, update: Update) -> None:
+    def _open_volumes(self, update: UpdateRecord) -> None:
         for volume in update.volumes:
             if (volume.snapshots or volume.mirrored) and self._files.is_opened(update, volume.name):
                 ask_replicator(OpenVolume(volume.name, ""))
 
-    def _try_to_prepare(self, update: Update) -> bool:
+    def _try_to_prepare(self, update: UpdateRecord) -> bool:
         volumes = self._data(update)
         is_new, is_mixed = version_for(update, volumes)
         is_tried = update.phase is Phase.TRIAL and self.is_under_way()
@@ -124,7 +128,7 @@ class Updater:
             self._announce(update, text, is_undone=True)
         return True
 
-    def _begin(self, update: Update) -> None:
+    def _begin(self, update: UpdateRecord) -> None:
         update = self._files.note(replace(update, data=Data.CHANGING))
         for data in self._data(update):
             data.begin()
@@ -141,23 +145,23 @@ class Updater:
                 return True
         return False
 
-    def attempt(self, meant: str, options: Collection[str]) -> Result:
-        """Rehearse, restart, watch; then keep the new version, or undo it. `meant` is the update's ID. Options: `rehearse`;
-        `first` of the nodes; `unsaved`: the owner agrees that some data cannot go back."""
+    def attempt(self, meant: str, options: TrialOptions) -> Result:
+        """Rehearse, restart, watch; then keep the new version, or undo it. `meant` is the update's ID."""
         update = self._files.open(meant)
         if update is None or update.phase is not Phase.STAGED:
             raise ProvisionError("no update is staged here; run picluster up again")
-        services = [service for service in services_of(update) if _is_wanted(service)]
+        views = _ask_views()
+        services = _without_stopped(services_of(update), views)
         earlier = _earlier(update, services)
         # A rollback is also for a service that has failed.
         is_held = update.data_from and earlier and earlier[0].run is Run.ONCE and not _interruption(earlier)
         if not services or not (is_held or any(state_of(service.unit).is_active for service in earlier)):
             return Result(Verdict.IDLE, notes=(f"{_names(update)} does not run, so it has had no trial",))
-        update = replace(update, excused=_failing_side_parts(update))
+        update = replace(update, excused=_failing_side_parts(update, views))
         changed = [service for service in services if service.name in update.changed]
         reloads = update.reloads and all(state_of(service.unit).can_reload for service in changed)
         notes = tuple(f"{name} did not work before either, so it is not judged" for name in update.excused)
-        if "rehearse" in options and not reloads and services[0].run is Run.ONCE:
+        if options.rehearse and not reloads and services[0].run is Run.ONCE:
             rehearsal = self._rehearse(update)
             if rehearsal.verdict is Verdict.REFUSED:
                 with self._files.locked():
@@ -170,14 +174,13 @@ class Updater:
         if unsaved := tuple(volume.path for volume in update.volumes if not volume.saved):
             if update.data_from:
                 raise ProvisionError("there is no room to set the present data aside. Free space, or add --keep-data")
-            if "unsaved" not in options and (problem := self._back_up(services, unsaved)):
+            if not options.unsaved and (problem := self._back_up(services, unsaved)):
                 return Result(Verdict.UNSAVED, problem, unsaved=unsaved)
-            way_back = "it could not go back with an undo" if "unsaved" in options else "it was backed up first"
+            way_back = "it could not go back with an undo" if options.unsaved else "it was backed up first"
             notes += (f"{' and '.join(unsaved)} is too large to copy, so {way_back}",)
         with self._files.run_file("trial").open("w") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
-            is_short = reloads or "first" not in options
-            result = self._try(update, changed if reloads else services, reloads=reloads, is_short=is_short)
+            result = self._try(update, changed if reloads else services, options, reloads=reloads)
         return replace(result, notes=(*notes, *result.notes), unsaved=unsaved)
 
     def _back_up(self, services: Sequence[Service], paths: Collection[str]) -> str:
@@ -195,10 +198,11 @@ class Updater:
         update = self._files.open()
         if update is not None and update.phase is Phase.TRIAL:
             known = _parts_known(update.app) if update.app else None
-            both = {one.name: one for one in (*services_of(update), *_earlier(update, ()))}.values()
-            _restart([service for service in both if _is_wanted(service) and (known is None or service.name in known)])
+            both = {service.name: service for service in (*services_of(update), *_earlier(update, ()))}
+            wanted = _without_stopped([*both.values()], _ask_views())
+            _restart([service for service in wanted if known is None or service.name in known])
 
-    def _rehearse(self, update: Update) -> Result:
+    def _rehearse(self, update: UpdateRecord) -> Result:
         from picluster.services.rehearsals.system.of_update import rehearse  # noqa: PLC0415  each start loads this module
 
         self._say(f"rehearsing the new version of {_names(update)} on a snapshot of its data")
@@ -207,27 +211,28 @@ class Updater:
         except ERRORS as error:
             return Result(Verdict.IDLE, notes=(f"{_names(update)} could not be rehearsed: {error}",))
 
-    def _try(self, update: Update, services: Sequence[Service], *, reloads: bool, is_short: bool) -> Result:
+    def _try(self, update: UpdateRecord, services: Sequence[Service], options: TrialOptions, *, reloads: bool) -> Result:
+        is_short = reloads or not options.first
         update = replace(update, phase=Phase.TRIAL, proven_s=time.time())
         is_saved = all(volume.saved for volume in update.volumes)
         progress = StartProgress(self._say, [volume.path for volume in update.volumes], is_saved=is_saved)
-        judged, before = (_without(some, update.excused) for some in (services, _earlier(update, services)))
+        judged = _without(services, update.excused)
+        before = _without(_earlier(update, services), update.excused)
         trials = trials_of(judged, progress, SHORT_WATCH_S if is_short else None, restarts=not reloads)
         earlier = trials_of(before, StartProgress(self._say, ()), 0)
         for service in services:
             Path(note_path(seed_note(service.name))).unlink(missing_ok=True)
         self._say(f"trying the new version of {_names(update)}")
         try:
-            with self._files.locked():
-                self._files.note(update)
-                if reloads:
-                    self._files.switch(update, Side.NEW)
-                else:
-                    self._files.add_hooks(update, services)
-            _hold((*services, *before), HOLD_S)
-            kept = self._exchange_parts(update, Side.NEW, services)
-            systemctl("reload", *trials) if reloads else _restart(kept)
-            unit, reason = follow(trials, progress, partial(_interruption, services))
+            self._begin_trial(update, services, options, reloads=reloads)
+            with self._files.run_file(PREPARED).open("w") as prepared:
+                if options.stage and not update.volumes:
+                    fcntl.flock(prepared, fcntl.LOCK_EX)
+                _hold(list({service.name: service for service in (*services, *before)}.values()), HOLD_S)
+                kept = self._exchange_parts(update, Side.NEW, services)
+                systemctl("reload", *trials) if reloads else _restart(kept)
+                on_answer = partial(self._say_answering, update, trials.values())
+                unit, reason = follow(trials, progress, partial(_interruption, services), on_answer)
             reason = reason or self.commit()
         except ERRORS as error:
             unit, reason = "", str(error)
@@ -244,15 +249,31 @@ class Updater:
             raise ProvisionError(reason)  # no verdict: the other nodes go by the data that they find
         return Result(Verdict.UNDONE, reason, lines, tuple(notes), is_down=bool(problem))
 
-    def _exchange_parts(self, update: Update, side: Side, services: Sequence[Service]) -> Sequence[Service]:
+    def _begin_trial(
+        self, update: UpdateRecord, services: Sequence[Service], options: TrialOptions, *, reloads: bool
+    ) -> None:
+        with self._files.locked():
+            self._files.note(update)
+            if not reloads:
+                self._files.add_hooks(update, services)
+            if reloads or options.stage:
+                self._files.switch(update, Side.NEW)
+
+    def _say_answering(self, update: UpdateRecord, trials: Collection[Trial]) -> None:
+        verb = "answers" if any(trial.ask for trial in trials) else "runs"
+        watch_s = max((trial.watch_s for trial in trials if not trial.has_passed), default=0)
+        watch = f"; watching it for {watch_s:g} s, to undo it if it fails" if watch_s else ""
+        self._say(f"the new version of {_names(update)} {verb}{watch}")
+
+    def _exchange_parts(self, update: UpdateRecord, side: Side, services: Sequence[Service]) -> Sequence[Service]:
         """Let the agent follow that version: it stops the parts that go, and starts those that come. Returns the others."""
         if not update.app:
             return services
         both = (*services_of(update), *services_of(update, update.inventory_before))
         known, deadline_s = _parts_known(update.app), time.monotonic() + AGENT_S + sum(one.stop_s for one in both)
-        self._files.put_sections(update, side)
+        self._files.put_containers(update, side)
         text = update.inventory if side is Side.NEW else update.inventory_before
-        wanted = {one.name for one in load(text, "the inventory").services if one.app == update.app}
+        wanted = {service.name for service in load_installed(text).services if service.app == update.app}
         while _parts_known(update.app) != wanted or any(_interruption([one]) for one in services):
             if time.monotonic() > deadline_s:
                 raise ProvisionError(_interruption(services) or "the agent does not follow its inventory")
@@ -300,16 +321,16 @@ class Updater:
         ], problem
 
 
-def services_of(update: Update, text: str = "") -> list[Service]:
+def services_of(update: UpdateRecord, text: str = "") -> list[Service]:
     """As the update's inventory, or that text, describes them."""
-    known = {service.unit: service for service in load(text or update.inventory, "the inventory").services}
+    known = {service.unit: service for service in load_installed(text or update.inventory).services}
     return [known[unit] for unit in update.units if unit in known]
 
 
-def _earlier(update: Update, services: Sequence[Service]) -> list[Service]:
+def _earlier(update: UpdateRecord, services: Sequence[Service]) -> list[Service]:
     """The same services as they were before, as far as that is known; of an app, those that it had."""
     if update.app:
-        return [service for service in services_of(update, update.inventory_before) if _is_wanted(service)]
+        return _without_stopped(services_of(update, update.inventory_before), _ask_views())
     known: dict[str, Service] = {}
     with suppress(PiclusterError):
         known = {service.name: service for service in services_of(update, update.inventory_before)}
@@ -320,27 +341,28 @@ def _without(services: Sequence[Service], names: Collection[str]) -> list[Servic
     return [service for service in services if service.name not in names]
 
 
-def _parts_known(app: str) -> set[str]:
-    """To the agent."""
+def _ask_views() -> tuple[ServiceView, ...]:
+    """Return the services as the agent sees them; none if it does not answer."""
     with suppress(ControlError):
-        return {view.name for view in local_status(AGENT).cluster.services if view.app == app}
-    return set()
-
-
-def _failing_side_parts(update: Update) -> tuple[str, ...]:
-    """Unless nothing else would be judged."""
-    with suppress(ControlError):
-        views = [view for view in local_status(AGENT).cluster.services if view.unit in update.units]
-        failing = tuple(view.name for view in views if view.is_side_part and not view.runs_on and not view.stopped)
-        return failing if len(failing) < len(services_of(update)) else ()
+        return local_status(AGENT).cluster.services
     return ()
 
 
-def _is_wanted(service: Service) -> bool:
-    """Whether it should run here: a user may have stopped one service of a group."""
-    with suppress(ControlError):
-        return not any(view.stopped for view in local_status(AGENT).cluster.services if view.name == service.name)
-    return True
+def _parts_known(app: str) -> set[str]:
+    """Return the containers of the app that the agent knows."""
+    return {view.name for view in _ask_views() if view.app == app}
+
+
+def _failing_side_parts(update: UpdateRecord, views: Sequence[ServiceView]) -> tuple[str, ...]:
+    """Return the side containers that do not work, unless nothing else would be judged."""
+    side_parts = (view for view in views if view.unit in update.units and view.is_side_part)
+    failing = tuple(view.name for view in side_parts if not view.runs_on and not view.stopped)
+    return failing if len(failing) < len(services_of(update)) else ()
+
+
+def _without_stopped(services: Sequence[Service], views: Sequence[ServiceView]) -> list[Service]:
+    """Leave out the services of a group that a user has stopped."""
+    return _without(services, {view.name for view in views if view.stopped})
 
 
 def _restart(services: Sequence[Service]) -> None:
@@ -377,8 +399,7 @@ def _release(services: Sequence[Service], *, answer: bool) -> None:
     _hold(services, 0)
 
 
-def _names(update: Update) -> str:
-    apps: set[str] = set()
-    with suppress(PiclusterError):
-        apps = {service.app for service in services_of(update) if service.name in update.changed}
-    return (apps.pop() if len(apps) == 1 else "") or update.app or " and ".join(update.changed)
+def _names(update: UpdateRecord) -> str:
+    inventory = read_installed(update.inventory)
+    apps = {service.name: service.app_name for service in inventory.services} if inventory else {}
+    return update.app or " and ".join(dict.fromkeys(apps.get(name, name) for name in update.changed))

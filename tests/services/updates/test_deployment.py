@@ -1,16 +1,19 @@
 """What `up` offers to the nodes, when it holds an update back, and what it says afterwards (docs/guides/updates.md)."""
 
-import json
 from dataclasses import dataclass, field, replace
 from functools import cache
 
 import pytest
 
 from picluster.core.model.inventory import Node
-from picluster.provision.steps import RemoveImages, Stamp, Write, encoded
+from picluster.provision.facts import AgentFact
+from picluster.provision.plan import Change
+from picluster.provision.steps import RemoveImages, Stamp, Write
 from picluster.provision.versions import Version
-from picluster.services.updates.of_plan import PlanUpdates
-from picluster.services.updates.record import Update, UpdateVolume
+from picluster.services.updates.items import ImageItem, StampItem
+from picluster.services.updates.planner import UpdatePlanner
+from picluster.services.updates.record import UpdateRecord, UpdateVolume
+from picluster.services.updates.update import UpdateContext
 from tests.provision.example_nodes import NOW_S
 from tests.services.updates.test_changes import CONF, COPIED, DATABASE, NOTES, installed, planned, split, version_for
 from tests.support.tables import cases
@@ -27,11 +30,11 @@ class Nodes:
 
     fails: bool = False
     absent_are_old: bool = False
-    know_updates: bool = True
     offers: list = field(default_factory=list)
     steps: list = field(default_factory=list)
 
-    def update(self, _group, offers, ending, *, rehearses):
+    def update(self, _group, offers, ending, *, rehearses, at_once):
+        self.at_once = at_once
         self.offers += [(offer, rehearses) for offer in offers.values()]
         ending.failure, ending.is_undone = "it failed" * self.fails, self.fails
         ending.updated += [] if self.fails else offers
@@ -39,33 +42,37 @@ class Nodes:
     def unaware(self, absent, _nodes):
         return absent if self.absent_are_old else []
 
-    def on(self, names, task):
-        return {name: task(Node(name), self) for name in names}
+    def try_on(self, names, task):
+        for name in names:
+            task(Node(name), None)
+        return {}
 
-    def run(self, command, emit, **_options):
-        if command.startswith("cat "):
-            for line in facts_of(NOTES).stamps["services"].splitlines():
-                emit(line)
-        return int(not self.know_updates)
-
-    def talk(self, request, _blobs):
-        self.steps += request["steps"]
-        return [{"kind": "done"} for _ in request["steps"]]
+    def apply(self, _node, _shell, changes):
+        self.steps += [step for change in changes for step in change.steps]
 
 
-def held_back(text, change, nodes, upgrades=False, **options):
-    """The updates of pi1, and the rest of its plan."""
-    inventory, plan = planned(text, facts_of(text), *change)
-    updates = PlanUpdates(nodes, inventory, text, "first", "me", **options)
-    return updates, updates.hold_back(updates.with_notes(plan), {"pi1": facts_of(text)}, upgrades=upgrades).nodes[0]
+def deploy(text, change, nodes, ready=("pi1",), facts=None, more=(), **options):
+    """Returns the preparation of pi1, and the result of its updates. `more` are changes of other parts."""
+    facts = facts or facts_of(text)
+    inventory, plan = planned(text, facts, *change)
+    node = replace(plan.nodes[0], changes=(*more, *plan.nodes[0].changes))
+    deployment = UpdatePlanner(inventory.services).plan([node], {"pi1": facts})
+    return deployment.preparation(*deployment.describe()), deployment.carry_out(
+        UpdateContext(nodes, "first", **options), ready
+    )
 
 
 @cases(
-    "know_updates, upgrades, waits",
-    {"as usual": (True, False, True), "on 0.2.0": (False, False, False), "0.2.0 is upgraded too": (False, True, True)},
+    "release, upgrades, waits",
+    {
+        "as usual": ("0.3.0", False, True),
+        "on 0.2.0": ("0.2.0", False, False),
+        "0.2.0 is upgraded too": ("0.2.0", True, True),
+    },
 )
-def test_files_and_the_old_image_wait_for_the_trial_if_the_node_can_make_one(know_updates, upgrades, waits):
-    _, rest = held_back(NOTES, IMAGE, Nodes(know_updates=know_updates), upgrades)
+def test_files_and_the_old_image_wait_for_the_trial_if_the_node_can_make_one(release, upgrades, waits):
+    facts = replace(facts_of(NOTES), agent=AgentFact(release, "pi1", "home", 1, ""))
+    rest, _ = deploy(NOTES, IMAGE, Nodes(), facts=facts, more=[Change("agent", "software", "", ())] * upgrades)
     assert any(isinstance(step, Write | RemoveImages) for step in rest.steps) is not waits
 
 
@@ -80,12 +87,11 @@ def test_files_and_the_old_image_wait_for_the_trial_if_the_node_can_make_one(kno
     },
 )
 def test_which_data_can_go_back(text, change, volume, rehearses):
-    updates, rest = held_back(text, change, nodes := Nodes())
-    updates.carry_out(["pi1", "pi2"])
+    rest, _ = deploy(text, change, nodes := Nodes(), ["pi1", "pi2"])
     [(offer, rehearsed)] = nodes.offers
     assert offer.volumes == (() if volume is None else (UpdateVolume("notes", "/srv/notes", **volume),))
     assert ("is not put back" in str(rest.notes)) is (volume is None)
-    assert (rehearsed, offer.version.update, "image_link" in str(offer.new)) == (rehearses, "first", change is IMAGE)
+    assert (rehearsed, offer.version.update, ImageItem("notes") in offer.new) == (rehearses, "first", change is IMAGE)
 
 
 @cases(
@@ -98,9 +104,9 @@ def test_which_data_can_go_back(text, change, volume, rehearses):
     },
 )
 def test_a_node_that_is_off(change, ready, absent_are_old, is_tried, told):
-    updates, _ = held_back(COPIED, change, nodes := Nodes(absent_are_old=absent_are_old))
-    [ending] = updates.carry_out(ready)
-    assert (bool(nodes.offers), not ending.failure, not updates.left_out["pi1"]) == (is_tried,) * 3
+    _, deployed = deploy(COPIED, change, nodes := Nodes(absent_are_old=absent_are_old), ready)
+    [ending] = deployed.endings
+    assert (bool(nodes.offers), not ending.failure, not deployed.left_out["pi1"]) == (is_tried,) * 3
     assert [told in line for line in (ending.failure, *ending.notes) if line] == ([True] if told else [])
 
 
@@ -117,8 +123,8 @@ def test_whether_the_next_up_repeats_a_failed_update(text, change, can_keep, tol
     def keep_image(_reference, manifest, _facts):
         return can_keep and manifest == "1" * 64
 
-    updates, _ = held_back(text, change, Nodes(fails=True), keep_image=keep_image)
-    [note] = updates.carry_out(["pi1"])[0].notes
+    _, deployed = deploy(text, change, Nodes(fails=True), keep_image=keep_image)
+    [note] = deployed.endings[0].notes
     assert told in note
 
 
@@ -141,7 +147,7 @@ def test_a_version_has_a_higher_number_also_if_the_clock_is_behind(before, after
     },
 )
 def test_which_mark_on_the_data_names_an_update(version, mark, is_named):
-    assert Update("notes", "first", (), (), version=version).is_named_by(mark) is is_named
+    assert UpdateRecord("notes", "first", (), (), version=version).is_named_by(mark) is is_named
 
 
 @cases(
@@ -160,22 +166,39 @@ def test_which_setting_makes_an_update(line, is_update):
 
 def test_the_list_of_all_files_is_no_part_of_a_version_that_may_be_undone():
     text = NOTES.replace('"conf" }', '"conf", "/etc/more.conf" = "conf" }')
-    inventory, plan = planned(text, facts_of(NOTES))
-    updates = PlanUpdates(nodes := Nodes(), inventory, text, "first", "me")
-    [rest] = updates.hold_back(plan, {"pi1": facts_of(NOTES)}, upgrades=False).nodes
-    updates.carry_out(["pi1"])
+    rest, _ = deploy(text, (), nodes := Nodes(), facts=facts_of(NOTES))
     assert "services" in [step.name for step in rest.steps if isinstance(step, Stamp)]
-    assert "services" not in [json.loads(step).get("name") for step in nodes.offers[0][0].new]
+    assert "services" not in [item.name for item in nodes.offers[0][0].new if isinstance(item, StampItem)]
 
 
 @pytest.mark.parametrize("fails", [False, True])
 def test_only_after_a_success_a_node_records_the_version_and_forgets_a_removed_file(fails):
     text, before = NOTES.partition("files =")[0], facts_of(NOTES)
-    inventory, plan = planned(text, before, "2")
-    updates = PlanUpdates(nodes := Nodes(fails=fails), inventory, text, "first", "me")
-    updates.hold_back(plan, {"pi1": before}, upgrades=False)
-    updates.carry_out(["pi1"])
-    assert encoded(RemoveImages()) in nodes.steps
-    stamps = before.stamps | {step["name"]: step["value"] for step in nodes.steps if step["do"] == "stamp"}
+    rest, _ = deploy(text, IMAGE, nodes := Nodes(fails=fails), facts=before)
+    assert RemoveImages() in nodes.steps
+    stamps = before.stamps | {step.name: step.value for step in (*rest.steps, *nodes.steps) if isinstance(step, Stamp)}
     assert (stamps == before.stamps, CONF in stamps["services"]) == (fails, fails)
     assert Version.read(stamps["version-notes"]).update == ("" if fails else "first")
+
+
+def test_a_file_stays_listed_after_a_failed_update_also_if_another_service_is_removed():
+    other = '[services.other]\nimage = "notes:1"\naddress = "web"\nfiles = { "/etc/other.conf" = "conf" }\n'
+    rest, _ = deploy(NOTES.partition("files =")[0], IMAGE, nodes := Nodes(fails=True), facts=facts_of(NOTES + other))
+    lists = [step.value for step in (*rest.steps, *nodes.steps) if isinstance(step, Stamp) and step.name == "services"]
+    assert CONF in lists[-1]
+    assert "other" not in lists[-1]
+
+
+@cases(
+    "text, change, at_once",
+    {
+        "settings of an app": (APP, FILE, True),
+        "with snapshots": (f'{COPIED}app = "a"\n', FILE, True),
+        "with a mirror": (f'{COPIED}app = "a"\n'.replace("10 s", "every write"), FILE, False),
+        "its image": (APP, IMAGE, False),
+        "a service that is written by hand": (NOTES, FILE, False),
+    },
+)
+def test_which_trial_need_not_wait_for_the_other_nodes(text, change, at_once):
+    deploy(text, change, nodes := Nodes())
+    assert nodes.at_once is at_once

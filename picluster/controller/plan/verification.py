@@ -1,0 +1,150 @@
+"""The end of `up`: finds out whether the agents, addresses, services and successors are well."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+
+from picluster.agent.clients.cluster import AGENTS_S, Cluster
+from picluster.agent.clients.health import ClusterHealth, account_of, sees_all_well
+from picluster.agent.requests import RestartService
+from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.rehearsals import Proof
+from picluster.core.model.inventory import FloatingAddress, Node
+from picluster.core.model.services import Service, ServiceState
+from picluster.core.texts.reasons import by_reason
+from picluster.errors import ControlError
+from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.plan import Plan, Target, TargetKind
+from picluster.services.answering import GetLastLines, Silent, until_all_answer
+from picluster.services.rehearsals.waiting import takeover_lines, takeovers, until_rehearsed
+from picluster.services.updates.requests import IsAtWork
+from picluster.services.updates.rollout import ANSWER_S
+from picluster.sites.acme.waiting import until_certified
+
+SETTLING_S = 1.0
+
+Reach = Callable[[FloatingAddress, int], bool]
+"""Whether the floating address answers this machine on this TCP port, by accepting or refusing the connection."""
+
+
+class Verification:
+    def __init__(self, cluster: Cluster, reach: Reach) -> None:
+        self._cluster = cluster
+        self._inventory = cluster.inventory
+        self._pool = cluster.pool
+        self._reach = reach
+
+    def check_agents(self, report: Report, *, changed: bool) -> Report:
+        """Add whether a majority receives every agent, and whether every address is held and answers."""
+        if (health := self._ask_health(report.nodes, changed=changed)) is None:
+            return report
+        return replace(report, standing=health, troubles=(*report.troubles, *self._troubles(health)))
+
+    def await_services(self, report: Report, services: Sequence[Service], plan: Plan) -> Report:
+        """Wait until these services have answered or failed. Their addresses may move meanwhile."""
+        if not services or report.troubles or report.failed or report.standing is None:
+            return report
+        node = report.nodes[0].node
+        snapshot = partial(self._cluster.try_snapshot, node)
+        show = self._cluster.reporter(node)
+        self._retry_failed(node, plan)
+        silent = until_all_answer(services, snapshot, show, self._cluster.pause, time.monotonic, self._is_at_work)
+        uncertified = until_certified(self._inventory, snapshot, show, self._cluster.pause, time.monotonic)
+        self._end_progress(node)
+        addresses = seen.addresses if (seen := snapshot()) else ()
+        holders = {floating.name: floating.holder for floating in addresses if floating.holder}
+        return replace(
+            report,
+            standing=replace(report.standing, holders={**report.standing.holders, **holders}),
+            troubles=(*(self._explain(service) for service in silent if not service.is_minor), *uncertified),
+            warnings=tuple(self._explain(service) for service in silent if service.is_minor),
+        )
+
+    def await_takeovers(self, report: Report, new: Collection[str]) -> Report:
+        """Wait for the first rehearsal of the `new` apps. Add their successors, and the apps that lack one."""
+        has_apps = any(service.app or service.is_rehearsed for service in self._inventory.services)
+        if report.troubles or report.failed or not has_apps:
+            return report
+        node = report.nodes[0].node
+        try:
+            snapshot = until_rehearsed(self._cluster, new, self._cluster.reporter(node))
+        except ControlError as error:
+            return replace(report, takeovers=(f"! it is not known whether other Pis could take over: {error}",))
+        finally:
+            self._end_progress(node)
+        lines: list[str] = []
+        troubles: list[str] = []
+        for name, view, succession in takeovers(snapshot):
+            description = takeover_lines(name, view, succession)
+            if name in new and succession.verdict and succession.verdict.proof is Proof.FAILED:
+                troubles.append("\n".join(line.strip() for line in description).removeprefix("✗ "))
+            elif name in new or any(cause.code in (Code.NO_SHARE, Code.REHEARSAL_FAILED) for cause in succession.reasons):
+                lines += description
+        return replace(report, takeovers=tuple(lines), troubles=tuple(troubles))
+
+    def _is_at_work(self, service: Service, node: str, within_s: float) -> bool:
+        request = IsAtWork(service.unit, within_s, tuple(volume.path for volume in service.volumes))
+        return bool(send_quietly(self._pool, [self._node(node)], request, ANSWER_S)[node].value)
+
+    def _retry_failed(self, informant: str, plan: Plan) -> None:
+        """Give a failed service a new chance on the nodes on which it was changed. For apps the nodes do that."""
+        changed = {(node.node, change.target) for node in plan.nodes for change in node.changes if change.steps}
+        snapshot = self._cluster.try_snapshot(informant) if changed else None
+        for view in (view for view in (snapshot.services if snapshot else ()) if not view.app):
+            for report in view.nodes:
+                if report.state is ServiceState.FAILED and (report.node, Target(TargetKind.UNIT, view.unit)) in changed:
+                    with suppress(ControlError):  # the wait for its answer tells the rest
+                        self._cluster.ask(report.node, RestartService(view.name))
+
+    def _explain(self, silent: Silent) -> str:
+        """Say why the service does not answer, with the last lines of its program."""
+        nodes = [self._node(silent.node)] if silent.node else []
+        outcomes = send_quietly(self._pool, nodes, GetLastLines(silent.service.unit), AGENTS_S)
+        return "\n".join([silent.text, *(f"| {line}" for outcome in outcomes.values() for line in outcome.value or ())])
+
+    def _ask_health(self, nodes: Sequence[NodeReport], *, changed: bool) -> ClusterHealth | None:
+        """The health of the whole cluster. If nothing was changed, one agent that reports all nodes as healthy is
+        enough."""
+        fine = [self._node(node.node) for node in nodes if node.state is not State.FAILED]
+        if not fine:
+            return None
+        if not changed:
+            seen = self._cluster.try_snapshot(fine[0].name)
+            if seen is not None and sees_all_well(self._inventory, account := account_of(fine[0].name, seen)):
+                return ClusterHealth({}, dict(account.holders), 1, 1)
+            # An address may have been moving at that moment.
+            self._cluster.pause(SETTLING_S)
+            return self._cluster.health()
+        return self._await_agents(fine)
+
+    def _await_agents(self, nodes: Sequence[Node]) -> ClusterHealth:
+        hear = self._pool.prompts.watcher.hear
+        for node in nodes:
+            hear(Progress(node.name, Kind.STAGE, "waiting until its agent has joined"))
+        standing = self._cluster.until_well(nodes)
+        for node in nodes:
+            self._end_progress(node.name)
+        return standing
+
+    def _troubles(self, standing: ClusterHealth) -> tuple[str, ...]:
+        addresses = [address for address in self._inventory.configuration.addresses if standing.holders.get(address.name)]
+        holders = {address.name: self._node(str(standing.holders[address.name])) for address in addresses}
+        silent = [address for address in addresses if not self._reach(address, holders[address.name].access.port)]
+        unreached = (
+            f"{floating.name} ({floating.address}) does not answer this machine, "
+            f"though {holders[floating.name].name} holds it"
+            for floating in silent
+        )
+        return (*by_reason(self._cluster.silent), *standing.troubles(), *unreached)
+
+    def _end_progress(self, node: str) -> None:
+        self._pool.prompts.watcher.hear(Progress(node, Kind.ENDED, ""))
+
+    def _node(self, name: str) -> Node:
+        return next(node for node in self._inventory.nodes if node.name == name)

@@ -1,0 +1,178 @@
+"""The operations of one run of `up`, in their order.
+
+prepare     each node gets all that the running versions do not notice, such as new images
+update      one app after the other gets its new version, or keeps the old one
+clean up    each node removes the containers and images that nothing uses any more
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from picluster.agent.install.agent import INVENTORY
+from picluster.core.model.inventory import Node
+from picluster.core.model.services import Service
+from picluster.inventory.stored import StoredInventory
+from picluster.provision.facts import Facts
+from picluster.provision.nodes.shell import Shell
+from picluster.provision.plan import Change, NodePlan, Target, TargetKind
+from picluster.provision.steps import LoadImage, RemoveImages, Step, Write
+from picluster.provision.versions import OFFERED
+from picluster.services.install.service_resources import Listing, file_entry, listed, unit_entry
+from picluster.services.updates.requests import SetContainers
+from picluster.services.updates.rollout import Ending, Rollout
+from picluster.services.updates.update import Update, UpdateContext
+from picluster.services.updates.versions import stamps_of
+
+
+@dataclass(frozen=True, slots=True)
+class HeldInventory:
+    """A node's inventory until the trials. It is the new one, but some apps have their old containers, ports and checks."""
+
+    inventory: StoredInventory
+    apps: Mapping[str, tuple[Service, ...]]
+
+
+@dataclass(frozen=True, slots=True)
+class CleanUp:
+    """What one node does after the updates."""
+
+    changes: tuple[Change, ...]
+    containers: tuple[SetContainers, ...]
+    """If the node cannot get the whole inventory since one app has failed, these bring it the apps that have succeeded."""
+
+    def carry_out(self, rollout: Rollout, node: Node, shell: Shell) -> None:
+        for request in self.containers:
+            rollout.send(node, shell, request)
+        if self.changes:
+            rollout.apply(node, shell, self.changes)
+
+
+@dataclass(frozen=True, slots=True)
+class Deployed:
+    """The result of the updates."""
+
+    endings: tuple[Ending, ...] = ()
+    left_out: Mapping[str, tuple[Change, ...]] = field(default_factory=dict)
+    """For each node that took part, the changes that it has not got because an update has failed."""
+    old_apps: Mapping[str, tuple[Service, ...]] = field(default_factory=dict)
+    """The apps that have their old containers again."""
+    awaiting_inventory: tuple[str, ...] = ()
+    """The nodes that still have to get the whole inventory."""
+    failures: Mapping[str, str] = field(default_factory=dict)
+    """Why nodes could not clean up."""
+
+    def services_in_place(self, wanted: Iterable[Service]) -> list[Service]:
+        services = [service for service in wanted if service.app_name not in self.old_apps]
+        return services + [service for containers in self.old_apps.values() for service in containers]
+
+    def without_left_out(self, plan: NodePlan) -> NodePlan:
+        """Return a later plan of the node without what was left out on purpose."""
+        left_out = {(change.part, change.target) for change in self.left_out.get(plan.node, ())}
+        changes = (change for change in plan.changes if (change.part, change.target) not in left_out)
+        return replace(plan, changes=tuple(changes))
+
+
+@dataclass(frozen=True, slots=True)
+class Deployment:
+    """Apply `preparation` to each node, and then call `carry_out`."""
+
+    nodes: tuple[NodePlan, ...] = ()
+    updates: tuple[Update, ...] = ()
+    held: Mapping[str, HeldInventory] = field(default_factory=dict)
+    facts: Mapping[str, Facts] = field(default_factory=dict)
+
+    def describe(self) -> tuple[NodePlan, ...]:
+        """Return the plan of each node as the user sees it."""
+
+        def notes(node: str) -> list[str]:
+            return [note for update in self._updates_on(node) for note in update.describe()]
+
+        return tuple(replace(node, notes=(*node.notes, *notes(node.node))) for node in self.nodes)
+
+    def preparation(self, node: NodePlan) -> NodePlan:
+        """Return what the node does before the updates."""
+        waiting = [change for update in self.updates for change in update.changes_on(node.node)]
+        if not waiting and node.node not in self.held:
+            return node
+        waiting += self._image_removals(node)
+        entries = self._listed_entries(node.node, waiting)
+
+        def prepare(step: Step, *, waits: bool) -> Step | None:
+            if isinstance(step, Listing):
+                return Listing(step.entries | entries)
+            if isinstance(step, Write) and step.path == INVENTORY and node.node in self.held:
+                return replace(step, content=self.held[node.node].inventory.written().encode(errors="surrogateescape"))
+            if waits and isinstance(step, LoadImage):
+                return replace(step, service=step.service + OFFERED)
+            return None if waits else step
+
+        changes = []
+        for change in node.changes:
+            waits = change in waiting
+            if steps := tuple(filter(None, (prepare(step, waits=waits) for step in change.steps))):
+                changes.append(replace(change, steps=steps, rolls="" if waits else change.rolls))
+        return replace(node, changes=tuple(changes))
+
+    def carry_out(self, context: UpdateContext, ready: Collection[str]) -> Deployed:
+        """Carry out the updates on the `ready` nodes, which are prepared, and clean up."""
+        results = [(update, update.carry_out(context, ready, self.facts)) for update in self.updates]
+        failed_apps = {update.compose_app for update, ending in results if ending.failure}
+        old_apps = {app: held.apps[app] for held in self.held.values() for app in held.apps if app in failed_apps}
+        left_out: dict[str, tuple[Change, ...]] = {}
+        clean_ups: dict[str, CleanUp] = {}
+        for node in (node for node in self.nodes if node.node in self.held or self._updates_on(node.node)):
+            done = [update for update, ending in results if node.node in ending.updated]
+            missed = [change for update in self.updates if update not in done for change in update.changes_on(node.node)]
+            changes = tuple(self._plan_removals(node, done, missed, context.id))
+            containers: tuple[SetContainers, ...] = ()
+            if missed:
+                missed += self._image_removals(node)
+            if old_apps and node.node in self.held:
+                missed += [change for change in node.changes if change.part == "agent"]
+                containers = tuple(self._plan_containers(self.held[node.node].apps.keys() - failed_apps))
+            left_out[node.node] = tuple(missed)
+            if node.node in ready:
+                clean_ups[node.node] = CleanUp(changes, containers)
+        rollout = context.rollout
+        failures = rollout.try_on(clean_ups, lambda node, shell: clean_ups[node.name].carry_out(rollout, node, shell))
+        awaiting = () if old_apps else tuple(node for node in self.held if node in ready)
+        return Deployed(tuple(ending for _, ending in results), left_out, old_apps, awaiting, failures)
+
+    def _plan_removals(
+        self, node: NodePlan, done: Sequence[Update], missed: Sequence[Change], update_id: str
+    ) -> Iterator[Change]:
+        for update in done:
+            for change in update.removals.get(node.node, ()):
+                yield replace(change, steps=tuple(step for step in change.steps if not isinstance(step, Listing)))
+            # A node with picluster 0.3.0 does not record the version by itself.
+            yield Change("services", "the version", "", stamps_of(update.stamp_for(node.node, update_id)))
+        for change in self._image_removals(node):
+            yield replace(change, steps=(RemoveImages(),)) if missed else change
+        listings = [step for step in node.steps if isinstance(step, Listing)]
+        if listings and done:
+            entries = listings[-1].entries | self._listed_entries(node.node, missed)
+            yield Change("services", "the list of files", "", (Listing(entries),))
+
+    def _plan_containers(self, apps: Collection[str]) -> Iterator[SetContainers]:
+        for update in self.updates:
+            if update.compose_app in apps:
+                inventory = StoredInventory.read(next(iter(update.new.values())).inventory)
+                yield SetContainers(update.group.name, update.compose_app, inventory)
+
+    def _updates_on(self, node: str) -> list[Update]:
+        return [update for update in self.updates if node in update.changes]
+
+    def _image_removals(self, node: NodePlan) -> list[Change]:
+        """Return the removal of unused images, if it has to wait for an update."""
+        changes = node.changes if self._updates_on(node.node) else ()
+        return [change for change in changes if change.target.kind is TargetKind.UNUSED_IMAGES]
+
+    def _listed_entries(self, node: str, changes: Iterable[Change]) -> frozenset[str]:
+        """Return the entries that the node's list has to keep as long as these changes are not made."""
+        return listed(self.facts[node]).intersection(_entry_of(change.target) for change in changes)
+
+
+def _entry_of(target: Target) -> str:
+    return unit_entry(target.name) if target.kind is TargetKind.UNIT else file_entry(target.name)

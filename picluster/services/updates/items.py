@@ -1,0 +1,83 @@
+"""The files, images and stamps that a node exchanges in an update, and the form in which its records store them."""
+
+import base64
+import json
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+from picluster.core.model.containers import MOUNTS, SEEDS, is_within, unit_of
+
+UNITS = "/etc/systemd/system"
+
+
+@dataclass(frozen=True, slots=True)
+class FileItem:
+    path: str
+    content: bytes | None = field(repr=False)
+    """With None, the path has again what it had before picluster, which is mostly nothing."""
+    mode: int = 0o644
+    owner: str = "root:root"
+
+
+@dataclass(frozen=True, slots=True)
+class ImageItem:
+    service: str
+    target: str = ""
+    """The image's folder in Podman's store. It is empty in an offer, and if the service has no image on the node."""
+
+
+@dataclass(frozen=True, slots=True)
+class StampItem:
+    name: str
+    value: str | None
+    """With None, there is no such stamp."""
+
+
+Item = FileItem | ImageItem | StampItem
+
+
+def is_container_file(path: str, service: str) -> bool:
+    """Tell whether the path lies in one of the places that a node has for this container alone."""
+    unit = f"{UNITS}/{unit_of(service)}"
+    return any(is_within(path, place) for place in (unit, f"{unit}.d", f"{MOUNTS}/{service}", f"{SEEDS}/{service}"))
+
+
+def is_of_containers(item: Item, services: Collection[str]) -> bool:
+    if isinstance(item, FileItem):
+        return any(is_container_file(item.path, service) for service in services)
+    return isinstance(item, ImageItem) and item.service in services
+
+
+def is_chosen_file(item: Item) -> bool:
+    """Tell whether the item is a file that the owner has given, unlike the unit of a container."""
+    return isinstance(item, FileItem) and not item.path.startswith(f"{UNITS}/container-")
+
+
+def store_item(item: Item) -> str:
+    """Return the stored form. Releases up to 0.5.0 compare it as text, so its keys are sorted."""
+    fields: dict[str, object]
+    match item:
+        case ImageItem(service, target):
+            fields = {"do": "image_link", "service": service, "target": target}
+        case StampItem(name, value):
+            fields = {"do": "stamp", "name": name, "value": value}
+        case FileItem(path, bytes(content), mode, owner):
+            encoded = base64.b64encode(content).decode()
+            fields = {"do": "write", "path": path, "content": encoded, "mode": mode, "owner": owner}
+        case FileItem(path):
+            fields = {"do": "restore", "path": path}
+    return json.dumps(fields, sort_keys=True)
+
+
+def read_item(text: str) -> Item:
+    """Read the stored form, or raise TypeError or ValueError."""
+    match json.loads(text):
+        case {"do": "image_link", "service": str(service), **rest}:
+            return ImageItem(service, str(rest.get("target", "")))
+        case {"do": "stamp", "name": str(name), "value": str() | None as value}:
+            return StampItem(name, value)
+        case {"do": "write", "path": str(path), "content": str(content), "mode": int(mode), "owner": str(owner)}:
+            return FileItem(path, base64.b64decode(content), mode, owner)
+        case {"do": "restore", "path": str(path)}:
+            return FileItem(path, None)
+    raise ValueError("it has an item of an unknown kind")

@@ -1,0 +1,35 @@
+"""What a node tells of the last update of some services, which a rollback would take back."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class LastUpdate:
+    """The fields are the JSON of `services rollback --dry-run`. Nodes with 0.3.0 or 0.4.0 leave some of them out."""
+
+    id: str = ""
+    name: str = ""
+    """The name that the group of services had then."""
+    versions: str = ""
+    """This is equal on nodes that went from the same version to the same one. It is short, since it covers secrets."""
+    number: int = 0
+    """The number of the installed version."""
+    changed: tuple[str, ...] = ()
+    units: tuple[str, ...] = ()
+    app: str = ""
+    """The app whose containers the update has exchanged in the inventory, if any."""
+    sections: str = ""
+    """That app's earlier containers, in the inventory's stored format."""
+    unsaved: tuple[str, ...] = ()
+    """The paths of the volumes that were too large to save."""
+    tried_s: float = 0.0
+    uses_data: bool = False
+    has_data: bool = False
+    """Whether this node still has the earlier data."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """The ID of each service's earlier image."""
+    has_files: bool = False
+    written: int = 0
+    """How many files of the data were written since the update."""
+    newest: tuple[str, ...] = ()

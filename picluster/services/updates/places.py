@@ -1,0 +1,26 @@
+"""Where a node has the program, the records and the locks of updates. Each start during an update loads this module."""
+
+PROGRAM = ("/opt/picluster/bin/python3", "-m", "picluster.services.updates.system.program")
+SKIPPED = 1
+FAILED = 255
+"""As the exit code of a start condition, any lower one only skips the start (man 5 systemd.service)."""
+RECORDS = "/var/lib/picluster/updates"
+OPEN = "open.json"
+PREVIOUS = "previous.json"
+RUN = "/run/picluster-updates"
+PREPARED = "prepared"
+"""A trial locks this file while a start needs no preparation. The lock ends with the trial's process."""
+
+
+def run_path(name: str, kind: str) -> str:
+    return f"{RUN}/{name}.{kind}"
+
+
+def lasting_hook_path(unit: str) -> str:
+    """Return the drop-in by which each start of an app's container looks for an open update."""
+    return f"/etc/systemd/system/{unit}.d/picluster.updates.conf"
+
+
+def release_path(unit: str) -> str:
+    """Return the file with the digest that the tag of a container's image had. It is exchanged together with the unit."""
+    return f"/etc/systemd/system/{unit}.d/picluster.release"

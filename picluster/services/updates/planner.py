@@ -1,0 +1,155 @@
+"""Decides which apps get an `Update`, from the versions that the nodes have and those that they should have. It is pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from picluster.agent.install.agent import INVENTORY
+from picluster.core.model.services import Service
+from picluster.inventory.groups import Group, groups_of
+from picluster.inventory.stored import StoredInventory, read_installed
+from picluster.provision.facts import Facts
+from picluster.provision.node_context import text_of
+from picluster.provision.plan import Change, NodePlan, Target, TargetKind
+from picluster.provision.steps import SMALL_BYTES
+from picluster.provision.versions import VersionChange
+from picluster.services.containers.install import unit_path
+from picluster.services.updates.deployment import Deployment, HeldInventory
+from picluster.services.updates.items import is_container_file
+from picluster.services.updates.places import release_path
+from picluster.services.updates.update import Update
+from picluster.services.updates.versions import can_exchange
+
+RELEASES_WITHOUT_TRIALS = ("0.1.", "0.2.")
+
+
+@dataclass(frozen=True, slots=True)
+class UpdatePlanner:
+    services: tuple[Service, ...]
+    """These services may get a trial. All others get their changes directly."""
+    only: Collection[str] | None = None
+    """If this is given, installed services with other names keep their versions."""
+
+    def without(self, names: Collection[str]) -> UpdatePlanner:
+        """Return a planner that gives these services, and the rest of their apps, their changes directly."""
+        apps = {service.app_name for service in self.services if service.name in names}
+        return replace(self, services=tuple(service for service in self.services if service.app_name not in apps))
+
+    def plan(self, nodes: Sequence[NodePlan], facts: Mapping[str, Facts]) -> Deployment:
+        """Turn the differences that the nodes have from the inventory into operations."""
+        updates: list[Update] = []
+        skipped: list[Update] = []
+        for group in groups_of(self.services):
+            if (update := _plan_update(group, nodes)).needs_trial:
+                is_wanted = self.only is None or any(service.name in self.only for service in update.changed)
+                (updates if is_wanted else skipped).append(update)
+        nodes = [_leave_out(node, skipped) for node in nodes]
+        involved = [node for node in nodes if any(node.node in update.changes for update in updates)]
+        if not all(_can_make_trials(node, facts[node.node]) for node in involved):
+            updates = []
+        held = {node: inventory for node in facts if (inventory := _hold_inventory(updates, facts[node]))}
+        updates = [_add_removals(update, involved, held) for update in updates]
+        return Deployment(tuple(nodes), tuple(updates), held, facts)
+
+
+def _plan_update(group: Group, nodes: Sequence[NodePlan]) -> Update:
+    versions = {node.node: version for node in nodes if (version := _find_version_change(group, node))}
+    names = {name for version in versions.values() for name in version.changed}
+    changed = tuple(service for service in group.services if service.name in names)
+    return Update(
+        old={node: version.old for node, version in versions.items()},
+        new={node: version.new for node, version in versions.items()},
+        group=group,
+        changed=changed,
+        changes={node.node: _find_changes(node, versions[node.node], changed) for node in nodes if node.node in versions},
+        has_other_layout=any(version.has_other_layout for version in versions.values()),
+    )
+
+
+def _find_version_change(group: Group, node: NodePlan) -> VersionChange | None:
+    """A node without a recorded version takes part even if it has the new files, as after a power cut in a trial."""
+    names = {service.name for service in group.services}
+    for version in (change.version for change in node.changes if change.version):
+        is_unrecorded = version.old.stamp.parts and not version.old.stamp.digest
+        if names.issuperset(version.new.stamp.services) and (version.changed or is_unrecorded):
+            return version
+    return None
+
+
+def _find_changes(node: NodePlan, version: VersionChange, changed: Iterable[Service]) -> tuple[Change, ...]:
+    targets = {target for service in changed for target in _targets_of(service, version)}
+    changes = (change for change in node.changes if change.part == "services")
+    return tuple(change for change in changes if change.version is version or change.target in targets)
+
+
+def _targets_of(service: Service, version: VersionChange) -> Iterator[Target]:
+    """Yield what the service has on a node in either version."""
+    yield Target(TargetKind.UNIT, service.unit)
+    for path in version.old.files_of(service.name) | version.new.files_of(service.name):
+        yield Target(TargetKind.FILE, path)
+    if service.container:
+        yield Target(TargetKind.IMAGE, service.name)
+        yield Target(TargetKind.FILE, unit_path(service))
+        yield Target(TargetKind.FILE, release_path(service.unit))
+
+
+def _leave_out(node: NodePlan, skipped: Iterable[Update]) -> NodePlan:
+    if not (left_out := [change for update in skipped for change in update.changes_on(node.node)]):
+        return node
+    kept = (change for change in node.changes if change.target.kind is not TargetKind.UNUSED_IMAGES)
+    return replace(node, changes=tuple(change for change in kept if change not in left_out))
+
+
+def _can_make_trials(node: NodePlan, facts: Facts) -> bool:
+    is_too_old = facts.agent is not None and facts.agent.version.startswith(RELEASES_WITHOUT_TRIALS)
+    return not is_too_old or any(change.part == "agent" for change in node.changes)
+
+
+def _hold_inventory(updates: Iterable[Update], facts: Facts) -> HeldInventory | None:
+    """Return the inventory that a node gets until the trials, if it differs from the new one.
+
+    An app is left out if its old containers do not fit the rest of the new inventory, as when a site names a new one.
+    """
+    installed_text = text_of(facts, INVENTORY)
+    held = None
+    for update in (update for update in updates if update.compose_app):
+        app = update.compose_app
+        new_text = next(iter(update.new.values())).inventory
+        old = _containers_in(installed_text, app)
+        new = _containers_in(new_text, app)
+        if not old or not can_exchange(old, new) or _for_daemons(old) == _for_daemons(new):
+            continue
+        so_far = held or HeldInventory(StoredInventory.read(new_text), {})
+        inventory = so_far.inventory.with_app(app, StoredInventory.read(installed_text))
+        text = inventory.written()
+        if len(text.encode(errors="replace")) <= SMALL_BYTES and read_installed(text):
+            held = HeldInventory(inventory, {**so_far.apps, app: old})
+    return held
+
+
+def _containers_in(text: str, app: str) -> tuple[Service, ...]:
+    inventory = read_installed(text)
+    return tuple(service for service in inventory.services if service.app == app) if inventory else ()
+
+
+def _for_daemons(services: Iterable[Service]) -> set[Service]:
+    """Leave out what only the units of the containers use."""
+    return {
+        replace(service, container=service.container and service.container.without_unit_settings()) for service in services
+    }
+
+
+def _add_removals(update: Update, nodes: Iterable[NodePlan], held: Mapping[str, HeldInventory]) -> Update:
+    removals = {}
+    for node in nodes:
+        if node.node in update.changes and node.node in held and update.compose_app in held[node.node].apps:
+            gone = update.find_gone_containers(node.node)
+            removals[node.node] = tuple(change for change in node.changes if _belongs_to(change.target, gone))
+    return replace(update, removals=removals)
+
+
+def _belongs_to(target: Target, containers: Iterable[Service]) -> bool:
+    if target.kind is TargetKind.FILE:
+        return any(is_container_file(target.name, service.name) for service in containers)
+    return any(target == Target(TargetKind.UNIT, service.unit) for service in containers)

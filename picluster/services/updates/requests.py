@@ -1,0 +1,117 @@
+"""The requests to a node's program for updates (`picluster.services.updates.system.program`)."""
+
+from dataclasses import replace
+from typing import Any, TypeVar, cast
+
+from picluster.core.model.serialization import rebuilt
+from picluster.errors import ProvisionError
+from picluster.inventory.stored import StoredInventory
+from picluster.provision.nodes.requests import Reply, SoftwareRequest
+from picluster.services.updates.last_update import LastUpdate
+from picluster.services.updates.places import PROGRAM
+from picluster.services.updates.record import Conclusion, Result, TrialOptions
+
+Value = TypeVar("Value")
+
+
+class UpdateRequest(SoftwareRequest[Value]):
+    program = PROGRAM
+
+    def read(self, reply: Reply) -> Value:
+        if reply.result is None or "error" in reply.result:
+            raise ProvisionError(reply.result["error"] if reply.result else reply.problem)
+        try:
+            return self.read_result(reply.result["result"])
+        except (KeyError, TypeError, ValueError) as error:
+            raise ProvisionError(f"its answer cannot be read ({error}). Run picluster upgrade") from error
+
+    def read_result(self, result: Any) -> Value:
+        return cast("Value", result)
+
+
+class StageUpdate(UpdateRequest[None]):
+    """Record the update that the controller has handed over."""
+
+    group: str
+
+    def arguments(self) -> tuple[str, ...]:
+        return "stage", self.group
+
+
+class StageRollback(UpdateRequest[None]):
+    """Record an update that takes the last one back."""
+
+    group: str
+    id: str
+    number: int
+    with_data: bool
+
+    def arguments(self) -> tuple[str, ...]:
+        return "stage-rollback", self.group, self.id, *(["data"] if self.with_data else []), str(self.number)
+
+
+class TryUpdate(UpdateRequest[Result]):
+    """Start the new version, watch it, and keep or undo it."""
+
+    group: str
+    id: str
+    options: TrialOptions
+
+    def arguments(self) -> tuple[str, ...]:
+        return "try", self.group, *self.options.as_arguments(), f"id={self.id}"
+
+    def read_result(self, result: Any) -> Result:
+        return rebuilt(Result, result)
+
+
+class FinishUpdate(UpdateRequest[bool]):
+    """End the update as another node's trial has decided. With the answer False, the next start does that."""
+
+    group: str
+    id: str
+    conclusion: Conclusion
+
+    def arguments(self) -> tuple[str, ...]:
+        return "finish", self.group, self.conclusion.value, f"id={self.id}"
+
+
+class SetContainers(UpdateRequest[None]):
+    """Give an app in the node's inventory the containers that it has in `source`."""
+
+    group: str
+    app: str
+    source: StoredInventory
+
+    def arguments(self) -> tuple[str, ...]:
+        return "sections", self.group, self.app, self.source.only_app(self.app).written()
+
+
+class IsAtWork(UpdateRequest[bool]):
+    """Ask whether a unit that is starting has written data or new lines in the last seconds."""
+
+    unit: str
+    within_s: float
+    paths: tuple[str, ...]
+
+    def arguments(self) -> tuple[str, ...]:
+        return "at-work", self.unit, str(self.within_s), *self.paths
+
+
+class GetLastUpdate(UpdateRequest[LastUpdate | None]):
+    """Ask what a rollback of these services would do on the node."""
+
+    group: str
+    services: tuple[str, ...]
+
+    def arguments(self) -> tuple[str, ...]:
+        return "previous", self.group, *self.services
+
+    def only_reads(self) -> bool:
+        return True
+
+    def read_result(self, result: Any) -> LastUpdate | None:
+        if not result:
+            return None
+        fields = {"name": self.group, **result}
+        images = fields.pop("images")
+        return replace(rebuilt(LastUpdate, fields), images=images)
