@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from picluster.apps.commands.import_services import with_imported
-from picluster.apps.compose.inventory_text import section_text
 from picluster.apps.compose.proxy_labels import Route
 from picluster.apps.compose.stack import Imported
 from picluster.apps.recipes.commands.answers import free_address
@@ -14,6 +13,7 @@ from picluster.core.console.dialogue import typed
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.survival import DATABASES, program_of
+from picluster.inventory.toml.writer import write_section
 from picluster.inventory.value_reader import DOMAIN
 
 NO_WEB = (*DATABASES, "redis", "valkey", "memcached", "rabbitmq", "mosquitto", "eclipse-mosquitto")
@@ -35,7 +35,7 @@ class AppSites:
         sites = ""
         for route in (self._with_port(route) for route in self._wanted(is_reached=is_reached)):
             keys: dict[str, object] = {"service": f"{self.app}/{route.part}", "port": route.port, "visitor_address": True}
-            sites += section_text(("sites", route.name), keys | ({"https": True} if route.https else {})) * bool(route.port)
+            sites += write_section(("sites", route.name), keys | ({"https": True} if route.https else {})) * bool(route.port)
         first = None
         for door in _doors(text, source) if sites else ():
             try:
@@ -65,7 +65,7 @@ class AppSites:
         parts = dict(zip(self.imported.names, self.imported.services, strict=True))
 
         def is_unlikely(name: str) -> tuple[bool, ...]:
-            is_helper = program_of(parts[name].image) in NO_WEB or "oneshot" in parts[name].others
+            is_helper = program_of(parts[name].image) in NO_WEB or parts[name].oneshot
             return is_helper, not self.imported.exposed[name], name != self.app
 
         return min(parts, key=is_unlikely)
@@ -103,4 +103,4 @@ def _doors(text: str, source: str) -> Iterator[str]:
     inventory = load(text, source)
     name = "sites" if inventory.configuration.floating(DOOR) else DOOR
     if address := free_address(inventory):
-        yield section_text(("addresses", name), {"address": address}) + section_text(("sites",), {"address": name})
+        yield write_section(("addresses", name), {"address": address}) + write_section(("sites",), {"address": name})

@@ -97,7 +97,7 @@ def test_a_site_leads_to_a_port_that_only_the_front_door_reaches(desk, capsys, k
     assert (port.inside, web.sites, desk.warnings()) == (inside, ("http://a.home/",), "")
     assert f"192.168.1.60:{port.number}\n" in proxy
     assert ("source 192.168.1.200" in proxy) is is_private
-    assert (f"dport {port.number} ip saddr != 192.168.1.200 drop" in unit_text(web, web.container, "1")) is is_private
+    assert (f" 192.168.1.200 {port.at}:{port.number}" in unit_text(web, web.container, "1")) is is_private
 
 
 def test_the_first_site_brings_its_address(desk):
@@ -117,7 +117,7 @@ def test_an_app_behind_the_owners_proxy_gets_its_address(desk, capsys):
     desk.write({"stacks/proxy/compose.yml": file % "caddy: {image: caddy, ports: ['80:80']"})
     assert main(["services", "add", "./stacks", "--yes"]) == 0
     assert capsys.readouterr().out.splitlines()[-1].startswith("✓ app can fail over")
-    assert "--add-host=wiki:" in str(desk.services()["proxy-caddy"].container.options)
+    assert "wiki" in [host.name for host in desk.services()["proxy-caddy"].container.network.hosts]
 
 
 def test_a_folder_and_a_volume_of_one_name_stay_apart(desk):
