@@ -175,3 +175,13 @@ def test_the_container_of_an_app_needs_one_reload_for_its_update(node, tmp_path)
     files.conclude(files.switch(update, Side.NEW), Side.NEW)
     assert not marker.exists()
     assert (tmp_path / "calls").read_text() == "daemon-reload\n"
+
+
+def test_no_start_is_delayed_by_an_interrupted_update_that_a_later_one_has_replaced(node):
+    for unit in ("db.service", "home.service", "wiki.service"):
+        node.put(lasting_hook_path(unit), "")
+    files = UpdateFiles(node.node(), "home")
+    UpdateFiles(node.node(), "wiki").stage(replace(OFFER, name="wiki", units=("wiki.service",)))
+    files.stage(replace(OFFER, units=("db.service",)))
+    files.conclude(files.stage(OFFER), Side.NEW)
+    assert [file.name for file in node.at("/var/lib/picluster/updates").glob("*.open")] == ["wiki.service.open"]

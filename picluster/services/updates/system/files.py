@@ -15,7 +15,7 @@ import fcntl
 import json
 import stat
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -169,8 +169,10 @@ class UpdateFiles:
     def _remove_hooks(self, update: UpdateRecord) -> None:
         self._put(FileItem(_hook_path(unit), None) for unit in update.units if not self._has_only_lasting_hook(unit))
         self._reload_units()
-        for unit in update.units:
-            self._marker(unit).unlink(missing_ok=True)
+        for marker in self._place.parent.glob(self._marker("*").name):  # an interrupted update may have had other units
+            with suppress(FileNotFoundError):  # another group may just be concluding
+                if marker.read_text(encoding="utf-8").strip() == self.name:
+                    marker.unlink()
 
     def _has_only_lasting_hook(self, unit: str) -> bool:
         """An update that an earlier release has begun may have left its drop-in beside the lasting hook."""
