@@ -28,7 +28,8 @@ from picluster.monitoring.doctor.secret_checks import NOTED, PASSING
 from picluster.provision.commands.chosen_nodes import chosen
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import open_session
-from picluster.provision.nodes.node_client import FACTS_S, ask_signs
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.node_client import FACTS_S, Examine
 from picluster.provision.nodes.pool import Outcome
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import open_secrets, place_of
@@ -71,7 +72,7 @@ def examined(
     def look(node: Node, shell: Shell) -> ExaminedNode:
         asked_s = time.time()
         # The first reached node asks the DHCP server, for all.
-        facts, signs = ask_signs(shell, QUESTION, **about, ranged=next(ranged, ()))
+        facts, signs = send(shell, Examine(QUESTION, **about, ranged=next(ranged, ())))
         try:
             return replace(read_examined(node.name, facts, signs), asked_s=asked_s)
         except (TypeError, ValueError) as error:

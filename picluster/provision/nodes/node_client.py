@@ -1,7 +1,6 @@
 """Calls to the program on a node: ask for its facts, examine it, apply steps, undo everything.
 
-`picluster.provision.remote` has the protocol. Here each request is a function with a return value; progress messages go to
-`emit`.
+`picluster.provision.remote` has the protocol. Progress messages go to `emit`.
 """
 
 from __future__ import annotations
@@ -17,8 +16,9 @@ from picluster import __version__
 from picluster.core.units import MEGABYTE
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, Question, read_facts
-from picluster.provision.nodes.calls import NO_RESULT, Call, ask, ask_for, call_without_password, raise_if_refused
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.progress import Kind, Progress
+from picluster.provision.nodes.requests import NO_RESULT, RemoteRequest, Reply, SoftwareRequest, last_answer
 from picluster.provision.nodes.shell import Answer, Shell
 from picluster.provision.plan import Change
 from picluster.provision.steps import Blob, Step, StoredBlob, encoded
@@ -28,6 +28,7 @@ FACTS_S = 90.0
 cards."""
 
 Emit = Callable[[Progress], None]
+Examination = tuple[Facts, Mapping[str, Any]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,32 +48,100 @@ class Applied:
     """Steps that changed something."""
 
 
+class GetFacts(RemoteRequest[Facts]):
+    do = "facts"
+    question: Question
+
+    def message(self) -> Mapping[str, object]:
+        return {"question": asdict(self.question)}
+
+    def read(self, answers: Iterable[Answer]) -> Facts:
+        return read_facts(last_answer(answers, "facts")["facts"])
+
+
+class Examine(RemoteRequest[Examination]):
+    """Get the facts, and the signs for `picluster doctor`. `picluster.provision.remote.diagnostics` documents the fields."""
+
+    do = "examine"
+    question: Question
+    addresses: Sequence[str] = ()
+    floating: Sequence[str] = ()
+    ranged: Sequence[str] = ()
+    shared: Sequence[str] = ()
+
+    def inspection(self) -> SoftwareRequest[Examination | None]:
+        return _InspectNode(self)
+
+    def read(self, answers: Iterable[Answer]) -> Examination:
+        received = list(answers)
+        return read_facts(last_answer(received, "facts")["facts"]), last_answer(received, "signs")["signs"]
+
+
+class _InspectNode(SoftwareRequest[Examination | None]):
+    """The node's own software answers only if it would ask for the same facts."""
+
+    request: Examine
+
+    def arguments(self) -> tuple[str, ...]:
+        message = {**self.request.message(), "question": digest_of(self.request.question)}
+        return ("examine", json.dumps(message, separators=(",", ":")))
+
+    def read(self, reply: Reply) -> Examination | None:
+        if reply.code or reply.result is None:
+            return None
+        if not {"facts", "signs"} <= reply.result.keys():
+            raise ProvisionError(NO_RESULT)
+        return read_facts(reply.result["facts"]), reply.result["signs"]
+
+
+class _Work(RemoteRequest[Applied]):
+    """A request whose steps are reported to the listener while the node works."""
+
+    who: str
+    listener: _Listener
+
+    def message(self) -> Mapping[str, object]:
+        return {"who": self.who}
+
+    def read(self, answers: Iterable[Answer]) -> Applied:
+        for answer in answers:
+            self.listener.hear(answer)
+        return self.listener.applied()
+
+
+class _ApplySteps(_Work):
+    do = "apply"
+    steps: Sequence[Step]
+    missing: Sequence[Blob]
+
+    def message(self) -> Mapping[str, object]:
+        return {
+            "who": self.who,
+            "steps": [encoded(step) for step in self.steps],
+            "blobs": {blob.digest: blob.size for blob in self.missing},
+            "comment": f"{len(self.steps)} steps",
+        }
+
+    def blobs(self) -> Sequence[Blob]:
+        return self.missing
+
+
+class _UndoEverything(_Work):
+    do = "undo"
+
+
 def labelled(changes: Iterable[Change]) -> tuple[Labelled, ...]:
     return tuple(Labelled(step, change.what) for change in changes for step in change.steps)
 
 
 def ask_facts(shell: Shell, question: Question) -> Facts:
     """All requested facts in one round trip. Raises AccessError, and ProvisionError without an answer."""
-    return read_facts(ask_for(shell, {"do": "facts", "question": asdict(question)}, "facts")["facts"])
+    return send(shell, GetFacts(question))
 
 
 def digest_of(question: Question) -> str:
     """The same for two programs if they are of one version, and ask for the same facts."""
     return hashlib.sha256(json.dumps([__version__, asdict(question)]).encode()).hexdigest()
-
-
-def ask_signs(shell: Shell, question: Question, **more: Sequence[str]) -> tuple[Facts, Mapping[str, Any]]:
-    """The facts, and the signs for `picluster doctor` (`picluster.provision.remote.diagnostics`, which documents `more`), in
-    one round trip. The node's own software answers if it has the same question, which needs no password. Raises as above."""
-    request = json.dumps({"question": digest_of(question), **more}, separators=(",", ":"))
-    reply = call_without_password(shell, Call(("examine", request)))
-    result = reply.result if reply and not reply.code else None
-    if result is None:
-        answers = ask(shell, {"do": "examine", "question": asdict(question), **more})
-        result = {kind: answer[kind] for answer in answers if (kind := answer.get("kind")) in ("facts", "signs")}
-    if not {"facts", "signs"} <= result.keys():
-        raise ProvisionError(NO_RESULT)
-    return read_facts(result["facts"]), result["signs"]
 
 
 def apply_steps(shell: Shell, node: str, steps: Sequence[Labelled], there: Collection[str], who: str, emit: Emit) -> Applied:
@@ -81,25 +150,15 @@ def apply_steps(shell: Shell, node: str, steps: Sequence[Labelled], there: Colle
     Raises ProvisionError if a step fails, or if another controller is at work there.
     """
     blobs = _missing([blob for labelled in steps for blob in labelled.step.blobs], there)
-    request = {
-        "do": "apply",
-        "who": who,
-        "steps": [encoded(labelled.step) for labelled in steps],
-        "blobs": {blob.digest: blob.size for blob in blobs},
-        "comment": f"{len(steps)} steps",
-    }
     listener = _Listener(node, [labelled.label for labelled in steps], emit)
-    for answer in shell.talk(request, _with_progress(blobs, node, emit)):
-        listener.hear(answer)
-    return listener.applied()
+    request = _ApplySteps(who, listener, [labelled.step for labelled in steps], _with_progress(blobs, node, emit))
+    return send(shell, request, on_progress=listener.hear_wait)
 
 
 def undo(shell: Shell, node: str, who: str, emit: Emit) -> Applied:
     """Remove all that picluster installed on the node, and restore what it replaced."""
     listener = _Listener(node, [], emit)
-    for answer in shell.talk({"do": "undo", "who": who}):
-        listener.hear(answer)
-    return Applied(listener.done, listener.changed)
+    return send(shell, _UndoEverything(who, listener), on_progress=listener.hear_wait)
 
 
 def _missing(blobs: Iterable[Blob], there: Collection[str]) -> tuple[Blob, ...]:
@@ -134,14 +193,11 @@ class _Listener:
         self.changed = 0
 
     def hear(self, answer: Answer) -> None:
-        raise_if_refused(answer)
         text = str(answer.get("text", ""))
         match answer.get("kind"):
             case "begin":
                 self._doing = self._label(answer) or text or self._doing
                 self._say(Kind.STEP, self._doing)
-            case "wait":
-                self._say(Kind.WAIT, text)
             case "output":
                 self._say(Kind.OUTPUT, text)
             case "done":
@@ -149,6 +205,9 @@ class _Listener:
                 self.changed += bool(answer.get("changed"))
             case "failed":
                 raise ProvisionError(self._failure(answer))
+
+    def hear_wait(self, text: str) -> None:
+        self._say(Kind.WAIT, text)
 
     def applied(self) -> Applied:
         if self.done < len(self._labels):

@@ -13,7 +13,16 @@ from picluster.errors import AccessError, ProvisionError
 from picluster.monitoring.doctor.evidence import Fixed, read_examined
 from picluster.provision import steps
 from picluster.provision.facts import Question
-from picluster.provision.nodes.node_client import Applied, Labelled, apply_steps, ask_facts, ask_signs, labelled, undo
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.node_client import (
+    Applied,
+    Examine,
+    Labelled,
+    apply_steps,
+    ask_facts,
+    labelled,
+    undo,
+)
 from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.plan import Change
 from tests.controller.shells import Answering, ChildShell
@@ -47,7 +56,7 @@ def test_facts_take_one_question(shell: ChildShell, node: Pretended) -> None:
 def test_signs_come_with_the_facts_in_one_round_trip(shell: ChildShell, node: Pretended) -> None:
     node.put("/etc/motd", "hello\n")
     node.put("/etc/dhcpcd.conf", "static ip_address=10.0.0.5\n")
-    facts, signs = ask_signs(shell, Question(files=("/etc/motd",)), addresses=(), floating=("10.0.0.5",))
+    facts, signs = send(shell, Examine(Question(files=("/etc/motd",)), addresses=(), floating=("10.0.0.5",)))
     assert facts.files["/etc/motd"].content == b"hello\n"
     patient = read_examined("pi1", facts, signs)
     assert patient.signs.fixed == (Fixed("/etc/dhcpcd.conf", "10.0.0.5"),)
