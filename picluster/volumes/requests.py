@@ -68,4 +68,4 @@ class DiscardCopy(Request, do="discard"):
     volume: str
 
 
-KINDS = tuple(kind for kind in Request.__subclasses__() if kind.__module__ == __name__ and kind is not AdmitFolders)
+KINDS = tuple(kind for kind in Request.__subclasses__() if kind.__module__ == __name__)

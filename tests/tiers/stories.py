@@ -15,6 +15,7 @@ FIXED = (
 """How their names begin."""
 COVERED = {
     "apps/test_as_under_docker": "apps/compose services/containers services/system services/rules",
+    "apps/test_container_starts": "services/systemd services/containers services/install",
     "apps/test_data_of_an_app": "controller/edits controller/recovery provision/remote/edits services/commands",
     "apps/test_full_card": "services/card provision/remote/card",
     "apps/test_life_of_an_app": "services volumes inventory",

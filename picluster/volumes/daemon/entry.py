@@ -402,12 +402,25 @@ def handle(served: ServedVolumes, request: Request) -> Answer | None:
     match request:
         case requests.ReloadInventory():
             served.reload()
+        case requests.AdmitFolders(service, folders):
+            from picluster.provision.remote.node import Node  # noqa: PLC0415  few nodes have volumes that are not copied
+            from picluster.volumes.system.folder_gate import admit_folders  # noqa: PLC0415  as above
+
+            admit_folders(Node(), service, folders.split("\n"))
         case requests.GetVolumes():
             return {"volumes": replicator.state()}
         case requests.CheckVolume(volume):
             return {"damaged": watch_of(served.storage, volume).checks.check()}
         case requests.OpenVolume(volume, service):
             return {"data": replicator.open(volume, service)}
+        case _:
+            change_volume(replicator, request)
+    return None
+
+
+def change_volume(replicator: Replicator, request: Request) -> None:
+    """Carry out a request that has no answer. Raises VolumeError or OSError."""
+    match request:
         case requests.CloseVolume(volume, service):
             replicator.close(volume, service)
         case requests.AcceptCopy(volume):
@@ -422,7 +435,8 @@ def handle(served: ServedVolumes, request: Request) -> Answer | None:
             replicator.strike(volume)
         case requests.DiscardCopy(volume):
             replicator.discard(volume)
-    return None
+        case _:
+            raise VolumeError(f"the replicator cannot answer {type(request).__name__}")
 
 
 def fit(in_containers: set[str], volume: Volume) -> None:
