@@ -57,6 +57,7 @@ def _parse_subcommand(verb: str, group: CommandGroup, description: str, line: li
     if subcommand.name:
         rest.remove(subcommand.name)
         description = f"{subcommand.summary[0].upper()}{subcommand.summary[1:]}.\n\n{subcommand.details}"
+    description = description.rstrip() + released_options.describe_former_options(verb, subcommand.name)
     command = subcommand.load()
     line = released_options.adapt_line(verb, subcommand.name, command.options, shared, rest)
     program = f"picluster {verb} {subcommand.name}".rstrip()

@@ -43,6 +43,20 @@ CONDITIONS = {
 READING = {"services": ("", "ps", "logs"), "notify": ("",)}
 REPLACING_DATA = ("copy", "export", "accept", "--delete-data", "--restore", "--delete")
 """The subcommands and options of `services` that contradict `--keep-data`."""
+ONCE_IN_HELP = {
+    **{("services", name): "--host, --key-file, --wait, --json" for name in ("start", "stop", "restart")},
+    ("vpn", ""): "--to, -y, --yes",
+    ("vpn", "remove"): "--to",
+    ("certificates", ""): "--to",
+    ("key", ""): "-i, --inventory, -y, --yes",
+}
+"""The options that a released help listed for a command which does not use them."""
+
+
+def describe_former_options(verb: str, name: str) -> str:
+    """Return the paragraph of the help for readers who look for one of these options."""
+    options = ONCE_IN_HELP.get((verb, name))
+    return f"\n\nOnly other commands of {verb} use these options:\n  {options}" if options else ""
 
 
 def adapt_line(
