@@ -128,17 +128,17 @@ def test_verbs_that_ask_the_agent_of_this_machine_find_the_only_inventory_where_
 ) -> None:
     monkeypatch.setattr(agent_commands, "RUN_DIR", Path("run"))
     for words in (["status"], ["move", "web", "--to", "pi2"]):
-        assert main(words) == 2
+        assert main([*words, "--run-dir=run"]) == 2
         assert "no agent runs on this machine. To ask another one: no inventory is here" in capsys.readouterr().err
     put("inventory/home.toml")
     for words in (["status"], ["move", "web", "--to", "pi2"], ["standby", "pi1"]):
-        assert main(words) == 2
+        assert main([*words, "--run-dir=run"]) == 2
         assert "inventory/home." in capsys.readouterr().err, "which has neither key nor address"
-    assert main(["standby"]) == 2
+    assert main(["standby", "--run-dir=run"]) == 2
     assert "Name a node, such as pi3" in capsys.readouterr().err
     Path("run").mkdir()
     for words in (["status"], ["move", "web", "--to", "pi2"], ["standby"]):
-        assert main(words) == 2
+        assert main([*words, "--run-dir=run"]) == 2
         assert "no agent answers at run/agent.sock" in capsys.readouterr().err
 
 
