@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from picluster.agent.commands.own_machine import OwnMachineOption
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption, parse_wait
-from picluster.controller.commands.up_run import UpRun, UpSettings, note_data, set_up
+from picluster.controller.commands.up_run import UpSettings, set_up
 from picluster.controller.plan.desired_state import PARTS
 from picluster.core.console.command import Command
 from picluster.core.console.options import (
@@ -36,12 +36,7 @@ from picluster.core.console.options import (
 )
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, inventory_and_names
-from picluster.inventory.files import read_for_nodes
 from picluster.provision.commands.chosen_nodes import LimitOption, names
-
-__all__ = ["UpOptions", "UpRun", "note_data", "read", "set_up"]
-UpOptions = UpSettings
-read = read_for_nodes
 
 
 def parse_parts(word: str) -> tuple[str, ...]:
@@ -53,7 +48,7 @@ def parse_parts(word: str) -> tuple[str, ...]:
     return chosen_parts
 
 
-class UpVerbOptions(InventoryOption, LimitOption, DryRunOption, DowngradeOption, WheelsOption, YesOption, OwnMachineOption):
+class UpOptions(InventoryOption, LimitOption, DryRunOption, DowngradeOption, WheelsOption, YesOption, OwnMachineOption):
     targets: tuple[str, ...] = words(
         "NAME", completes=Completion.INVENTORIES, help="the inventory, or apps and services (default: all)"
     )
@@ -76,7 +71,7 @@ class UpVerbOptions(InventoryOption, LimitOption, DryRunOption, DowngradeOption,
     )
 
 
-def run(options: UpVerbOptions) -> int:
+def run(options: UpOptions) -> int:
     if options.wait_s and options.dry_run:
         raise PiclusterError("--wait and --dry-run exclude each other: a missing node has no plan; leave one out")
     path, app_names = inventory_and_names(options.inventory, options.targets)
@@ -104,4 +99,4 @@ def run(options: UpVerbOptions) -> int:
     return set_up(path, settings)
 
 
-COMMAND = Command(UpVerbOptions, run)
+COMMAND = Command(UpOptions, run)
