@@ -18,7 +18,6 @@ from picluster.apps.commands.import_services import imported_before, notes_of, w
 from picluster.apps.compose.apps import names_one_of
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import Target, joined
-from picluster.apps.compose.inventory_text import section_text
 from picluster.apps.compose.mounts import DOCKER, REMOVABLE
 from picluster.apps.compose.project import ComposeProject, Folder, compose_file
 from picluster.apps.compose.proxy_labels import Route
@@ -43,6 +42,7 @@ from picluster.inventory.files import read_document
 from picluster.inventory.loader import warnings_of
 from picluster.inventory.survival import describe_survival, is_reached, program_of, survives
 from picluster.inventory.toml.editor import TomlEditor
+from picluster.inventory.toml.writer import write_section
 from picluster.provision.secrets import place_of
 from picluster.services.containers.image import Reference, read_exposed_ports
 from picluster.services.containers.inventory import full_reference
@@ -155,8 +155,10 @@ def added_app(
             keys["size"] = given.get("size") or propose_mirror_size(data_bytes or 0, images)
     more = (("shares", shares), ("volumes", places), ("folders", _folders_apart(imported)), ("main", main))
     keys |= {key: value for key, value in more if value}
-    sections = section_text(("apps", name), keys)
-    sections += "".join(section_text(("apps", name, "services", part), {"image": own}) for part, own in known.images.items())
+    sections = write_section(("apps", name), keys)
+    sections += "".join(
+        write_section(("apps", name, "services", part), {"image": own}) for part, own in known.images.items()
+    )
     whole = with_imported(draft.text, str(path), sections)
     sites = AppSites(name, imported, given, asks and has_keyboard(), partial(_ports_of_image, imported, known, path))
     plain = load(whole, str(path))
@@ -310,7 +312,7 @@ def _places_of_data(imported: Imported, replaced: Mapping[str, Service]) -> dict
         if (service := replaced.get(part)) is None or service.container is None:
             continue
         sources = {mount.target: mount.source for mount in service.container.mounts}
-        for source, target in (mount.split(":")[:2] for mount in keys.volumes):
+        for source, target in ((mount.volume, mount.target) for mount in keys.mounts if not mount.path):
             for volume in service.volumes if source in folders and target in sources else ():
                 if is_within(sources[target], volume.path):
                     places[folders[source]] = volume.name + sources[target].removeprefix(volume.path)

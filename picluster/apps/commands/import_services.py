@@ -7,10 +7,9 @@ import re
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from ipaddress import IPv4Address
 from pathlib import Path
 
-from picluster.apps.compose.draft import FIRST_CONTAINER, FIXED_ADDRESS, Target, Volume
+from picluster.apps.compose.draft import Target, Volume, choose_first_address
 from picluster.apps.compose.inventory_text import written
 from picluster.apps.compose.project import ComposeProject, compose_file
 from picluster.apps.compose.stack import Imported, proposed_name
@@ -32,7 +31,6 @@ from picluster.inventory.survival import describe_survival, program_of
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.provision.secrets import place_of
-from picluster.services.containers.container_mounts import option_values
 
 
 class ImportOptions(InventoryOption, AnswerOptions, JsonOption):
@@ -53,7 +51,7 @@ def run(options: ImportOptions) -> int:
     for service in replaced:
         rest.remove_named(("services", service.name))
     others = [service for service in inventory.services if service not in replaced]
-    imported = project.converted(_target(answers, node, address, others, rest.text), path)
+    imported = project.converted(_target(answers, node, address, others), path)
     existing = parse(plain(document.text), str(path)).get("volumes", {})
     text = written(imported, address, node, answers["address"] if is_new else "", existing)
     whole = with_imported(rest.text, str(path), text)
@@ -116,21 +114,21 @@ def imported_before(inventory: Inventory, imported: Imported) -> dict[str, Servi
     return found if is_same else {}
 
 
-def _target(answers: Mapping[str, str], node: str, address: str, others: Sequence[Service], text: str) -> Target:
-    """`others` are the services that stay, and `text` is the inventory with only these. A volume that none of them uses is
+def _target(answers: Mapping[str, str], node: str, address: str, others: Sequence[Service]) -> Target:
+    """`others` are the services that stay. A volume that none of them uses is
     taken over by its name: it has the data of an earlier import."""
     folders = tuple(dict.fromkeys(volume for service in others for volume in service.volumes))
     neighbours: dict[str, str] = {}
     for service in others:
         if service.address == address and service.container:
-            hosts = (host.rpartition(":") for host in option_values(service.container.options, "--add-host"))
-            neighbours |= {name: ip for name, _, ip in hosts if ip in option_values(service.container.options, "--ip")}
+            network = service.container.network
+            neighbours |= {host.name: host.address for host in network.hosts if host.address == network.address}
     return Target(
         answers["name"],
         node,
         services={service.name for service in others},
         volumes={volume.name for volume in folders},
-        first_container=max(map(IPv4Address, FIXED_ADDRESS.findall(text)), default=FIRST_CONTAINER - 1) + 1,
+        first_container=choose_first_address(others),
         folders=folders,
         own_ports=":" not in answers["address"],
         neighbours={("", name): address for name, address in neighbours.items()},

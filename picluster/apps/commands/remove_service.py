@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 from picluster.apps.compose.apps import address_keys
-from picluster.apps.compose.inventory_text import section_text
 from picluster.apps.recipes.commands.catalogue import recipes
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message
@@ -24,6 +23,7 @@ from picluster.inventory.files import read_document
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.toml.syntax import parse, plain
+from picluster.inventory.toml.writer import write_section
 from picluster.inventory.value_reader import spelled_out, suggestion
 from picluster.volumes.install.volume_space import COPIES
 
@@ -104,7 +104,7 @@ def _readable(text: str, source: str, *, is_app: bool) -> Inventory | None:
 def _shared_address(inventory: Inventory, app: str, keys: Mapping[str, Any]) -> str:
     """The section for the app's own address, if others follow it. They go on as they are."""
     is_followed = any(service.app != app for service in inventory.services_of(app))
-    return section_text(("addresses", app), address_keys(keys)) if is_followed and address_keys(keys) else ""
+    return write_section(("addresses", app), address_keys(keys)) if is_followed and address_keys(keys) else ""
 
 
 def _checked(text: str, source: str, name: str) -> Inventory:

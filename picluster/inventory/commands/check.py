@@ -18,8 +18,7 @@ from picluster.inventory.apps import apps_of
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.commands.region_warnings import require_places
 from picluster.inventory.export import exported
-from picluster.inventory.files import read_document, read_inventory
-from picluster.inventory.loader import warnings_of
+from picluster.inventory.files import read_with_warnings
 from picluster.inventory.survival import homes_of, survival_lines
 
 
@@ -30,9 +29,10 @@ class CheckOptions(InventoryWord):
 
 def run(options: CheckOptions) -> int:
     path = find_inventory(options.inventory)
-    inventory = read_inventory(path)
+    loaded = read_with_warnings(path)
+    inventory = loaded.inventory
     require_places(path)
-    for warning in warnings_of(read_document(path).text, str(path)):
+    for warning in loaded.warnings:
         show_message(f"warning: {warning}")
     if options.expand and not options.json:
         for app in apps_of(inventory).values():

@@ -77,7 +77,7 @@ def test_a_second_file_gets_other_names_and_addresses(home, capsys):
     assert main(words) == 0
     inventory = read_inventory(home)
     assert [one.name for one in inventory.configuration.addresses] == ["blog"], "the address may be one that is there"
-    options = [option for one in inventory.services for option in one.container.options if option.startswith("--ip=")]
+    options = [f"--ip={address}" for service in inventory.services if (address := service.container.network.address)]
     assert options == [f"--ip=10.88.128.{number}" for number in (1, 2, 3, 4)]
 
 
