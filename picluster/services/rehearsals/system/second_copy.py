@@ -34,6 +34,7 @@ from picluster.services.rehearsals.copy_units import (
     slice_text,
     unit_copy,
 )
+from picluster.services.rehearsals.system.overlays import mount_overlay
 from picluster.services.rehearsals.system.stage import SCRATCH, UNITS, Stage, free_memory, has_hit_its_limit
 from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.items import FileItem, ImageItem, Item
@@ -189,10 +190,12 @@ class SecondCopy:
         for folder in (SCRATCH / "files", Path(COPY_LOGS)):
             folder.mkdir(mode=0o700)
         if not all(service.container for service in self._services):
-            _cover("/", ROOT)
+            mount_overlay("/", ROOT)
         for number, source in enumerate(dict.fromkeys(path for one in self._services for path in _written_shares(one))):
             with suppress(BackupError, OSError):  # some file systems cannot be covered, so the share is read-only
-                self._layers[source] = _cover(source, SCRATCH / f"share-{number}")
+                layer = SCRATCH / f"share-{number}"
+                mount_overlay(source, layer)
+                self._layers[source] = str(layer)
         UNITS.mkdir(parents=True, exist_ok=True)
         (UNITS / SLICE).write_text(slice_text(_spare_memory(free_memory(), self._stage.reserve_bytes)), encoding="utf-8")
         for service in self._services:
@@ -262,17 +265,6 @@ def _written_shares(service: Service) -> Iterator[str]:
         is_shared = not mount.read_only and any(is_within(mount.source, share) for share in _shares(service))
         if is_shared and _answers(mount.source) and not os.statvfs(mount.source).f_flag & os.ST_RDONLY:
             yield mount.source
-
-
-def _cover(folder: str, place: Path) -> str:
-    """Makes `place` look like the folder, and forget what is written there."""
-    upper, work, about = place.with_suffix(".upper"), place.with_suffix(".work"), Path(folder).stat()
-    for path in (place, upper, work):
-        path.mkdir()
-    os.chown(upper, about.st_uid, about.st_gid)
-    upper.chmod(about.st_mode)
-    _run("mount", "-t", "overlay", "-o", f"lowerdir={folder},upperdir={upper},workdir={work}", "overlay", str(place))
-    return str(place)
 
 
 @contextmanager
