@@ -4,22 +4,22 @@ network but that of the copies, no devices, and no files of the node that it cou
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from picluster.core.model.containers import Container, Mount, NetworkMode, Port, health_file, is_within
+from picluster.core.model.containers import Container, Mount, NetworkMode, health_file, is_within
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.core.unit_steps import UnitStep, format_step
+from picluster.services.containers.install import UnitFile
+from picluster.services.sections.resolution import READ_HEALTH
 
 NAME = "picluster-rehearsal"
 UNIT = f"{NAME}.service"
 SLICE = "picluster_rehearsal.slice"
 """Not below picluster.slice, whose processes count as services that may not run twice."""
 ALLOWED = f"/run/{NAME}.allowed"
-GUARD = "[Service]\n" + "".join(
-    f"{key}=/usr/bin/test -e {ALLOWED}\n" for key in ("ExecCondition", "ExecStop", "ExecStopPost")
-)
+GUARD = tuple(f"{key}=/usr/bin/test -e {ALLOWED}" for key in ("ExecCondition", "ExecStop", "ExecStopPost"))
 """Begins each unit. Copies that were killed then call Podman no more, whose locks a takeover needs."""
 DIRECTORIES = ("RuntimeDirectory", "StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory")
 """systemd would make these on the node itself, and remove the first one when the copy ends (man 5 systemd.exec)."""
@@ -34,9 +34,9 @@ def slice_text(memory_bytes: int) -> str:
     return f"[Slice]\nMemoryMax={memory_bytes}\nMemorySwapMax=0\nCPUWeight=20\nIOWeight=20\n"
 
 
-def limits(network: str = "") -> str:
-    """The settings that every copy has; the last value of a setting counts. `network` is the path of a namespace."""
-    lines = (
+def confine_unit(unit: UnitFile, network: str = "") -> UnitFile:
+    """Add the settings that every copy has; the last value of a setting counts. `network` is the path of a namespace."""
+    limits = (
         f"NetworkNamespacePath={network}" if network else "PrivateNetwork=yes",
         f"Slice={SLICE}",
         "OOMScoreAdjust=1000",
@@ -45,7 +45,7 @@ def limits(network: str = "") -> str:
         "TimeoutStartSec=1h",
         "RuntimeMaxSec=2h",
     )
-    return "[Service]\n" + "".join(f"{line}\n" for line in lines)
+    return replace(unit, service=(*GUARD, *unit.service, *limits))
 
 
 def container_copy(
@@ -93,7 +93,7 @@ def _isolate_container(container: Container) -> Container:
     )
 
 
-def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], root: str, place: str) -> str:
+def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], root: str, place: str) -> UnitFile:
     """From the files of the unit. `shown` has its properties `User`, `Group` and `RuntimeDirectory`; `root` is a directory
     that looks like the whole system, and forgets what is written there."""
     name = service.unit.removesuffix(".service")
@@ -102,7 +102,7 @@ def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], 
     run = [f"/run/{folder}" for folder in shown.get("RuntimeDirectory", "").split()]
     owner = f"{shown.get('User') or 'root'}:{shown.get('Group') or ''}"
     made = [f"ExecStartPre=!{format_step(UnitStep.MAKE_FOLDERS, owner, *run)}"] if run else []
-    own = [
+    overrides = [
         f"RootDirectory={root}",
         "MountAPIVFS=yes",
         "PrivateDevices=yes",
@@ -111,13 +111,13 @@ def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], 
         f"TimeoutStartSec={service.start_s}",
         f"TimeoutStopSec={service.stop_s}",
     ]
-    return "\n".join(["[Service]", *made, body, "[Service]", *own, ""])
+    return UnitFile(service=(*made, body, "", *overrides))
 
 
-def inner_check(check: Check, ports: Sequence[Port], name: str = NAME) -> Check:
+def inner_check(check: Check, service: Service, name: str = NAME) -> Check:
     """The check as it has to be made inside: without the ports that Podman publishes, and of the copy, not of the first
     container."""
-    inside = {port.number: port.inside for port in ports}
+    inside = {port.number: port.inside for port in service.ports}
     check = replace(check, at="")
     if check.kind is CheckKind.TCP:
         return replace(check, target=(str(inside.get(int(check.target[0]), check.target[0])),))
@@ -125,9 +125,9 @@ def inner_check(check: Check, ports: Sequence[Port], name: str = NAME) -> Check:
         url = urlsplit(check.target[0])
         port = url.port or (443 if url.scheme == "https" else 80)
         return replace(check, target=(url._replace(netloc=f"127.0.0.1:{inside.get(port, port)}").geturl(),))
-    # The copy's unit notes the result of a check inside the container under its own name.
-    words = (health_file(name) if word.startswith(health_file("")) else word for word in check.target)
-    return replace(check, target=tuple("" if word.startswith("/etc/systemd/system/container-") else word for word in words))
+    if service.container and service.container.health:  # the copy's unit runs it, and notes the result under its own name
+        return replace(check, target=(*READ_HEALTH, "", health_file(name)))
+    return check
 
 
 def _service_section(text: str) -> str:

@@ -2,9 +2,9 @@
 
 from picluster.core.model.containers import Container, Mount, Port, Volume
 from picluster.core.model.services import Check, CheckKind, Run, Service
-from picluster.services.containers.install import unit_text
+from picluster.services.containers.install import build_unit
 from picluster.services.containers.option_reader import read_options
-from picluster.services.rehearsals.copy_units import NAME, container_copy, inner_check, limits, unit_copy
+from picluster.services.rehearsals.copy_units import NAME, confine_unit, container_copy, inner_check, unit_copy
 
 HOME = Volume("home", "/srv/home", ("pi1",))
 
@@ -15,7 +15,7 @@ def test_a_container_gets_the_restored_data_and_nothing_else_of_the_node():
     container = read_options(Container("registry/home:1", mounts=mounts), options)
     service = Service("home", "container-home.service", Run.ONCE, "web", devices=("/dev/ttyUSB0",), ports=(Port(80, 8123),),
         volumes=(HOME,), container=container)  # fmt: skip
-    text = unit_text(*container_copy(service, container, "/spare"), "abc") + limits()
+    text = confine_unit(build_unit(*container_copy(service, container, "/spare"), "abc")).format()
     [run] = [line for line in text.splitlines() if line.startswith("ExecStart=")]
     assert "--volume=/spare/srv/home:/config " in run
     assert "--volume=/media:/media:ro " in run
@@ -33,7 +33,7 @@ def test_a_unit_writes_to_a_system_that_is_forgotten():
     unit = f"{begin}RuntimeDirectory=home\n[Install]\nAlias=x\n"
     service = Service("home", "home.service", Run.ONCE, "web", volumes=(HOME,))
     shown = {"User": "anna", "Group": "", "RuntimeDirectory": "home"}
-    text = unit_copy([unit, "[Service]\nUser=anna\n"], service, shown, "/run/root", "/spare")
+    text = unit_copy([unit, "[Service]\nUser=anna\n"], service, shown, "/run/root", "/spare").format()
     assert "ExecStart=/bin/home --name=home.service\n" in text
     assert "BindPaths=/spare/srv/home:/srv/home\n" in text
     assert "RootDirectory=/run/root\n" in text
@@ -44,9 +44,16 @@ def test_a_unit_writes_to_a_system_that_is_forgotten():
 
 
 def test_checks_ask_the_ports_of_the_container():
-    ports = (Port(80, 8123), Port(5432, 5432))
-    assert inner_check(Check(CheckKind.HTTP, ("http://localhost/api?x=1",)), ports).target == (
+    service = Service("home", "home.service", Run.ONCE, "web", ports=(Port(80, 8123), Port(5432, 5432)))
+    assert inner_check(Check(CheckKind.HTTP, ("http://localhost/api?x=1",)), service).target == (
         "http://127.0.0.1:8123/api?x=1",
     )
-    assert inner_check(Check(CheckKind.TCP, ("80",)), ports).target == ("8123",)
-    assert inner_check(Check(CheckKind.TCP, ("99",)), ports).target == ("99",)
+    assert inner_check(Check(CheckKind.TCP, ("80",)), service).target == ("8123",)
+    assert inner_check(Check(CheckKind.TCP, ("99",)), service).target == ("99",)
+
+
+def test_a_check_inside_reads_the_result_of_the_copy():
+    check = Check(CheckKind.COMMAND, ("ask", "/run/picluster-health.home"))
+    service = Service("home", "home.service", Run.ONCE, "web", container=Container("home", health=("true",)))
+    assert inner_check(check, service, "copy").target[-1] == "/run/picluster-health.copy"
+    assert inner_check(check, Service("home", "home.service", Run.ONCE, "web")) == check

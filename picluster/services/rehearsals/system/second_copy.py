@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import math
 import os
 import time
@@ -22,21 +21,21 @@ from picluster.core.units import MEGABYTE
 from picluster.errors import BackupError
 from picluster.services.containers.docker_defaults import SYSCTLS
 from picluster.services.containers.image import read_health_check
-from picluster.services.containers.install import unit_text
+from picluster.services.containers.install import UnitFile, build_unit
 from picluster.services.program_log import COPY_LOGS
 from picluster.services.rehearsals.copy_units import (
-    GUARD,
     NAME,
     SLICE,
+    confine_unit,
     container_copy,
     inner_check,
-    limits,
     slice_text,
     unit_copy,
 )
 from picluster.services.rehearsals.system.overlays import mount_overlay
 from picluster.services.rehearsals.system.stage import SCRATCH, UNITS, Stage, free_memory, has_hit_its_limit
 from picluster.services.system.health_checks import problem_of
+from picluster.services.system.stored_images import read_image_configuration
 from picluster.services.updates.items import FileItem, ImageItem, Item
 from picluster.services.updates.system.units import StartProgress, follow, journal_since, state_of, trials_of
 from picluster.services.updates.trial import Trial
@@ -178,7 +177,7 @@ class SecondCopy:
 
             def ask(service: Service, check: Check) -> str:
                 with spaces[service.name].entered():
-                    inner = inner_check(check, service.ports, self._names[service.name])
+                    inner = inner_check(check, service, self._names[service.name])
                     return problem_of(inner, quotes_output=quotes_checks)
 
             self._install(spaces)
@@ -199,14 +198,14 @@ class SecondCopy:
         UNITS.mkdir(parents=True, exist_ok=True)
         (UNITS / SLICE).write_text(slice_text(_spare_memory(free_memory(), self._stage.reserve_bytes)), encoding="utf-8")
         for service in self._services:
-            text = self._container_text(service) if service.container else self._unit_text(service)
-            text = GUARD + text + limits(_path_of(spaces[service.name]))
+            unit = self._build_container_unit(service) if service.container else self._copy_unit(service)
+            text = confine_unit(unit, _path_of(spaces[service.name])).format()
             (UNITS / f"{self._names[service.name]}.service").write_text(text, encoding="utf-8")
         units = (SLICE, *(copy.unit for copy in self._copies()))
         if "=yes" in _run("systemctl", "show", "--property=NeedDaemonReload", *units):
             _run("systemctl", "daemon-reload")
 
-    def _container_text(self, service: Service) -> str:
+    def _build_container_unit(self, service: Service) -> UnitFile:
         assert service.container is not None
         written = self._write_below(SCRATCH / "files")
         second, container = container_copy(service, service.container, self._place, self._names[service.name], self._layers)
@@ -217,11 +216,11 @@ class SecondCopy:
         image = new[-1] if new else Path(IMAGES, service.name)
         number = new[-1].name if new else image_number(service.name)
         health: tuple[str, ...] = ()
-        with suppress(OSError):  # Podman's store keeps an image's configuration under its digest, in base64
-            health = read_health_check((image / f"={base64.b64encode(f'sha256:{number}'.encode()).decode()}").read_bytes())
-        return unit_text(second, replace(container, mounts=mounts), number, health=health, log=f"{COPY_LOGS}/{second.unit}")
+        with suppress(OSError):
+            health = read_health_check(read_image_configuration(image))
+        return build_unit(second, replace(container, mounts=mounts), number, health=health, log=f"{COPY_LOGS}/{second.unit}")
 
-    def _unit_text(self, service: Service) -> str:
+    def _copy_unit(self, service: Service) -> UnitFile:
         """From the files of the first copy's unit, without those that tie it to its lease and to an update."""
         lines = _run("systemctl", "show", "--property=FragmentPath,DropInPaths,User,Group,RuntimeDirectory", service.unit)
         shown = dict(line.split("=", 1) for line in lines.splitlines() if "=" in line)
@@ -282,7 +281,7 @@ def networks(services: Sequence[Service], addresses: Sequence[str]) -> Iterator[
             return space
 
         node, spaces = create(), dict[str, NetworkNamespace]()
-        is_bridged = len(services) > 1 or bool(services[0].app)
+        is_bridged = len(services) > 1 or any(service.container and service.container.like_docker for service in services)
         if is_bridged:
             _ip(node, "link add bridge0 up type bridge", f"address add {GATEWAY}/{PREFIX} dev bridge0")
             _ip(node, *(f"address add {address} dev lo" for address in addresses))

@@ -1,0 +1,25 @@
+"""Reads what the images in Podman's store on this node declare."""
+
+from __future__ import annotations
+
+import base64
+from pathlib import Path
+
+from picluster.core.model.containers import IMAGES
+from picluster.core.model.services import Service
+from picluster.services.containers.container_mounts import mounts_of
+from picluster.services.containers.image import read_volumes
+
+
+def read_image_configuration(image: Path) -> bytes:
+    """`image` is a folder in the store, or a link to it. The file's name is the image's ID in base64. Raises OSError."""
+    name = base64.b64encode(f"sha256:{image.resolve().name}".encode()).decode()
+    return (image / f"={name}").read_bytes()
+
+
+def find_paths_without_volume(service: Service, images: Path = Path(IMAGES)) -> list[str]:
+    """Return the paths at which its image keeps data that no volume has. Raises OSError."""
+    if service.container is None:
+        return []
+    declared = read_volumes(read_image_configuration(images / service.name))
+    return [mount.target for mount in mounts_of(service, service.container, declared).local]
