@@ -16,7 +16,7 @@ from itertools import islice
 from picluster.core.model.inventory import Inventory
 from picluster.errors import ImageError
 from picluster.inventory.survival import DATABASES, program_of
-from picluster.services.containers.image import RELEASE_LINE, Reference
+from picluster.services.containers.image import Reference
 
 NUMBER = re.compile(r"[0-9]+")
 FIRST_YEAR = 2000
@@ -130,18 +130,22 @@ def waiting_versions(
     inventory: Inventory,
     tags_of: Callable[[Reference], Iterable[str]],
     digest_of: Callable[[Reference], str],
-    unit_text: Callable[[str], str],
+    installed_digest: Callable[[str], str],
 ) -> list[str] | None:
     """A phrase for each service with newer tags, or with a new image behind its own; None if no registry has answered."""
     names = {service.container.image: service.title for service in reversed(inventory.services) if service.container}
-    units = {service.container.image: service.unit for service in inventory.services if service.container and service.app}
+    units = {
+        service.container.image: service.unit
+        for service in inventory.services
+        if service.container and service.container.like_docker
+    }
     images, phrases = [image for image in reversed(names) if not image.startswith("localhost/")], list[str]()
     for image in images:
         reference = Reference.read(image)
         with suppress(ImageError):  # as for private images: nodes have no logins
             newer = newer_tags(image, tags_of(reference) if _numbers(reference.tag) else ())
             news = f"→ {newer.same_major or f'{newer.next_major} (major)'}" if newer else ""
-            installed = unit_text(units[image]).partition(RELEASE_LINE)[2].strip() if image in units else ""
+            installed = installed_digest(units[image]) if image in units else ""
             if installed and not (news or reference.digest) and digest_of(reference) not in ("", installed):
                 news = "has a new image"
             phrases.append(news and f"{names[image]} {reference.tag} {news}")

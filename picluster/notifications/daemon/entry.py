@@ -108,9 +108,11 @@ class NotifierRun:
         if notifier.leading and new_versions.is_due(notifier.ledger, self._settings, _wall_s()):
             from picluster.services.image_versions import waiting_versions  # noqa: PLC0415  once a week
             from picluster.services.system.image_registry import ImageRegistry, layer_directory  # noqa: PLC0415
+            from picluster.services.system.stored_images import read_tag_digest  # noqa: PLC0415  as above
 
             registry = ImageRegistry(layer_directory())
-            if (waiting := waiting_versions(self._place.inventory, registry.tags, registry.digest, _unit_text)) is not None:
+            waiting = waiting_versions(self._place.inventory, registry.tags, registry.digest, read_tag_digest)
+            if waiting is not None:
                 self._daemon.soon(partial(self._announce_versions, waiting))
 
     def _announce_versions(self, waiting: list[str]) -> None:
@@ -204,10 +206,3 @@ class NotifierRun:
 
 def _wall_s() -> float:
     return datetime.now(UTC).timestamp()
-
-
-def _unit_text(unit: str) -> str:
-    """Empty if this node does not have it."""
-    with suppress(OSError):
-        return Path("/etc/systemd/system", unit).read_text(encoding="utf-8")
-    return ""

@@ -14,7 +14,6 @@ from dataclasses import dataclass, replace
 from picluster.core.model.containers import LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
 
-STARTER = "/usr/local/libexec/picluster-start-container"
 PINS = "/run/picluster-mounts"
 INSIDE = "/./"
 """For the step `start`, this separates a volume from a path in it, in which no symbolic link is followed."""
@@ -64,7 +63,7 @@ def mounts_of(service: Service, container: Container, declared: Sequence[str]) -
 def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str]) -> Iterator[str]:
     """Yield the arguments of the step `start` that prepare the folders."""
     for mount in mounts.filled:
-        if service.app and mount.target in declared:
+        if service.container and service.container.like_docker and mount.target in declared:
             for earlier in earlier_places(service, mount):
                 yield from ("adopt", mount.source, earlier)
     for mount in mounts.filled:
@@ -80,13 +79,13 @@ def earlier_places(service: Service, mount: Mount) -> Iterator[str]:
     volume while the Compose file did not mount it, or on the node, as with picluster 0.4.0."""
     top, inside, path = mount.source.partition(INSIDE)
     if inside and not top.startswith(LOCAL_DATA):
-        folder = image_folder(service.app, service.name, mount.target)
+        folder = image_folder(service.app_name, service.name, mount.target)
         yield from [f"{top}{INSIDE}{folder}"] if path != folder else []
         yield f"{LOCAL_DATA}/{service.name}{INSIDE}{mount.target[1:]}"
 
 
 def paths_without_volume(service: str, unit: str) -> list[str]:
-    """The targets of `Mounts.local`, from the text of the service's unit: a node does not keep what the image declares."""
+    """Return the targets of `Mounts.local` from a unit that an earlier release has written, by rules of its own."""
     return re.findall(rf"--volume={re.escape(f'{LOCAL_DATA}/{service}')}(/[^:]*):", unit.replace(INSIDE, "/"))
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 
 from picluster.core.model.containers import IMAGES, WORDS_FILE, Container, health_file, mount_units, unit_of
 from picluster.core.model.services import STOP_S, Run, Service
@@ -111,23 +112,25 @@ class UnitFile:
     unit: tuple[str, ...] = ()
     service: tuple[str, ...] = ()
     install: tuple[str, ...] = ()
-    comment: str = ""
 
     def format(self) -> str:
         sections = {"Unit": self.unit, "Service": self.service, "Install": self.install}
         texts = ("\n".join((f"[{name}]", *settings, "")) for name, settings in sections.items() if settings)
-        return HEADING + "\n".join(texts) + (f"{self.comment}\n" if self.comment else "")
+        return HEADING + "\n".join(texts)
+
+
+@lru_cache(maxsize=1_024)
+def _format_unit(
+    service: Service, container: Container, number: str, declared: tuple[str, ...], health: tuple[str, ...]
+) -> str:
+    return build_unit(service, container, number, declared, health).format()
 
 
 def unit_text(
-    service: Service,
-    container: Container,
-    number: str,
-    declared: Sequence[str] = (),
-    health: Sequence[str] = (),
-    log: str = "",
+    service: Service, container: Container, number: str, declared: Sequence[str] = (), health: Sequence[str] = ()
 ) -> str:
-    return build_unit(service, container, number, declared, health, log).format()
+    """Return the text of `build_unit`. It is cached, since `up` plans several times for each node."""
+    return _format_unit(service, container, number, tuple(declared), tuple(health))
 
 
 def build_unit(

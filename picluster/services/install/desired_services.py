@@ -57,11 +57,11 @@ from picluster.services.install.service_resources import (
     orders_drop_in_path,
     orders_drop_in_text,
     unit_entry,
-    updates_drop_in_path,
     updates_drop_in_text,
 )
 from picluster.services.install.slurm_limits import is_unavailable
 from picluster.services.install.step_script import format_network_hook, list_script_resources
+from picluster.services.updates.places import lasting_hook_path, release_path
 from picluster.services.updates.versions import Content, GroupVersion
 from picluster.volumes.install import disk_formatting, volume_space
 from picluster.volumes.install.volume_space import COPIES
@@ -99,9 +99,9 @@ def conditions(context: NodeContext) -> Iterator[Resource]:
     services = NodeServices(context)
     yield from list_script_resources(context, has_services=bool(services.able))
     for service in services.able:
-        if _has_update_condition(service):
+        if _is_like_docker(service):
             text = updates_drop_in_text().encode()
-            yield StartCondition(PART, updates_drop_in_path(service.unit), text, unit=service.unit)
+            yield StartCondition(PART, lasting_hook_path(service.unit), text, unit=service.unit)
         if service.run is Run.ONCE:
             yield _drop_in(services, service)
         if _is_started_by_systemd(service):
@@ -134,7 +134,7 @@ def files(context: NodeContext) -> Iterator[Resource]:
     able = services.able
     yield from (disk_formatting.VolumeDisk(PART, serial) for serial in disk_formatting.serials(able, context.node.name))
     yield from (DataDirectory(PART, path) for path in dict.fromkeys(volume.path for some in able for volume in some.volumes))
-    if any(service.container and service.container.like_docker for service in able):
+    if any(map(_is_like_docker, able)):
         yield from (TextFile(PART, path, text.encode()) for path, text in docker_defaults.FILES.items())
     if any(map(has_name_server, able)):
         yield TextFile(PART, HOOK, format_network_hook().encode())
@@ -193,9 +193,10 @@ def _versions(services: NodeServices) -> Iterator[GroupVersion]:
     users = Counter(file.path for some in brought.values() for file in some if not _is_of_another_unit(file))
 
     def content(service: Service) -> Content:
-        image, unit = find_image(service, context), unit_path(service) if service.container else ""
-        own = [file for file in brought[service.name] if users[file.path] == 1 and file.path != unit]
-        return Content(own, image if isinstance(image, NodeImage) else None, service.name in able)
+        image = find_image(service, context)
+        derived = (unit_path(service), release_path(service.unit)) if service.container else ()
+        chosen = [file for file in brought[service.name] if users[file.path] == 1 and file.path not in derived]
+        return Content(chosen, image if isinstance(image, NodeImage) else None, service.name in able)
 
     for group in groups_of(services.all):
         if any(service.name in able for service in group.services):
@@ -220,7 +221,7 @@ def _is_started_by_systemd(service: Service) -> bool:
     return service.run is Run.EVERYWHERE and service.unit.endswith(".service")
 
 
-def _has_update_condition(service: Service) -> bool:
+def _is_like_docker(service: Service) -> bool:
     return service.container is not None and service.container.like_docker
 
 
@@ -233,8 +234,9 @@ def _entries(services: NodeServices, service: Service) -> Iterator[str]:
         yield file_entry(drop_in_path(service.unit))
     if _is_started_by_systemd(service):
         yield file_entry(orders_drop_in_path(service.unit))
-    if _has_update_condition(service):
-        yield file_entry(updates_drop_in_path(service.unit))
+    if _is_like_docker(service):
+        yield file_entry(lasting_hook_path(service.unit))
+        yield file_entry(release_path(service.unit))
     if service.container:
         yield file_entry(unit_path(service))
     yield from (file_entry(find_node_path(service, path)) for path, _ in (*service.files, *service.secrets))

@@ -4,19 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import cached_property, lru_cache
+from functools import cached_property
 
 from picluster.core.model.containers import Volume, place_of
 from picluster.core.model.services import Run, Service
 from picluster.core.units import MEGABYTE
 from picluster.provision.node_context import NodeContext, NodeImage, Source, services_of
 from picluster.provision.steps import SMALL_BYTES
-from picluster.services.containers.image import RELEASE_LINE
 from picluster.services.containers.install import (
     UNKNOWN,
     ContainerImage,
-    build_unit,
     unit_path,
+    unit_text,
 )
 from picluster.services.install.service_files import seed_name
 from picluster.services.install.service_resources import (
@@ -24,6 +23,7 @@ from picluster.services.install.service_resources import (
     listed,
     unit_entry,
 )
+from picluster.services.updates.places import release_path
 from picluster.volumes.install import disk_formatting
 from picluster.volumes.rules.folders import plain_volumes
 
@@ -137,19 +137,13 @@ def _build_files(context: NodeContext, service: Service) -> tuple[ServiceFile, .
     entries += [(path, secrets[name], 0o600, True) for path, name in service.certificates if name in secrets]
     entries += [(path, piece, 0o600, True) for path, piece in list_seed_pieces(context, service)]
     image = find_image(service, context)
-    if isinstance(image, NodeImage):
-        unit = _format_unit(service, image.number, image.volumes, image.health, image.release)
-        entries.insert(0, (unit_path(service), unit, 0o644, False))
+    if service.container and isinstance(image, NodeImage):
+        unit = unit_text(service, service.container, image.number, image.volumes, image.health)
+        entries.insert(0, (unit_path(service), unit.encode(), 0o644, False))
+        if service.container.like_docker:
+            entries.insert(1, (release_path(service.unit), image.release.encode(), 0o644, False))
     everywhere = service.run is Run.EVERYWHERE
     return tuple(
         ServiceFile(PART, path, content, mode, secret=secret, unit=service.unit, everywhere=everywhere)
         for path, content, mode, secret in entries
     )
-
-
-@lru_cache(maxsize=1_024)
-def _format_unit(service: Service, number: str, volumes: tuple[str, ...], health: tuple[str, ...], release: str) -> bytes:
-    """All nodes with the same image have the same unit, and `up` plans for each node several times."""
-    assert service.container is not None
-    comment = f"{RELEASE_LINE}{release}" if service.container.like_docker and release else ""
-    return replace(build_unit(service, service.container, number, volumes, health), comment=comment).format().encode()

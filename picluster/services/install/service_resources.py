@@ -80,11 +80,6 @@ def updates_drop_in_text() -> str:
     return f"{HEADING}[Service]\nExecCondition=+{format_step(UnitStep.PREPARE_UPDATE)} %n\n"
 
 
-def updates_drop_in_path(unit: str) -> str:
-    """It is read after our other drop-ins."""
-    return f"/etc/systemd/system/{unit}.d/picluster.updates.conf"
-
-
 class Listing(steps.Stamp):
     """The step that writes the node's list."""
 

@@ -8,7 +8,8 @@ from pathlib import Path
 from picluster.core.model.containers import IMAGES
 from picluster.core.model.services import Service
 from picluster.services.containers.container_mounts import mounts_of
-from picluster.services.containers.image import read_volumes
+from picluster.services.containers.image import RELEASE_LINE, read_volumes
+from picluster.services.updates.places import release_path
 
 
 def read_image_configuration(image: Path) -> bytes:
@@ -23,3 +24,13 @@ def find_paths_without_volume(service: Service, images: Path = Path(IMAGES)) -> 
         return []
     declared = read_volumes(read_image_configuration(images / service.name))
     return [mount.target for mount in mounts_of(service, service.container, declared).local]
+
+
+def read_tag_digest(unit: str, root: Path = Path("/")) -> str:
+    """Return the digest that the tag of this unit's image had, or an empty text if the node does not know it. Units of
+    0.5.0, which a rollback may bring back, have it in a comment."""
+    try:
+        in_old_unit = (root / "etc/systemd/system" / unit).read_text(encoding="utf-8").partition(RELEASE_LINE)[2].strip()
+        return in_old_unit or (root / release_path(unit)[1:]).read_text(encoding="utf-8")
+    except OSError:
+        return ""

@@ -1,5 +1,7 @@
 """What a node gets for a service in a container."""
 
+import base64
+import json
 import shlex
 from dataclasses import replace
 
@@ -10,9 +12,10 @@ from picluster.core.unit_steps import SCRIPT
 from picluster.inventory import load
 from picluster.provision.node_context import CONTROLLERS, NodeImage, Source
 from picluster.provision.steps import Blob, LoadImage, MakeDirectory, RefreshUnit, RemoveImages, Write
-from picluster.services.containers.container_mounts import paths_without_volume
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import image_marker, unit_text
+from picluster.services.system.stored_images import find_paths_without_volume, read_tag_digest
+from picluster.services.updates.places import release_path
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file, apply_steps
 
 IMAGE = "docker.io/library/notes:1"
@@ -181,9 +184,22 @@ def test_a_memory_limit_that_the_kernel_ignores_is_named(controllers, warned):
     assert any("memory limit of notes has no effect" in note for note in notes) is warned
 
 
-def test_the_unit_tells_a_backup_which_data_has_no_volume():
-    text = unit_text(SERVICE, SERVICE.container, READY.number, ("/my cache", "/data", "/data/db", "/var/lib/db"))
-    assert paths_without_volume("notes", text) == ["/my cache", "/var/lib/db"]
+def test_the_stored_image_tells_a_backup_which_data_has_no_volume(tmp_path):
+    declared = {path: {} for path in ("/my cache", "/data", "/data/db", "/var/lib/db")}
+    (tmp_path / "abc").mkdir()
+    (tmp_path / "notes").symlink_to("abc")
+    (tmp_path / f"abc/={base64.b64encode(b'sha256:abc').decode()}").write_text(json.dumps({"config": {"Volumes": declared}}))
+    assert find_paths_without_volume(SERVICE, tmp_path) == ["/my cache", "/var/lib/db"]
+
+
+def test_a_node_knows_the_digest_of_a_tag_also_after_a_rollback_to_a_unit_of_0_5_0(tmp_path):
+    assert read_tag_digest(SERVICE.unit, tmp_path) == ""
+    file = tmp_path / release_path(SERVICE.unit)[1:]
+    file.parent.mkdir(parents=True)
+    file.write_text("sha256:new")
+    for comment, digest in (("", "sha256:new"), ("# The digest of its tag was sha256:old\n", "sha256:old")):
+        (tmp_path / "etc/systemd/system" / SERVICE.unit).write_text(f"[Unit]\n{comment}")
+        assert read_tag_digest(SERVICE.unit, tmp_path) == digest
 
 
 @pytest.mark.parametrize(("free_mb", "is_refused"), [(200, True), (400, False)])
