@@ -310,7 +310,7 @@ class Job:
         def heard(message: Message) -> None:
             nonlocal done
             done = max(done, float(message.get("percent_done", 0)))  # restic's total grows while it finds files
-            self._node.emit(service.title, done)
+            self._node.emit(service.app_name, done)
 
         unwanted = (f"--exclude={path}/{FETCHED}" for path in paths)
         words = (

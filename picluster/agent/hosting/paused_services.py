@@ -18,12 +18,12 @@ def find_pausable(services: Collection[Service], on_trial: Collection[str] = ())
     pausable = {service.name: service for service in services if _is_safe_to_pause(service) and service.name not in on_trial}
     while True:
         killed = [service for service in services if service.run is Run.ONCE and service.name not in pausable]
-        titles = {service.title for service in killed}
+        titles = {service.app_name for service in killed}
         volumes = {volume.name for service in killed for volume in service.volumes}
         left = {
             name: service
             for name, service in pausable.items()
-            if service.title not in titles and volumes.isdisjoint(volume.name for volume in service.volumes)
+            if service.app_name not in titles and volumes.isdisjoint(volume.name for volume in service.volumes)
         }
         if len(left) == len(pausable):
             return frozenset(left)

@@ -454,8 +454,8 @@ class LocalServices:
                 found.setdefault(
                     service.address, f"{service.name} is {report.state.value}: {report.note}".removesuffix(": ")
                 )
-            elif service.address and service.address not in self._holding and service.title in doubted:
-                found.setdefault(service.address, f"{service.title}: {Reason(Code.REHEARSAL_FAILED)}")
+            elif service.address and service.address not in self._holding and service.app_name in doubted:
+                found.setdefault(service.address, f"{service.app_name}: {Reason(Code.REHEARSAL_FAILED)}")
         return found
 
     def new_events(self, now_ns: int, why_late: str = "", reports: Sequence[ServiceReport] = ()) -> Iterator[Event]:
@@ -613,7 +613,7 @@ class LocalServices:
             serves=service.is_used_by_clients,
             shares=service.container.shares if service.container else (),
             priority=service.priority if service.app else None,
-            start_ms=self.rehearsals.ready_ms(service.title),
+            start_ms=self.rehearsals.ready_ms(service.app_name),
             used_mb=self._used_mb.get(service.name, 0),
             may_pause=service.name in self._pausable,
         )

@@ -9,9 +9,7 @@ from picluster.core.texts.amounts import listed
 
 
 def _notices(snapshot: ClusterSnapshot) -> tuple[str, ...]:
-    names = {
-        view.app or view.name: None for view in snapshot.services if view.data and view.data.backup is BackupState.NEVER
-    }
+    names = {view.app_name: None for view in snapshot.services if view.data and view.data.backup is BackupState.NEVER}
     whose = listed(names) if len(names) <= 3 else f"{len(names)} apps and services"
     return *snapshot.notices, *[f"No backup yet of {whose}. To make one now: picluster backup"] * bool(names)
 

@@ -290,7 +290,7 @@ class Notifier:
         if topic is Topic.BACKUP and (inventory.backup is None or subject in inventory.backup.without):
             return True
         if topic in (Topic.SERVICE, Topic.FAILOVER, Topic.BACKUP):
-            return subject not in {service.app or service.name for service in inventory.services}
+            return subject not in {service.app_name for service in inventory.services}
         if key == Topic.CERTIFICATE.key():
             subject = RENEWING_SERVICE
         names = {

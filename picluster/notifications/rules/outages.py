@@ -36,13 +36,13 @@ def by_name(snapshot: ClusterSnapshot) -> dict[str, list[ServiceView]]:
     """The parts of each app, and each other service alone."""
     found: dict[str, list[ServiceView]] = {}
     for service in snapshot.services:
-        found.setdefault(service.app or service.name, []).append(service)
+        found.setdefault(service.app_name, []).append(service)
     return found
 
 
 def with_successor(snapshot: ClusterSnapshot) -> set[str]:
     """While nobody holds a service's address, it neither has one nor lacks one."""
-    names = {service.app or service.name for service in snapshot.services if succession(snapshot, service).successor}
+    names = {service.app_name for service in snapshot.services if succession(snapshot, service).successor}
     return names - _about(snapshot, Kind.NO_SUCCESSOR).keys()
 
 

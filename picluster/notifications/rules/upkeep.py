@@ -96,7 +96,7 @@ def volumes(snapshot: ClusterSnapshot, inventory: Inventory) -> Iterator[Alert]:
         key = Topic.VOLUME.key(name)
         if found := low.get(name):
             delay_s, verb = (FULL_S, "cannot") if found.severity is Severity.BAD else (LOW_S, "will soon be unable to")
-            text = f"{service.app or service.name} {verb} save its data"
+            text = f"{service.app_name} {verb} save its data"
             yield Alert(key, _capital(describe_reasons(found.reasons[:1])), delay_s, found.severity, text, found.cure)
         elif service.name in running:
             yield Alert(key, f"Volume {name} has space again", FREED_S)

@@ -56,7 +56,7 @@ def spare(evidence: Evidence) -> Iterator[Finding]:
     findings: dict[str, Finding] = {}
     cures = {found.subject: found.advice for found in of_kind(seen, Kind.NO_SUCCESSOR)}
     for service in seen.services:
-        name, found = service.app or service.name, succession(seen, service)
+        name, found = service.app_name, succession(seen, service)
         if found.hindrance:
             text = f"{name} would run nowhere if {service.runs_on[0]} failed: {found.hindrance}"
             findings[name] = warning(text, cures.get(name) or "Fix that, or add a candidate")

@@ -53,5 +53,5 @@ def _writers(evidence: Evidence, node: str) -> list[str]:
     seen, amounts = latest_snapshot(evidence), dict[str, int]()
     for view in seen.services if seen else ():
         if node in view.runs_on and view.data and view.data.written_mb_a_day:
-            amounts[view.app or view.name] = view.data.written_mb_a_day * MEGABYTE
+            amounts[view.app_name] = view.data.written_mb_a_day * MEGABYTE
     return [f"{name} ({size(amounts[name])})" for name in sorted(amounts, key=amounts.__getitem__, reverse=True)[:3]]
