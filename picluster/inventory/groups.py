@@ -39,10 +39,16 @@ class Group:
 def groups_of(services: Sequence[Service]) -> list[Group]:
     """In the order of their start."""
     ordered = in_order(services)
+    users: dict[str, set[str]] = {}
+    for service in services:
+        for volume in service.volumes:
+            users.setdefault(volume.name, set()).add(service.name)
     sets: list[set[str]] = []
     for service in ordered:
-        names = {other.name for other in services if other is service or _is_joined(service, other)}
-        sets = [*(some for some in sets if not some & names), names.union(*(some for some in sets if some & names))]
+        names = {service.name}.union(*(users[volume.name] for volume in service.volumes))
+        names.update(other.name for other in services if other.address == service.address and _is_joined(service, other))
+        apart = [members for members in sets if members.isdisjoint(names)]
+        sets = [*apart, names.union(*(members for members in sets if not members.isdisjoint(names)))]
     return [_group(ordered, names) for names in sets]
 
 
@@ -52,9 +58,9 @@ def group_of(services: Sequence[Service], name: str) -> Group:
 
 
 def _is_joined(service: Service, other: Service) -> bool:
-    moves_along = service.run is other.run is Run.ONCE and service.address == other.address
+    """Tell whether a service may keep data in another one at the same address."""
     is_needed = other.name in service.after or other.app == service.app != ""
-    return (moves_along and is_needed) or not {*other.volumes}.isdisjoint(service.volumes)
+    return is_needed and service.run is other.run is Run.ONCE
 
 
 def _group(ordered: Sequence[Service], names: set[str]) -> Group:

@@ -34,8 +34,8 @@ from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.region_warnings import doubtful_places
-from picluster.inventory.files import read_document, read_for_nodes
-from picluster.inventory.loader import warnings_of
+from picluster.inventory.files import read_document, read_for_nodes, read_with_warnings
+from picluster.inventory.loader import Reading
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.power.commands.outlet_options import plug_secrets
 from picluster.provision.commands.chosen_nodes import chosen
@@ -103,7 +103,8 @@ def offer_to_end_password(path: Path, inventory: Inventory, asking: Collection[s
 
 def set_up(path: Path, settings: UpSettings) -> int:
     """With a session of its own."""
-    inventory = read_for_nodes(path)[0]
+    reading = read_with_warnings(path)
+    inventory = reading.inventory
     nodes = chosen(inventory, settings.limit)
     for name in settings.names:
         known(inventory, name, path)
@@ -114,7 +115,7 @@ def set_up(path: Path, settings: UpSettings) -> int:
     ):
         if not awaited and any(app.origin for app in apps_of(inventory).values()):
             return run_with_arrivals(opened, settings)
-        work = UpRun(opened, settings, offers=True)
+        work = UpRun(opened, settings, offers=True, reading=None if awaited else reading)
         return run_as_they_come(work, opened, awaited, settings.wait_s) if awaited and settings.wait_s else work.run()
 
 
@@ -205,8 +206,14 @@ class UpSettings:
 class UpRun:
     """Plans and applies within one session."""
 
-    def __init__(self, opened: Session, settings: UpSettings, *, offers: bool = False) -> None:
-        """`offers`: whether it may offer to end the sudo password, which edits the inventory."""
+    def __init__(
+        self, opened: Session, settings: UpSettings, *, offers: bool = False, reading: Reading | None = None
+    ) -> None:
+        """With `offers`, it may offer to end the sudo password, which edits the inventory. `reading` saves it from reading
+        the inventory for its first plan."""
+        self._unused_reading = reading
+        self._inventory = opened.inventory
+        self._warnings: list[Mistake] = []
         self._session = opened
         self._settings = settings
         self._offers = offers
@@ -323,12 +330,16 @@ class UpRun:
         return installed
 
     def _read(self) -> tuple[Inventory, bytes]:
-        return self._settings.installed.merged(*read_for_nodes(self._session.path))
+        reading = self._unused_reading or read_with_warnings(self._session.path)
+        self._unused_reading = None
+        self._inventory = reading.inventory
+        self._warnings = reading.warnings
+        return self._settings.installed.merged(reading.inventory, reading.write_for_nodes())
 
     def _show_warnings(self) -> None:
         """Print each warning once, before anything is done."""
         path = self._session.path
-        for mistake in (*doubtful_places(path), *warnings_of(read_document(path).text, str(path))):
+        for mistake in (*doubtful_places(path), *self._warnings):
             if mistake not in self._doubts:
                 self._doubts.add(mistake)
                 show_message(str(mistake))
@@ -353,7 +364,7 @@ class UpRun:
         return replace(report, took_s=self._session.pool.working_s() - began_s)
 
     def _hints(self, report: Report) -> list[str]:
-        names = names_to_enter(read_for_nodes(self._session.path)[0]) if report.exit_code == 0 and report.changed else []
+        names = names_to_enter(self._inventory) if report.exit_code == 0 and report.changed else []
         advice = "  enter these names in your router, or let the Pis answer them: picluster services add dns"
         entered = [advice] if names else []
         return [*entered, *(f"    {name}" for name in names), *hints(report, self._session.path, self._settings.limit)]
