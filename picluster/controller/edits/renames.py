@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from picluster.controller.edits.holdings import Situation
 from picluster.core.model.containers import MOUNTS, Mount, Volume, is_within
 from picluster.core.model.services import Service
-from picluster.inventory.apps import compose_files
+from picluster.inventory.apps import apps_of
+from picluster.inventory.stored import StoredInventory
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,8 +77,11 @@ def _is_heir(now: Situation, old: Service, new: Service) -> bool:
     names, paths = {volume.name for volume in old.volumes}, {volume.path for volume in old.volumes}
     if old.unit == new.unit or any({volume.name, volume.was} & names or volume.path in paths for volume in new.volumes):
         return True
-    files = {compose_files(has.text).get(old.app) for has in now.seen.values()} - {None}
-    return compose_files(now.text).get(new.app) in files and _part(old) == _part(new)
+    source = apps_of(now.asked).get(new.app)
+    if source is None or _part(old) != _part(new):
+        return False
+    installed = (StoredInventory.read(has.text) for has in now.seen.values() if has.inventory)
+    return any(inventory.compose_files.get(old.app) == source.compose for inventory in installed)
 
 
 def _part(service: Service) -> str:
