@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from picluster.agent.clients.agents import FAILED_S
@@ -52,9 +52,11 @@ def until_all_answer(
     pause: Callable[[float], None],
     now_s: Callable[[], float],
     is_at_work: Callable[[Service, str, float], bool] = lambda _service, _node, _within_s: False,
+    untouched: Collection[str] = (),
 ) -> list[Silent]:
     """The services that do not answer in the end. Those that a user has stopped or maintains do not count. `is_at_work`
-    tells whether a service has made progress on a node in the last seconds."""
+    tells whether a service has made progress on a node in the last seconds. A failure of an `untouched` service is told
+    without a wait, since nothing was done that could cure it."""
     late = _LateStarts(is_at_work)
     busy_s = {service.name: 0.0 for service in services}
     """When each was last seen to start or stop."""
@@ -90,7 +92,10 @@ def until_all_answer(
             patience_s = FAILED_S if is_blocked or is_hopeless or any(state.is_trouble for state in states) else ABSENT_S
             if service.app and not is_blocked:
                 patience_s = max(patience_s, late.crashing_s(view, wait.waited_s))
-            if wait.waited_s < min(busy_s[service.name] + patience_s, math.inf if service.app else longest_s):
+            stays_down = service.name in untouched and _has_failed(states)
+            if not stays_down and wait.waited_s < min(
+                busy_s[service.name] + patience_s, math.inf if service.app else longest_s
+            ):
                 waiting.append(service.name)
             else:
                 silent.append(_silent(service, view, failure_of(cluster, service.name) if cluster else None))
@@ -146,6 +151,11 @@ class _LateStarts:
 def _lacks_only_a_side_check(view: ServiceView, services: Sequence[Service]) -> bool:
     is_running = any(there.because(Code.CHECK_PENDING, Code.CHECK_FAILED) for there in view.nodes)
     return view.is_side_part and is_running and not any(view.name in service.after for service in services)
+
+
+def _has_failed(states: set[ServiceState]) -> bool:
+    """Tell whether a service has failed, and is not just moving or starting again."""
+    return any(state.is_trouble for state in states) and states.isdisjoint(CHANGING)
 
 
 def _answers(view: ServiceView) -> bool:

@@ -118,3 +118,14 @@ def test_the_start_of_an_app_is_waited_for_while_it_makes_progress(works_s, wait
     times = (lambda time_s: clock.append(clock.pop() + time_s), lambda: clock[0])
     assert until_all_answer([service], lambda: cluster, str, *times, lambda *_: clock[0] < works_s)
     assert waited_s <= clock[0] <= waited_s + 35
+
+
+@pytest.mark.parametrize(
+    ("untouched", "on_pi2", "waits"), [([], STOPPED, True), (["home"], STOPPED, False), (["home"], STARTING, True)]
+)
+def test_the_failure_of_a_service_that_the_edit_has_not_touched_is_told_at_once(untouched, on_pi2, waits):
+    nodes = (ServiceNodeView("pi1", FAILED, 1), ServiceNodeView("pi2", on_pi2, 1))
+    snapshot = replace(SCENES["services"], services=(ServiceView("home", HOME.unit, HOME.run, "web", nodes),))
+    pauses = []
+    [silent] = until_all_answer([HOME], lambda: snapshot, str, pauses.append, lambda: sum(pauses), untouched=untouched)
+    assert (silent.service, bool(pauses)) == (HOME, waits)

@@ -349,7 +349,8 @@ class Up:
         report = self._verification.check_agents(report, changed=report.changed or has_moved_data or bool(deployed.endings))
         if survey.covers("services"):
             services = deployed.services_in_place(self._inventory.services)
-            report = self._verification.await_services(report, services, survey.plan)
+            untouched = survey.deployment.find_untouched(services) if _is_proven_by_trials(survey, deployed) else ()
+            report = self._verification.await_services(report, services, survey.plan, untouched)
         notes = self._edits.notes if self._edits else None
         unmarked = notes.after_starts(has_updated=bool(deployed.endings)) if notes else ()
         if survey.covers("services"):

@@ -46,7 +46,7 @@ class Verification:
             return report
         return replace(report, standing=health, troubles=(*report.troubles, *self._troubles(health)))
 
-    def await_services(self, report: Report, services: Sequence[Service], plan: Plan) -> Report:
+    def await_services(self, report: Report, services: Sequence[Service], plan: Plan, untouched: Collection[str]) -> Report:
         """Wait until these services have answered or failed. Their addresses may move meanwhile."""
         if not services or report.troubles or report.failed or report.standing is None:
             return report
@@ -54,7 +54,7 @@ class Verification:
         snapshot = partial(self._cluster.try_snapshot, node)
         show = self._cluster.reporter(node)
         self._retry_failed(node, plan)
-        silent = until_all_answer(services, snapshot, show, self._cluster.pause, time.monotonic, self._is_at_work)
+        silent = until_all_answer(services, snapshot, show, self._cluster.pause, time.monotonic, self._is_at_work, untouched)
         uncertified = until_certified(self._inventory, snapshot, show, self._cluster.pause, time.monotonic)
         self._end_progress(node)
         addresses = seen.addresses if (seen := snapshot()) else ()

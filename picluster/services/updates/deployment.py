@@ -91,6 +91,12 @@ class Deployment:
 
         return tuple(replace(node, notes=(*node.notes, *notes(node.node))) for node in self.nodes)
 
+    def find_untouched(self, services: Sequence[Service]) -> tuple[str, ...]:
+        """Return the services of the apps that get no update, and that wait for no service which gets one."""
+        updated = {service.name for update in self.updates for service in update.group.services}
+        apps = {service.app_name for service in services if not updated.isdisjoint((service.name, *service.after))}
+        return tuple(service.name for service in services if service.app_name not in apps)
+
     def preparation(self, node: NodePlan) -> NodePlan:
         """Return what the node does before the updates."""
         waiting = [change for update in self.updates for change in update.changes_on(node.node)]
