@@ -104,16 +104,6 @@ def members(inventory: Inventory) -> tuple[str, ...]:
     return tuple(node.name for node in inventory.nodes if node.role is Role.MEMBER)
 
 
-def roomiest(inventory: Inventory, count: int = 1) -> str:
-    """The nodes on whose cards volumes reserve the least space, and then those with the fewest volumes."""
-
-    def load(node: str) -> tuple[int, int]:
-        kept = {volume for service in inventory.services for volume in service.volumes if node in volume.nodes}
-        return sum(volume.reserved_mb for volume in kept if not volume.disk_on(node)), len(kept)
-
-    return " ".join(sorted(members(inventory), key=load)[:count])
-
-
 def zigbee_adapter(stick: str) -> str:
     """The type of adapter that the name of a stick suggests; empty where it suggests none."""
     return next((adapter for adapter, names in STICKS.items() if re.search(names, stick, re.IGNORECASE)), "")

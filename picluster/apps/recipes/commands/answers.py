@@ -19,7 +19,6 @@ from picluster.apps.recipes.question import (
     RecipeQuestion,
     known_answer,
     members,
-    roomiest,
     zigbee_adapter,
 )
 from picluster.apps.recipes.recipe import ServiceRecipe
@@ -27,6 +26,7 @@ from picluster.core.console.dialogue import show_message, typed
 from picluster.core.console.options import DryRunOption, flag, repeated
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import high_addresses
+from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.permissions import how_to_close, is_private
 from picluster.core.secret_files import password_in
@@ -108,7 +108,7 @@ def proposed(question: RecipeQuestion, inventory: Inventory) -> str:
     if question.kind == FREE_ADDRESS:
         return free_address(inventory)
     if question.kind in (NODE, NODES):
-        return roomiest(inventory, 1 if question.kind == NODE else COPIES)
+        return " ".join(rank_nodes(estimate_loads(inventory, {}))[: 1 if question.kind == NODE else COPIES])
     if question.kind == ZONE:
         return time_zone() or "UTC"
     return proposed_range(inventory) if question.kind == RANGE else question.proposal
