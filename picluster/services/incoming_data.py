@@ -1,4 +1,4 @@
-"""The shell lines by which a node stages an app's existing data in its open volume.
+"""The requests by which a node stages an app's existing data in its open volume.
 
 All folders are unpacked beside the present data first, so a copy that fails changes nothing.
 """
@@ -6,8 +6,15 @@ All folders are unpacked beside the present data first, so a copy that fails cha
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TypeVar
+
+from picluster.core.model.containers import VOLUME_CLIENT, Volume
+from picluster.provision.nodes.privileges import Rights
+from picluster.provision.nodes.requests import CommandRequest, RemoteRequest, Reply, UploadRequest
 
 INCOMING = ".incoming"
+Value = TypeVar("Value")
 
 
 def in_volume(path: str, *lines: str) -> str:
@@ -15,22 +22,88 @@ def in_volume(path: str, *lines: str) -> str:
     return "\n".join(["set -e", f"cd {shlex.quote(path)}", "mountpoint --quiet .", *lines])
 
 
-def discarding(path: str, *, is_copied: bool = True) -> str:
-    return in_volume(path, f"rm -rf {INCOMING}") if is_copied else f"rm -rf {shlex.quote(f'{path}/{INCOMING}')}"
+class VolumeCommand(CommandRequest[Value]):
+    """A command that root runs for a volume."""
+
+    rights = Rights.ROOT
+    volume: Volume
 
 
-def free_space(path: str) -> str:
-    """Prints the bytes."""
-    return in_volume(path, f"rm -rf {INCOMING}", "df --output=avail --block-size=1 . | tail -n 1")
+class OpenVolume(VolumeCommand[None]):
+    """Have the replicator mount a copied volume on behalf of a stopped service."""
+
+    service: str
+
+    def command(self) -> str:
+        return f"{VOLUME_CLIENT} open {shlex.join([self.volume.name, self.service])}"
 
 
-def unpacking(path: str, number: int) -> str:
-    """Reads a tar file from its input, with a folder or a single file (`picluster.apps.moves.system.old_data.PACK`)."""
-    names = f"--transform='s,^[.]/,{number}/,S;s,^[^/]*$,{number},SH'"
-    return in_volume(path, f"mkdir -p {INCOMING}", f"tar -x --numeric-owner --same-owner -p -f - {names} -C {INCOMING}")
+class CloseVolume(VolumeCommand[None]):
+    service: str
+
+    def command(self) -> str:
+        return f"{VOLUME_CLIENT} close {shlex.join([self.volume.name, self.service])}"
 
 
-def without_empty(path: str, aside: str) -> str:
-    """Removes that folder if it has no file, and prints its name otherwise."""
-    remove = f'[ ! -d {aside} ] || [ -n "$(find {aside} ! -type d -print -quit)" ] || rm -r {aside}'
-    return in_volume(path, remove, f"[ ! -d {aside} ] || echo {aside}")
+class DiscardIncoming(VolumeCommand[None]):
+    def command(self) -> str:
+        if self.volume.is_copied:
+            return in_volume(self.volume.path, f"rm -rf {INCOMING}")
+        return shlex.join(["rm", "-rf", f"{self.volume.path}/{INCOMING}"])
+
+
+class MakeRoom(VolumeCommand[int]):
+    """Discard what an earlier attempt has staged. The answer is the free space in bytes."""
+
+    def command(self) -> str:
+        return in_volume(self.volume.path, f"rm -rf {INCOMING}", "df --output=avail --block-size=1 . | tail -n 1")
+
+    def read(self, reply: Reply) -> int:
+        reply.check()
+        return int(reply.lines[-1])
+
+
+class StageArchive(VolumeCommand[None], UploadRequest[None]):
+    """Unpack a tar file with a folder or a single file (`picluster.apps.moves.system.old_data.PACK`) under this number."""
+
+    number: int
+    archive: Iterable[bytes]
+
+    def command(self) -> str:
+        names = f"--transform='s,^[.]/,{self.number}/,S;s,^[^/]*$,{self.number},SH'"
+        unpack = f"tar -x --numeric-owner --same-owner -p -f - {names} -C {INCOMING}"
+        return in_volume(self.volume.path, f"mkdir -p {INCOMING}", unpack)
+
+    def pieces(self) -> Iterable[bytes]:
+        return self.archive
+
+
+class SwapIn(RemoteRequest[None]):
+    """Move these folders of the volume at `path` into the folder `aside`, and put the staged ones in their place."""
+
+    do = "kept"
+    who: str
+    path: str
+    is_copied: bool
+    folders: Sequence[str]
+    aside: str
+    writer: str
+    """The data gets this mark of a version."""
+
+    def message(self) -> Mapping[str, object]:
+        return {"step": "swap", **super().message()}
+
+
+class RemoveIfEmpty(VolumeCommand[bool]):
+    """Remove a folder of the volume if it has no file. The answer tells whether it is gone."""
+
+    folder: str
+
+    def command(self) -> str:
+        folder = shlex.quote(self.folder)
+        remove = f'[ ! -d {folder} ] || [ -n "$(find {folder} ! -type d -print -quit)" ] || rm -r {folder}'
+        return in_volume(self.volume.path, remove, f"[ ! -d {folder} ] || echo {folder}")
+
+    def read(self, reply: Reply) -> bool:
+        reply.check()
+        return self.folder not in reply.lines

@@ -21,3 +21,21 @@ class GiveUpNewerData(SoftwareRequest[None]):
     def read(self, reply: Reply) -> None:
         if reply.code:
             raise ProvisionError(" ".join(reply.lines) or reply.problem)
+
+
+class RelayVolumesCommand(SoftwareRequest[Reply]):
+    """Run the owner's `picluster volumes` on a node. Its output is shown as it is; without an action, that is the list."""
+
+    action: str = ""
+    volume: str = ""
+    as_json: bool = False
+
+    def arguments(self) -> tuple[str, ...]:
+        words = ("volumes", self.action, self.volume) if self.action else ("volumes",)
+        return (*words, "--json") if self.as_json else words
+
+    def only_reads(self) -> bool:
+        return not self.action
+
+    def read(self, reply: Reply) -> Reply:
+        return reply

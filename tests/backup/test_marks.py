@@ -8,8 +8,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.backup.commands.backup import lines_of, summary
-from picluster.backup.commands.chosen_version import VersionChoice, found_version, naming, until
+from picluster.backup.commands.chosen_version import VersionChoice, found_version, until
 from picluster.backup.commands.restore import question
+from picluster.backup.requests import BackupListing, RestoreVersion, read_backup_listing
 from picluster.backup.restoring import targets_of
 from picluster.backup.versions import COMPARED_S, Content, Version, compared, protected
 from picluster.core.conditions.reasons import Code, Reason
@@ -184,12 +185,16 @@ def test_an_emptied_volume_is_marked_also_after_a_version_of_an_earlier_release(
         default(versions)
     assert f"--id {old.short_id}" in str(refused.value)
     for version in (old, empty):
-        assert default(versions, id_start=naming(version, {"knows_ids": True})[1]) == version
-        assert default(versions, until(naming(version, {})[1])) == version, "a node with 0.4.0 gets a time"
+        assert (
+            default(versions, id_start=RestoreVersion("home", version, BackupListing(knows_ids=True)).name_version()[1])
+            == version
+        )
+        _, moment = RestoreVersion("home", version, BackupListing()).name_version()
+        assert default(versions, until(moment)) == version, "a node with 0.4.0 gets a time"
     with pytest.raises(BackupError, match="no version of home has the ID ffff"):
         default(versions, id_start="ffff")
     answer = {"here": ["home"], "versions": plain(versions), "records": {}}
-    lines = [line[:14] + line[30:] for line in lines_of(summary({"pi1": answer}))][1:]
+    lines = [line[:14] + line[30:] for line in lines_of(summary({"pi1": read_backup_listing(answer)}))][1:]
     assert lines == [f"    {empty.short_id}  , much smaller than before", f"    {old.short_id}  "]
     desk.data.rmdir()
     desk.files.make_directory(desk.service.volumes[0])

@@ -64,7 +64,7 @@ def ask_node_agent(
         from picluster.agent.commands.remote_agent import connect_to_agent  # noqa: PLC0415  nodes need no SSH
 
         with connect_to_agent(inventory_path, node) as ask:
-            return ask(**request)
+            return ask(request)
     if not _has_agent(run_dir):
         raise PiclusterError("no agent runs on this machine. Name a node, such as pi3")
     return ask_local_agent(run_dir, request)
@@ -78,7 +78,7 @@ def ask_local_agent(run_dir: Path, request: Mapping[str, str]) -> dict[str, Plai
 
 def read_local_status(run_dir: Path) -> AgentStatus:
     """Return the status of this machine's agent. Raises ControlError if none answers."""
-    return read_status(ask_local_agent(run_dir, {**GetStatus()}).get("status"))
+    return read_status(ask_local_agent(run_dir, GetStatus()).get("status"))
 
 
 def connect_to_local_agent(run_dir: Path) -> Agents:

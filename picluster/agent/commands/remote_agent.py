@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import argparse
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -20,19 +19,15 @@ HAND_OVER_S = 60.0
 """How long a node may be silent while it hands over its addresses."""
 
 
-def agent_of(arguments: argparse.Namespace, name: str) -> AbstractContextManager[Callable[..., dict[str, Any]]]:
-    return connect_to_agent(arguments.inventory, name)
-
-
 @contextmanager
-def connect_to_agent(inventory_path: Path | None, name: str) -> Iterator[Callable[..., dict[str, Any]]]:
+def connect_to_agent(inventory_path: Path | None, name: str) -> Iterator[Callable[[Mapping[str, str]], dict[str, Any]]]:
     """Yield a function that sends a request to the agent of this node. It raises PiclusterError if that fails."""
     path, inventory = open_inventory(inventory_path)
     with open_session(path, inventory, watcher_for(chosen(inventory, (name,)))) as session:
         yield partial(ask_in, session, name)
 
 
-def ask_in(session: Session, name: str, **request: str) -> dict[str, Any]:
+def ask_in(session: Session, name: str, request: Mapping[str, str]) -> dict[str, Any]:
     """Send a request to the agent of this node, within an open session."""
     nodes, is_poll = chosen(session.inventory, (name,)), request.get("do") == "status"
     outcome = session.pool.each(nodes, lambda _, shell: send(shell, AskAgent(request)), HAND_OVER_S, quietly=is_poll)[name]

@@ -27,11 +27,12 @@ from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import alone, open_session
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import open_secrets
-from picluster.services import incoming_data
-from picluster.services.commands.data_swap import must, swap_data
+from picluster.services.commands.data_swap import swap_data
 from picluster.services.commands.in_container import ssh_words
+from picluster.services.incoming_data import MakeRoom, StageArchive
 
 REMOTE = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+):(.*)")
 """As for scp. One letter before the colon is a drive of Windows."""
@@ -133,13 +134,12 @@ class _Staging:
         self._sent, self._told_s = 0, time.monotonic()
 
     def on_node(self, shell: Shell) -> None:
-        path = self._volume.path
-        if (free := int(must(shell, incoming_data.free_space(path))[-1])) < self._total:
+        if (free := send(shell, MakeRoom(self._volume))) < self._total:
             problem = f"it has {size(self._total)}, and its volume has room for {size(free)}"
             raise ProvisionError(f"{problem}. {advise_on_room(self._volume)}")
         for number, old in enumerate(self._found.values()):
             with closing(self._machine.archive(old.path)) as pieces:
-                must(shell, incoming_data.unpacking(path, number), self._counted(pieces))
+                send(shell, StageArchive(self._volume, number, self._counted(pieces)))
 
     def _counted(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
         for piece in pieces:

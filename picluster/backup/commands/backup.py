@@ -21,11 +21,13 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from picluster.backup.commands.chosen_places import PlaceOptions, listed, place_option, places_here
+from picluster.backup.commands.chosen_places import PlaceOptions, listed, places_here
 from picluster.backup.commands.chosen_services import current, known_services
+from picluster.backup.commands.chosen_version import versions_in
 from picluster.backup.listed_versions import noting_versions
 from picluster.backup.places import SPARE, backed_up
-from picluster.backup.versions import ALSO, Record, Version, newest_record, ordered
+from picluster.backup.requests import BackUp, BackupListing, BackupReport, read_backup_listing
+from picluster.backup.versions import ALSO, Record, Version, newest_record
 from picluster.core.console.command import Command
 from picluster.core.console.options import Completion, flag, option, words
 from picluster.core.model.inventory import Inventory
@@ -36,7 +38,7 @@ from picluster.inventory.commands.inventory_option import InventoryOption, find_
 
 if TYPE_CHECKING:  # the controller needs none of it
     from picluster.backup.commands.on_node import Here
-    from picluster.backup.commands.over_ssh import Answers
+    from picluster.backup.commands.over_ssh import Listings
 
 
 class BackupOptions(InventoryOption, PlaceOptions):
@@ -162,7 +164,7 @@ def list_here(service_names: Sequence[str], *, also: bool, as_json: bool) -> int
         "damage": damage_of(node),
         "knows_ids": True,
     }
-    shown = [*lines_of(summary({node.name: data})), *(f"✗ {text}" for text in data["damage"])]
+    shown = [*lines_of(summary({node.name: read_backup_listing(data)})), *(f"✗ {text}" for text in data["damage"])]
     answer(data, shown, as_json=as_json)
     return 0
 
@@ -177,19 +179,16 @@ def back_up_all(
     from picluster.core.console.dialogue import show_lines  # noqa: PLC0415  as above
 
     with cluster(inventory_path, service_names) as data_nodes:
-        words = ["backup", *service_names, *place_option(also=also)]
-        if new_repository:
-            answers, failures = data_nodes.run_in_turn([*words, "--new-repository"], data_nodes.nodes)
-        else:
-            answers, failures = data_nodes.run(words)
+        request = BackUp(service_names, also, new_repository)
+        answers, failures = data_nodes.ask(request, data_nodes.nodes, in_turn=new_repository)
         wanted = [service.name for service in known_services(data_nodes.inventory, service_names)]
-    results = [{"node": node, **result} for node, answer in answers.items() for result in answer["results"]]
+    results = [{"node": node, **result} for node, answer in answers.items() for result in answer.results]
     without = data_nodes.inventory.backup.without if data_nodes.inventory.backup else ()
     for name in wanted:
         if name not in without and not any(result["service"] == name for result in results):
             why = "; ".join(f"{node}: {failure}" for node, failure in failures.items()) or "it runs nowhere"
             results.append({"node": None, "service": name, "failure": f"{why}. See picluster services"})
-    left_out = {name: paths for answer in answers.values() for name, paths in answer.get("not_backed_up", {}).items()}
+    left_out = {name: paths for answer in answers.values() for name, paths in answer.not_backed_up.items()}
     damage = damage_in(answers)
     if as_json:
         print(json.dumps({"results": results, "not_backed_up": left_out, "damage": damage}, indent=2))
@@ -218,8 +217,8 @@ def list_all(inventory_path: Path | None, service_names: Sequence[str], *, also:
     return 1 if failures or damage else 0
 
 
-def damage_in(answers: Answers) -> list[str]:
-    return list(dict.fromkeys(text for answer in answers.values() for text in answer.get("damage", ())))
+def damage_in(answers: Mapping[str, BackupListing | BackupReport]) -> list[str]:
+    return list(dict.fromkeys(text for answer in answers.values() for text in answer.damage))
 
 
 # ── in words ────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -252,24 +251,23 @@ def left_out_lines(left_out: Mapping[str, list[str]]) -> Iterator[str]:
         yield f'! {problem}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
 
 
-def summary(answers: Mapping[str, Mapping[str, Any]]) -> list[dict[str, Any]]:
+def summary(answers: Listings) -> list[dict[str, Any]]:
     """Each service with its versions, and with what any node knows of it."""
-    services = {version["service"]: node for node, answer in answers.items() for version in answer["versions"]}
-    services |= {name: node for node, answer in answers.items() for name in answer["here"]}
+    services = {version.service: node for node, answer in answers.items() for version in answer.versions}
+    services |= {name: node for node, answer in answers.items() for name in answer.here}
     found = []
     for name, node in sorted(services.items()):
-        own = (rebuilt(Version, version) for version in answers[node]["versions"] if version["service"] == name)
-        versions = plain(ordered(own, time.time()))
-        holders = [other for other, answer in answers.items() if name in answer["here"]]
+        versions = plain(versions_in(answers[node], name))
+        holders = [other for other, answer in answers.items() if name in answer.here]
         record, second = (newest_record(_records(answers, key), time.time(), holders) for key in (name, name + ALSO))
         noted: Any = plain(record)
-        about = {"former": name in answers[node].get("former", ()), "also_failure": second.failure}
+        about = {"former": name in answers[node].former, "also_failure": second.failure}
         found.append({"service": name, "node": node if holders else None, "versions": versions, **noted, **about})
     return found
 
 
-def _records(answers: Answers, key: str) -> dict[str, Record]:
-    return {node: rebuilt(Record, answer["records"][key]) for node, answer in answers.items() if key in answer["records"]}
+def _records(answers: Listings, key: str) -> dict[str, Record]:
+    return {node: answer.records[key] for node, answer in answers.items() if key in answer.records}
 
 
 def lines_of(services: Iterable[Mapping[str, Any]]) -> Iterator[str]:

@@ -2,27 +2,26 @@
 
 from __future__ import annotations
 
-import json
 import re
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from picluster.backup.commands.chosen_places import PlaceOptions, listed
+from picluster.backup.requests import BackupListing
 from picluster.backup.versions import Version, chosen, ordered
 from picluster.core.console.options import Completion, JsonOption, option, word
 from picluster.core.console.time_arguments import FORMS, moment
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.serialization import rebuilt
 from picluster.core.texts.amounts import duration
 from picluster.errors import BackupError
 from picluster.inventory.apps import data_service
 from picluster.inventory.commands.inventory_option import InventoryOption
 
 if TYPE_CHECKING:  # nodes have no SSH library
-    from picluster.backup.commands.over_ssh import Answers, Cluster
+    from picluster.backup.commands.over_ssh import Cluster, Listings
 
 
 WHOLE_DAY = re.compile(r"today|yesterday|\d{4}-\d\d-\d\d")
@@ -70,13 +69,6 @@ class VersionChoice:
         return replace(self, service=data_service(inventory, self.service))
 
 
-def naming(version: Version, answer: Mapping[str, Any]) -> list[str]:
-    """The words that name it to the node which has listed it. One with 0.4.0 takes only a time, to the millisecond."""
-    if answer.get("knows_ids"):
-        return ["--id", version.id]
-    return ["--at", datetime.fromtimestamp(version.time_s + 1.5e-3).astimezone().isoformat(timespec="milliseconds")]
-
-
 def found_version(
     versions: Sequence[Version], choice: VersionChoice, former: Iterable[str] = (), *, replaces: bool = False
 ) -> Version:
@@ -98,27 +90,25 @@ def found_version(
 
 def version_there(
     cluster: Cluster, choice: VersionChoice, *, replaces: bool = False, anywhere: bool = False
-) -> tuple[str, Version, Answers]:
+) -> tuple[str, Version, Listings]:
     """The node for the work, the version, and what the nodes have listed. That is the node which has the service's data
     now; failing that, one that could have it if the version `replaces` the data, or with `anywhere` one that has versions.
     Raises BackupError."""
     service, source = choice.service, choice.source
     answers, failures = listed(cluster, [service, *filter(None, [source])], also=choice.also)
-    here = [name for name, answer in answers.items() if service in answer["here"]]
-    able = [name for name, answer in answers.items() if service in answer.get("able", answer["here"])]
+    here = [name for name, answer in answers.items() if service in answer.here]
+    able = [name for name, answer in answers.items() if service in answer.able]
     nodes = here
     if replaces and not set(here) & set(able):
         nodes = able[:1] or here
     elif anywhere and not here:
-        having = [
-            name for name, answer in answers.items() if any(v["service"] == (source or service) for v in answer["versions"])
-        ]
-        is_shared = len({json.dumps(answers[name]["versions"]) for name in having}) == 1
+        having = [name for name, answer in answers.items() if versions_in(answer, source or service)]
+        is_shared = len({answers[name].versions for name in having}) == 1
         nodes = having[:1] if is_shared and choice.node not in having else having
     if choice.node in nodes or (not choice.node and len(nodes) == 1):
         name = choice.node or nodes[0]
         versions = versions_in(answers[name], source or service)
-        return name, found_version(versions, choice, answers[name].get("former", ()), replaces=replaces), answers
+        return name, found_version(versions, choice, answers[name].former, replaces=replaces), answers
     if nodes:
         raise BackupError(f"{service} has data of its own on {', '.join(nodes)}. Choose one: --node {nodes[0]}")
     why = "; ".join(f"{node}: {failure}" for node, failure in failures.items()) or "its address is on no node that has it"
@@ -132,6 +122,5 @@ def describe_version(version: Version) -> str:
     return f"{made:%Y-%m-%d %H:%M} ({', '.join([age, *version.marks])})"
 
 
-def versions_in(answer: Mapping[str, Any], service: str) -> list[Version]:
-    own = (rebuilt(Version, version) for version in answer["versions"] if version["service"] == service)
-    return list(ordered(own, time.time()))
+def versions_in(listing: BackupListing, service: str) -> list[Version]:
+    return list(ordered((version for version in listing.versions if version.service == service), time.time()))

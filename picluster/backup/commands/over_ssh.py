@@ -1,28 +1,26 @@
-"""Starts a verb of this package on nodes, as root, and collects the results.
-
-systemd runs it there, so it completes its work if the connection is lost.
-"""
+"""Sends `picluster.backup.requests` to the nodes that have data, and collects the answers."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import TypeVar
 
 from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.places import backed_up
+from picluster.backup.requests import BackupListing, BackupRequest, ListBackups
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import BackupError
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import Session, open_session
-from picluster.provision.nodes.calls import PICLUSTER, Call, call_each, results_of
+from picluster.provision.nodes.calls import send_each
 from picluster.provision.nodes.progress import Kind, Progress
 
-RUN = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--property=Nice=10", "--property=IOSchedulingClass=idle")
-Answers = Mapping[str, Mapping[str, Any]]
+Value = TypeVar("Value")
+Listings = Mapping[str, BackupListing]
 """By node."""
 
 
@@ -40,22 +38,28 @@ class Cluster:
 
     def __init__(self, opened_session: Session, nodes: Sequence[Node], *, looks: bool = False) -> None:
         """`looks`: the command changes nothing. Others ask for sudo's password at once, before they stop a service."""
-        self._looks, self.nodes = looks, tuple(nodes)
+        self.only_looks = looks
+        self.nodes = tuple(nodes)
         self.inventory, self.pool = opened_session.inventory, opened_session.pool
 
     def named(self, names: Collection[str]) -> list[Node]:
         return [node for node in self.nodes if node.name in names]
 
-    def run(self, words: Sequence[str], nodes: Sequence[Node] = ()) -> tuple[Answers, dict[str, str]]:
-        """The results by node, and why others gave none."""
-        wanted = Call((*words, "--here", "--json"), (*RUN, *PICLUSTER), only_reads=self._looks and "--list" in words)
-        return results_of(call_each(self.pool, nodes or self.nodes, wanted))
+    def ask(
+        self, request: BackupRequest[Value], nodes: Sequence[Node], *, in_turn: bool = False
+    ) -> tuple[dict[str, Value], dict[str, str]]:
+        """Return the answers by node, and why others gave none. `in_turn` is for what two nodes must not do at once."""
+        groups = [[node] for node in nodes] if in_turn else [nodes]
+        outcomes = [outcome for group in groups for outcome in send_each(self.pool, group, request).values()]
+        answers = {outcome.node: outcome.value for outcome in outcomes if outcome.value is not None}
+        return answers, {outcome.node: str(outcome.failure) for outcome in outcomes if not outcome.ok}
 
-    def run_in_turn(self, words: Sequence[str], nodes: Sequence[Node]) -> tuple[Answers, dict[str, str]]:
-        """As `run`, for work that two nodes must not do in one repository at once."""
-        outcomes = [self.run(words, [node]) for node in nodes]
-        answers = {name: answer for found, _ in outcomes for name, answer in found.items()}
-        return answers, {name: failure for _, failures in outcomes for name, failure in failures.items()}
+    def ask_node(self, request: BackupRequest[Value], name: str) -> Value:
+        """Return the answer of one node, or raise BackupError."""
+        answers, failures = self.ask(request, self.named([name]))
+        if name not in answers:
+            raise BackupError(f"{name}: {failures.get(name, 'it has no data that is backed up')}")
+        return answers[name]
 
 
 @contextmanager
@@ -81,7 +85,7 @@ def relist_backups(path: Path, inventory: Inventory, names: Sequence[str]) -> No
     """A node with a new card knows of no backup, and the others may know of some that are gone. A listing corrects both."""
     with suppress(BackupError), cluster_at(path, inventory) as data_nodes:  # if there are none
         if inventory.backup and inventory.backup.node in ("", *names) and data_nodes.named(names):
-            data_nodes.run(["backup", "--list"], data_nodes.named(names))
+            data_nodes.ask(ListBackups(), data_nodes.named(names))
 
 
 def concerned(inventory: Inventory, services: Sequence[str]) -> list[Node]:

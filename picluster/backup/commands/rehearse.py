@@ -17,15 +17,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from picluster.backup.commands.chosen_places import place_option
 from picluster.backup.commands.chosen_version import (
     VersionChoice,
     VersionOptions,
     found_version,
-    naming,
     version_there,
 )
 from picluster.backup.places import SPARE, parts_of
+from picluster.backup.requests import RehearseRestore
 from picluster.core.console.command import Command
 from picluster.core.model.serialization import Plain
 from picluster.core.texts.amounts import duration
@@ -56,13 +55,9 @@ def rehearse_there(inventory_path: Path | None, choice: VersionChoice, *, as_jso
     with cluster(inventory_path, [choice.service]) as data_nodes:
         choice = choice.resolve_app(data_nodes.inventory)
         name, version, listed = version_there(data_nodes, choice)
-        words = ["rehearse", choice.service, *naming(version, listed[name]), *place_option(also=choice.also)]
-        answers, failures = data_nodes.run(words, data_nodes.named([name]))
-    if name not in answers:
-        raise BackupError(f"{name}: {failures[name]}")
-    result = answers[name]
-    show_lines(json.dumps(result) if as_json else f"{'✓' if result['well'] else '✗'} {result['told']}")
-    return 0 if result["well"] else 1
+        report = data_nodes.ask_node(RehearseRestore(choice.service, version, listed[name], choice.also), name)
+    show_lines(json.dumps(report.as_json) if as_json else f"{'✓' if report.is_well else '✗'} {report.text}")
+    return 0 if report.is_well else 1
 
 
 # ── on a node ───────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -3,28 +3,26 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from picluster.backup.commands.chosen_places import place_option, places_here
+from picluster.backup.commands.chosen_places import places_here
 from picluster.backup.commands.chosen_version import describe_version
+from picluster.backup.requests import RepairReport, TakeRepairStep
 from picluster.backup.versions import Version
 from picluster.core.console.dialogue import confirm, show_lines, show_message
-from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.model.serialization import plain
 from picluster.errors import BackupError
 
 if TYPE_CHECKING:  # nodes have no SSH library
     from picluster.backup.commands.over_ssh import Cluster
 
 
-Answer = Mapping[str, Any]
-
-
 def repair(inventory_path: Path | None, only_step: str | None, *, here: bool, also: bool, yes: bool, as_json: bool) -> int:
     if only_step:
-        print(json.dumps(step_here(only_step, also=also)), flush=True)
+        print(json.dumps(plain(step_here(only_step, also=also))), flush=True)
         return 0
     if here:
         return _lead(lambda step: [step_here(step, also=also)], yes=yes, as_json=as_json)
@@ -34,13 +32,13 @@ def repair(inventory_path: Path | None, only_step: str | None, *, here: bool, al
         return _lead(partial(step_there, data_nodes, also=also), yes=yes, as_json=as_json)
 
 
-def _lead(take: Callable[[str], list[Answer]], *, yes: bool, as_json: bool) -> int:
+def _lead(take: Callable[[str], list[RepairReport]], *, yes: bool, as_json: bool) -> int:
     failures: dict[str, None] = {}
 
     def step(name: str) -> dict[str, Version]:
         answers = take(name)
-        failures.update(dict.fromkeys(failure for answer in answers for failure in answer["failures"]))
-        return {words["id"]: rebuilt(Version, words) for answer in answers for words in answer["lost"]}
+        failures.update(dict.fromkeys(failure for answer in answers for failure in answer.failures))
+        return {version.id: version for answer in answers for version in answer.lost}
 
     show_message("reading all of the repository")
     step("remove")
@@ -67,15 +65,14 @@ def _lead(take: Callable[[str], list[Answer]], *, yes: bool, as_json: bool) -> i
     return 0 if well else 1
 
 
-def step_there(data_nodes: Cluster, step: str, *, also: bool) -> list[Answer]:
+def step_there(data_nodes: Cluster, step: str, *, also: bool) -> list[RepairReport]:
     """One node reads a repository that all share. Raises BackupError."""
     backup = data_nodes.inventory.backup
     is_shared = backup is not None and not any(place.startswith("/") for place in backup.places)
-    words = ["backup", "--repair", f"--step={step}", *place_option(also=also)]
-    found: list[Answer] = []
+    found: list[RepairReport] = []
     failures: dict[str, str] = {}
     for node in data_nodes.nodes:
-        answers, failed = data_nodes.run(words, [node])
+        answers, failed = data_nodes.ask(TakeRepairStep(step, also), [node])
         found += answers.values()
         failures |= failed
         if found and is_shared and step in ("remove", "forget"):
@@ -83,10 +80,10 @@ def step_there(data_nodes: Cluster, step: str, *, also: bool) -> list[Answer]:
     told = [f"{node}: {failure}" for node, failure in failures.items()]
     if not found:
         raise BackupError("; ".join(told))
-    return [*found, {"failures": told, "lost": []}]
+    return [*found, RepairReport(tuple(told), ())]
 
 
-def step_here(step: str, *, also: bool) -> Answer:
+def step_here(step: str, *, also: bool) -> RepairReport:
     """A failure at one place is a result too."""
     failures: list[str] = []
     lost: list[Version] = []
@@ -102,4 +99,4 @@ def step_here(step: str, *, also: bool) -> Answer:
                 node.damage.forget([version for version in node.job.all_versions() if version.damaged])
         except BackupError as error:
             failures.append(str(error))
-    return {"failures": failures, "lost": plain(tuple(lost))}
+    return RepairReport(tuple(failures), tuple(lost))

@@ -17,24 +17,23 @@ Exit code 0: done; 1: the service does not run with the restored data; 2: it was
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from picluster.agent.clients.agents import bring_address
 from picluster.agent.requests import StartService
-from picluster.backup.commands.chosen_places import place_option
 from picluster.backup.commands.chosen_services import current, known_services
 from picluster.backup.commands.chosen_version import (
     VersionChoice,
     VersionOptions,
     describe_version,
     found_version,
-    naming,
     version_there,
 )
+from picluster.backup.requests import RestoreReport, RestoreVersion
 from picluster.backup.restoring import targets_of
 from picluster.core.console.command import Command
 from picluster.core.console.options import InvalidValueError, flag, option, repeated
@@ -44,7 +43,7 @@ from picluster.inventory.groups import group_of
 
 if TYPE_CHECKING:  # loaded where they are wanted
     from picluster.backup.commands.on_node import Here
-    from picluster.backup.commands.over_ssh import Answers, Cluster
+    from picluster.backup.commands.over_ssh import Cluster, Listings
     from picluster.backup.versions import Version
     from picluster.core.model.inventory import Inventory
     from picluster.core.model.services import Service
@@ -106,44 +105,38 @@ def restore_there(
         name, version, listed = version_there(
             data_nodes, choice, replaces=not destination.folder, anywhere=bool(destination.folder)
         )
-        words = [*place_option(also=choice.also), *([f"--from={choice.source}"] if choice.source else [])]
-        words += [f"--into={path}={volume}" for path, volume in destination.volumes.items()]
-        words += ["--any-version"] if destination.any_version and listed[name].get("knows_ids") else []
+        request = RestoreVersion(
+            service.name if service else choice.service,
+            version,
+            listed[name],
+            also=choice.also,
+            source=choice.source,
+            into=tuple(destination.volumes.items()),
+            folder=destination.folder,
+            any_version=destination.any_version,
+        )
         if service is None:
-            result = _result(
-                data_nodes, name, [choice.service, *naming(version, listed[name]), *words, f"--to={destination.folder}"]
-            )
+            report = data_nodes.ask_node(request, name)
         elif confirm(question(service, version, name, dict(destination.volumes)), yes=yes):
-            result = restore_on(data_nodes, service, name, version, listed, words)
+            report = restore_on(data_nodes, service, name, request, listed)
         else:
             show_message("nothing was done")
             return 0
-    show_lines(json.dumps(result) if as_json else str(result["told"]))
-    return 0 if result["well"] else 1
+    show_lines(json.dumps(report.as_json) if as_json else report.text)
+    return 0 if report.is_well else 1
 
 
-def restore_on(
-    data_nodes: Cluster, service: Service, node: str, version: Version, listed: Answers, words: Sequence[str]
-) -> Mapping[str, Any]:
-    """`listed` is what the nodes have listed, and `words` are further options. Raises PiclusterError."""
+def restore_on(data_nodes: Cluster, service: Service, node: str, request: RestoreVersion, listed: Listings) -> RestoreReport:
+    """Replace the service's data on this node. `listed` is what the nodes have listed. Raises PiclusterError."""
     from picluster.provision.commands.ssh_session import who  # noqa: PLC0415  SSH is loaded where it is wanted
-    from picluster.provision.nodes.edit_steps import edit_step, hold_request  # noqa: PLC0415  as above
+    from picluster.provision.nodes.edit_steps import AwaitRestores, run_edit_step  # noqa: PLC0415  as above
 
-    with held_by(data_nodes, service, node, listed) as more:
-        result = _result(data_nodes, node, [service.name, *naming(version, listed.get(node, {})), *words, *more])
-    if result.get("was_awaited") and service.run is Run.ONCE:
-        parts = group_of(data_nodes.inventory.services, service.name).services
-        edit_step(
-            data_nodes.pool, data_nodes.named(listed.keys() - {node}), who(), "await", lambda _node: hold_request((), parts)
-        )
-    return result
-
-
-def _result(data_nodes: Cluster, node: str, words: Sequence[str]) -> Mapping[str, Any]:
-    answers, failures = data_nodes.run(["restore", *words, "--yes"], data_nodes.named([node]))
-    if node not in answers:
-        raise BackupError(f"{node}: {failures[node]}")
-    return answers[node]
+    with held_by(data_nodes, service, node, listed) as was_stopped:
+        report = data_nodes.ask_node(replace(request, then_start=was_stopped), node)
+    if report.was_awaited and service.run is Run.ONCE:
+        release = AwaitRestores(who(), released=group_of(data_nodes.inventory.services, service.name).services)
+        run_edit_step(data_nodes.pool, data_nodes.named(listed.keys() - {node}), lambda _node: release)
+    return report
 
 
 def service_of(inventory: Inventory, name: str) -> Service:
@@ -156,14 +149,14 @@ def service_of(inventory: Inventory, name: str) -> Service:
 
 
 @contextmanager
-def held_by(data_nodes: Cluster, service: Service, node: str, listed: Answers) -> Iterator[list[str]]:
+def held_by(data_nodes: Cluster, service: Service, node: str, listed: Listings) -> Iterator[bool]:
     """The address of a service that cannot start goes from node to node, or stays on one without its data. So such a service
-    is stopped, and its address brought to this node. Gives the options by which the node starts it again."""
+    is stopped, and its address brought to this node. Yields whether the node has to start it again."""
     from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
     from picluster.services.control import change, view_of  # noqa: PLC0415  as above
 
-    if not service.address or not service.moving_volumes or "able" not in listed.get(node, {}):
-        yield []
+    if not service.address or not service.moving_volumes or node not in listed or not listed[node].knows_then_start:
+        yield False
         return
     agents = AgentsOverSsh(data_nodes.pool, data_nodes.inventory)
     agents.leave_out(other.name for other in data_nodes.nodes if other.name not in listed)
@@ -178,7 +171,7 @@ def held_by(data_nodes: Cluster, service: Service, node: str, listed: Answers) -
         if starts:
             agents.ask(None, StartService(service.name))
         raise
-    yield ["--then-start"] if starts else []
+    yield starts
 
 
 def question(service: Service, version: Version, node: str, into: Mapping[str, str]) -> str:

@@ -18,7 +18,7 @@ class ActiveOptions(AgentOptions):
 
 
 def run(options: ActiveOptions) -> int:
-    ask_node_agent(options.inventory, options.run_dir, options.node, {**Activate()})
+    ask_node_agent(options.inventory, options.run_dir, options.node, Activate())
     print("active")
     return 0
 

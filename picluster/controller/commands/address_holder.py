@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -28,7 +28,9 @@ def find_address(path: Path, inventory: Inventory, name: str) -> str:
 
 
 @contextmanager
-def connect_to_holder(path: Path, inventory: Inventory, name: str) -> Iterator[Callable[..., dict[str, Any]]]:
+def connect_to_holder(
+    path: Path, inventory: Inventory, name: str
+) -> Iterator[Callable[[Mapping[str, str]], dict[str, Any]]]:
     """Yield a function that sends a request to the holder of this address. Raises PiclusterError if it has none."""
     with open_session(path, inventory, watcher_for(inventory.nodes)) as session:
         cluster = Cluster(session.pool, inventory)

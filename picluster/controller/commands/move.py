@@ -12,7 +12,7 @@ Exit code 0: the services answer on that node.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -59,7 +59,7 @@ def run(options: MoveOptions) -> int:
         move(
             options.address,
             options.to,
-            lambda **request: ask_local_agent(options.run_dir, request),
+            lambda request: ask_local_agent(options.run_dir, request),
             force=options.force,
             no_wait=options.no_wait,
         )
@@ -74,11 +74,11 @@ def run(options: MoveOptions) -> int:
     return 0
 
 
-def move(address: str, to: str, ask: Callable[..., dict[str, Any]], *, force: bool, no_wait: bool) -> None:
+def move(address: str, to: str, ask: Callable[[Mapping[str, str]], dict[str, Any]], *, force: bool, no_wait: bool) -> None:
     """`ask` sends a request to the holder's agent. Raises PiclusterError."""
     from picluster.agent.clients.agents import Agents, held_by  # noqa: PLC0415  the help does not need it
 
-    agents = Agents(lambda _node, request: ask(**request))
+    agents = Agents(lambda _node, request: ask(request))
     is_there = False
     try:
         agents.ask(None, Move(address, to, force))

@@ -6,7 +6,7 @@ the next boot ends the standby.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from picluster.agent.commands.agent_commands import AgentOptions, ask_node_agent
@@ -25,9 +25,7 @@ class StandbyOptions(AgentOptions):
 
 def run(options: StandbyOptions) -> int:
     if options.node is None:
-        stand_by(
-            lambda **request: ask_node_agent(options.inventory, options.run_dir, None, request), wait=not options.no_wait
-        )
+        stand_by(lambda request: ask_node_agent(options.inventory, options.run_dir, None, request), wait=not options.no_wait)
     else:
         from picluster.agent.commands.remote_agent import connect_to_agent  # noqa: PLC0415  SSH is loaded only if needed
 
@@ -37,15 +35,15 @@ def run(options: StandbyOptions) -> int:
     return 0
 
 
-def stand_by(ask: Callable[..., dict[str, Any]], *, wait: bool) -> None:
+def stand_by(ask: Callable[[Mapping[str, str]], dict[str, Any]], *, wait: bool) -> None:
     """`ask` sends a request to the node's agent. Raises PiclusterError."""
     from picluster.agent.clients.agents import Agents  # noqa: PLC0415  the help does not need it
 
     if not wait:
-        ask(**Standby())
+        ask(Standby())
         return
     with progress_line() as show:
-        Agents(lambda _node, request: ask(**request)).stand_by(None, show)
+        Agents(lambda _node, request: ask(request)).stand_by(None, show)
 
 
 COMMAND = Command(StandbyOptions, run)

@@ -17,8 +17,11 @@ from picluster.errors import AccessError
 from picluster.provision.commands.chosen_nodes import target, trust_of
 from picluster.provision.commands.console import Quiet
 from picluster.provision.lock import locked
+from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import Interrupted, NodePool, Outcome
+from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.nodes.requests import CommandRequest
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.user_config import Configuration
@@ -56,7 +59,16 @@ class Session:
 
     def ask_for_password(self, nodes: Iterable[Node]) -> None:
         """Let sudo ask now, before anything happens. A node that fails is left to the work that follows."""
-        self.pool.each(nodes, lambda _, shell: shell.run("true", lambda _line: None, root=True), SUDO_S, quietly=True)
+        send_quietly(self.pool, nodes, TrySudo(), SUDO_S)
+
+
+class TrySudo(CommandRequest[None]):
+    """Do nothing as root, so that sudo asks for its password."""
+
+    rights = Rights.ROOT
+
+    def command(self) -> str:
+        return "true"
 
 
 @contextmanager

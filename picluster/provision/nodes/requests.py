@@ -55,9 +55,15 @@ class Reply:
         return f"exit code {self.code}" if self.code else NO_RESULT
 
     def check(self) -> None:
-        """Raise ProvisionError unless the program has succeeded."""
+        """Raise ProvisionError unless the program has succeeded. Some, such as tar, give the reason before the last line."""
         if self.code:
+            raise ProvisionError("; ".join(self.lines[-3:]) or self.problem)
+
+    def require_result(self) -> dict[str, Any]:
+        """Return the result whatever the exit code is, or raise ProvisionError if there is none."""
+        if self.result is None:
             raise ProvisionError(self.problem)
+        return self.result
 
     def read(self, kind: type[Value]) -> Value:
         """Return the result as a value of this kind, or raise ProvisionError."""

@@ -6,25 +6,25 @@
 from __future__ import annotations
 
 import math
-import shlex
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Move
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.dialogue import show_lines, show_message
-from picluster.core.model.containers import VOLUME_CLIENT, Volume
+from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.groups import group_of
 from picluster.provision.commands.ssh_session import Session, who
-from picluster.provision.nodes.calls import ask
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
-from picluster.services import incoming_data
 from picluster.services.commands.start_stop import change_all, finish_all
 from picluster.services.control import view_of
+from picluster.services.incoming_data import CloseVolume, DiscardIncoming, OpenVolume, RemoveIfEmpty, SwapIn
 
 
 def swap_data(
@@ -42,23 +42,21 @@ def swap_data(
     what was staged stays after a failure. Returns the exit code. Raises PiclusterError."""
     inventory, cluster = session.inventory, Cluster(session.pool, session.inventory)
     user = next(service for service in inventory.services if volume in service.volumes)
-    name, words = user.app_name, shlex.join([volume.name, user.name])
+    name = user.app_name
     aside = f".replaced-{'all-' * (list(folders) == [''])}{time.strftime('%Y-%m-%d-%H%M%S')}"
-    place = {"do": "kept", "who": who(), "path": volume.path, "is_copied": volume.is_copied}
 
     def task(_node: Node, shell: Shell) -> None:
-        must(shell, f"{VOLUME_CLIENT} open {words}") if volume.is_copied else None
-        try:
-            stage(shell)
-            ask(shell, {**place, "step": "swap", "folders": list(folders), "aside": aside, "writer": writer})
-            if is_first and aside in must(shell, incoming_data.without_empty(volume.path, aside)):
-                show_message(f"! {name} had data on the Pis already, which is set aside: picluster services kept {name}")
-        except PiclusterError as error:
-            if not is_first:
-                shell.run(incoming_data.discarding(volume.path, is_copied=volume.is_copied), lambda _line: None, root=True)
-            raise ProvisionError(str(error)) from error
-        finally:
-            must(shell, f"{VOLUME_CLIENT} close {words}") if volume.is_copied else None
+        with open_volume(shell, volume, user.name):
+            try:
+                stage(shell)
+                send(shell, SwapIn(who(), volume.path, volume.is_copied, folders, aside, writer))
+                if is_first and not send(shell, RemoveIfEmpty(volume, aside)):
+                    show_message(f"! {name} had data on the Pis already, which is set aside: picluster services kept {name}")
+            except PiclusterError as error:
+                if not is_first:
+                    with suppress(ProvisionError):  # the first error matters, and the next attempt discards it too
+                        send(shell, DiscardIncoming(volume))
+                raise ProvisionError(str(error)) from error
 
     session.ask_for_password(one for one in inventory.nodes if one.name in volume.nodes)
     snapshot = cluster.snapshot()
@@ -88,13 +86,17 @@ def swap_data(
     return finish_all(views, "start")
 
 
-def must(shell: Shell, command: str, pieces: Iterable[bytes] | None = None) -> list[str]:
-    """The lines of a command that runs as root. Raises ProvisionError if it fails."""
-    lines: list[str] = []
-    code = shell.run(command, lines.append, root=True) if pieces is None else shell.feed(command, pieces, lines.append)
-    if code:
-        raise ProvisionError("; ".join(lines[-3:]) or f"a command there ended with {code}")
-    return lines
+@contextmanager
+def open_volume(shell: Shell, volume: Volume, service: str) -> Iterator[None]:
+    """Keep a stopped service's volume mounted within the block. One without copies is a plain folder."""
+    if not volume.is_copied:
+        yield
+        return
+    send(shell, OpenVolume(volume, service))
+    try:
+        yield
+    finally:
+        send(shell, CloseVolume(volume, service))
 
 
 def holder_with(cluster: Cluster, volume: Volume, address: str, wanted: str = "") -> str:

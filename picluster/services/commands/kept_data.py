@@ -2,39 +2,36 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
-import math
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import DryRunOption, JsonOption, YesOption, flag, option
-from picluster.core.model.containers import Volume, is_within
-from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.containers import is_within
+from picluster.core.model.inventory import Node
 from picluster.core.model.readable_sizes import size
-from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.model.serialization import plain
 from picluster.core.texts.amounts import duration
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, alone, open_session, who
 from picluster.provision.facts import Question
-from picluster.provision.nodes.calls import Call, ask, ask_for, call
+from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.node_client import ask_facts
-from picluster.provision.nodes.shell import Answer, Shell
+from picluster.provision.nodes.shell import Shell
 from picluster.provision.versions import Version, stamp_name
 from picluster.services.commands.data_swap import swap_data
 from picluster.services.commands.service_options import OptionalServiceWord
 from picluster.services.commands.start_stop import known
 from picluster.volumes.install.volume_space import COPIES
+from picluster.volumes.kept_requests import DeleteKeptData, ListKeptData, ListReplacedByRestores, Piece, StageKeptData
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
 
 ANSWER_S = 600.0
-LIST_BACKUPS = Call(("backup", "--list", "--here", "--json"), only_reads=True)
 KINDS = {
     "before-update": "from before an update",
     "failed-update": "what a failed update wrote",
@@ -47,23 +44,6 @@ KINDS = {
     "before-restore": "from before a restore",
 }
 OF_LATER_VERSIONS = ("failed-update", "rolled-back")
-
-
-@dataclass(frozen=True, slots=True)
-class Piece:
-    """As `picluster.provision.remote.edits.kept` lists it."""
-
-    id: str
-    node: str
-    volume: str
-    kind: str
-    place: str
-    time_s: float
-    bytes: int | None
-    """None: it could not be measured in time."""
-    folders: tuple[str, ...]
-    """Those of the volume that it has; an empty one is all of it."""
-    writer: str
 
 
 class KeptOptions(OptionalServiceWord, YesOption, DryRunOption, JsonOption):
@@ -124,61 +104,27 @@ def _describe_piece(piece: Piece, now_s: float) -> str:
 
 
 def _listed(session: Session) -> tuple[list[Piece], list[str]]:
-    """The newest first; and what was not seen."""
-
-    def task(node: Node, shell: Shell) -> Answer:
-        return ask_for(shell, {**_request(session.inventory, node.name), "step": "list"})
-
-    pieces, unseen, outcomes = [], [], session.pool.each(session.inventory.nodes, task, ANSWER_S, quietly=True)
-    listing = [node for node, outcome in outcomes.items() if outcome.ok]
-    for node, outcome in outcomes.items():
-        answer = outcome.value or {"pieces": [], "unseen": []}
-        unseen += [f"{node} may have more: {outcome.failure}"] if not outcome.ok else []
-        unseen += [f"the disk {serial} of {node} is not connected" for serial in answer["unseen"]]
-        for words in answer["pieces"]:
-            key = hashlib.sha256(f"{node} {words['place']}".encode(errors="replace")).hexdigest()[:8]
-            pieces.append(rebuilt(Piece, {**words, "id": key, "node": node}))
-    nodes = [
-        node
-        for node in session.inventory.nodes
-        if node.name in listing and _request(session.inventory, node.name)["volumes"]
-    ]
-    backups = session.pool.each(nodes if session.inventory.backup else [], _before_restores, ANSWER_S, quietly=True)
+    """Return the pieces, the newest first, and a sentence for each place that was not seen."""
+    inventory = session.inventory
+    pieces: list[Piece] = []
+    unseen = []
+    outcomes = session.pool.each(
+        inventory.nodes, lambda node, shell: send(shell, ListKeptData(who(), inventory, node.name)), ANSWER_S, quietly=True
+    )
+    for name, outcome in outcomes.items():
+        if outcome.value is None:
+            unseen.append(f"{name} may have more: {outcome.failure}")
+        else:
+            pieces += outcome.value.pieces
+            unseen += [f"the disk {serial} of {name} is not connected" for serial in outcome.value.absent_disks]
+    homes = {name for service in inventory.services for volume in service.volumes for name in volume.nodes}
+    nodes = [node for node in inventory.nodes if inventory.backup and node.name in homes and outcomes[node.name].ok]
+    backups = session.pool.each(
+        nodes, lambda node, shell: send(shell, ListReplacedByRestores(node.name)), ANSWER_S, quietly=True
+    )
     pieces += {piece.id: piece for outcome in backups.values() for piece in outcome.value or ()}.values()
     unseen += [f"{node} cannot list the backups: {outcome.failure}" for node, outcome in backups.items() if not outcome.ok]
     return sorted(pieces, key=lambda piece: -piece.time_s), unseen
-
-
-def _before_restores(node: Node, shell: Shell) -> list[Piece]:
-    """A restore keeps what it replaces as a backup."""
-    if (reply := call(shell, LIST_BACKUPS)).code or reply.result is None:
-        raise ProvisionError(reply.problem)
-    versions = (one for one in reply.result["versions"] if one["before_restore"])
-    sizes = ((one, sum(content["bytes"] for content in one.get("contents", ())) or None) for one in versions)
-    return [
-        Piece(one["id"][:8], node.name, one["service"], "before-restore", "the backups", one["time_s"], size, (), "")
-        for one, size in sizes
-    ]
-
-
-def _request(inventory: Inventory, node: str) -> dict[str, object]:
-    volumes = {volume: None for service in inventory.services for volume in service.volumes if node in volume.nodes}
-    sources = {mount.source for service in inventory.services if service.container for mount in service.container.mounts}
-
-    def folders(volume: Volume) -> list[str]:
-        inside = {source for source in sources if is_within(source, volume.path) and source != volume.path}
-        return sorted(one.removeprefix(volume.path) for one in inside if not any(is_within(one, x) for x in inside - {one}))
-
-    told = [{"name": one.name, "path": one.path, "is_copied": one.is_copied, "folders": folders(one)} for one in volumes]
-    names = [volume.name for service in inventory.services for volume in service.volumes]
-    return {
-        "do": "kept",
-        "who": who(),
-        "node": node,
-        "names": names,
-        "volumes": told,
-        "disks": sorted({one.disk_on(node) for one in volumes} - {""}),
-    }
 
 
 def _delete(session: Session, piece: Piece, is_agreed: Callable[[str], bool]) -> int:
@@ -188,10 +134,8 @@ def _delete(session: Session, piece: Piece, is_agreed: Callable[[str], bool]) ->
     )
     if not is_agreed(question):
         return 0
-    request = {**_request(session.inventory, piece.node), "step": "delete", "place": piece.place}
-    outcome = session.pool.each(_node(session, piece), lambda _node, shell: ask(shell, request), math.inf, quietly=True)[
-        piece.node
-    ]
+    request = DeleteKeptData(who(), session.inventory, piece.node, piece.place)
+    outcome = send_quietly(session.pool, _node(session, piece), request)[piece.node]
     if not outcome.ok:
         raise ProvisionError(f"{piece.node}: {outcome.failure}")
     show_lines(f"✓ {piece.place} on {piece.node} is deleted")
@@ -225,11 +169,9 @@ def _restore(
     question = f"Replace {what} on {piece.node} by {about}? {name} stops meanwhile; its present data is kept."
     if not is_agreed(question):
         return 0
-    request = {**_request(session.inventory, piece.node), "step": "stage", "place": piece.place}
-    request |= {"path": volume.path, "is_copied": volume.is_copied}
 
     def stage(shell: Shell) -> None:
-        ask(shell, request)
+        send(shell, StageKeptData(who(), session.inventory, piece.node, piece.place, volume))
 
     return swap_data(session, volume, piece.folders, stage, piece.node, installed.mark if installed.digest else "")
 

@@ -3,29 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from functools import partial
 from pathlib import Path
-from typing import Any
 
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.containers import Volume, is_within
-from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
-from picluster.core.model.serialization import rebuilt
 from picluster.core.units import MEGABYTE
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory import load
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import alone, open_session, who
-from picluster.provision.nodes.calls import NO_RESULT, ask
+from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool
-from picluster.provision.nodes.shell import Answer, Shell
+from picluster.volumes.kept_requests import DeleteVolume, GetVolumeTraces, MeasureOnDisk, VolumeTraces
 
 ANSWER_S = 600.0
 
-Holdings = Mapping[str, Answer]
-"""By node, the answer of `picluster.provision.remote.edits.holdings`."""
+Holdings = Mapping[str, VolumeTraces]
+"""The keys are the names of nodes."""
 
 
 def delete_data(inventory_path: Path | None, name: str | None, *, dry_run: bool, yes: bool) -> int:
@@ -53,8 +50,10 @@ def delete_data(inventory_path: Path | None, name: str | None, *, dry_run: bool,
             show_message("nothing was done")
             return 0
         for node in inventory.nodes:  # one voter at a time, since its replicator restarts
-            request = {**_request(volume, node), "folder": folder if node.name in volume.nodes else ""}
-            outcome = session.pool.each([node], partial(_ask, request), ANSWER_S, quietly=True)[node.name]
+            request = DeleteVolume(
+                who(), volume.name, volume.disk_on(node.name), folder if node.name in volume.nodes else ""
+            )
+            outcome = send_quietly(session.pool, [node], request, ANSWER_S)[node.name]
             if not outcome.ok:
                 raise PiclusterError(f"{node.name}: {outcome.failure}\nThe deletion is not complete. Run this again")
     show_lines(f"✓ the data of {name} is deleted")
@@ -65,21 +64,20 @@ def left_volumes(inventory: Inventory, holdings: Holdings) -> dict[str, Volume]:
     """After an interrupted deletion, or a removal by an earlier release, only files or records tell of a volume."""
     left: dict[str, Volume] = {}
     for has in holdings.values():
-        recorded = (name for name, record in has["records"].items() if isinstance(record, list))
-        for name in (*recorded, *(file.partition(".")[0] for file in has["files"])):
+        for name in (*has.recorded, *(file.partition(".")[0] for file in has.files_mb)):
             left.setdefault(name, Volume(name, f"/srv/{name}", (), copy_s=1))
-        left |= {name: rebuilt(Volume, words) for name, words in has["left"].items()}
+        left |= has.left
     return {name: volume for name, volume in sorted(left.items()) if name not in _volumes(inventory)}
 
 
 def places(volume: Volume, holdings: Holdings) -> Iterator[str]:
     """Its sizes on the cards."""
     for node, has in holdings.items():
-        for file, size_mb in has["files"].items():
+        for file, size_mb in has.files_mb.items():
             if file.partition(".")[0] == volume.name:
                 yield f"{size(size_mb * MEGABYTE)} on {node}"
-        if not volume.is_copied and node in volume.nodes and volume.path in has["filled"]:
-            yield f"{size(has['filled'][volume.path])} in {volume.path} on {node}"
+        if not volume.is_copied and node in volume.nodes and volume.path in has.filled_bytes:
+            yield f"{size(has.filled_bytes[volume.path])} in {volume.path} on {node}"
 
 
 def own_folder(volume: Volume, inventory: Inventory) -> str:
@@ -94,10 +92,10 @@ def _on_disks(pool: NodePool, inventory: Inventory, volume: Volume, *, must: boo
     """Its sizes there. With `must`, raises PiclusterError if a disk is missing: its copy would bring the volume back."""
     found = []
     for node in (node for node in inventory.nodes if volume.disk_on(node.name)):
-        request = {**_request(volume, node), "only_measure": True}
-        outcome = pool.each([node], partial(_ask, request), ANSWER_S, quietly=True)[node.name]
-        if outcome.value:
-            found.append(f"{size(outcome.value['bytes'])} on the disk {volume.disk_on(node.name)} of {node.name}")
+        request = MeasureOnDisk(volume.name, volume.disk_on(node.name))
+        outcome = send_quietly(pool, [node], request, ANSWER_S)[node.name]
+        if outcome.value is not None:
+            found.append(f"{size(outcome.value)} on the disk {volume.disk_on(node.name)} of {node.name}")
         elif must:
             raise PiclusterError(f"nothing was deleted, since all copies have to go. {node.name}: {outcome.failure}")
         else:
@@ -105,19 +103,15 @@ def _on_disks(pool: NodePool, inventory: Inventory, volume: Volume, *, must: boo
     return found
 
 
-def _request(volume: Volume, node: Node) -> dict[str, object]:
-    return {"do": "delete_volume", "who": who(), "name": volume.name, "disk": volume.disk_on(node.name)}
-
-
 def _refuse_unless_left(name: str, holdings: Holdings, left: Mapping[str, Volume]) -> None:
     for node, has in holdings.items():
-        if has["inventory"] and name in _volumes(load(has["inventory"], "cluster.toml")):
+        if has.inventory and name in _volumes(load(has.inventory, "cluster.toml")):
             raise PiclusterError(f"{node} still uses {name}. Run picluster up first")
         if (
             name in left
             and not left[name].is_copied
-            and left[name].path in has["mounts"]
-            and left[name].path in has["filled"]
+            and left[name].path in has.mounts
+            and left[name].path in has.filled_bytes
         ):
             raise PiclusterError(
                 f"{node} mounts a disk at {left[name].path}, so delete its files yourself. Then run this again"
@@ -128,14 +122,10 @@ def _refuse_unless_left(name: str, holdings: Holdings, left: Mapping[str, Volume
 
 def _holdings(pool: NodePool, inventory: Inventory, paths: list[str]) -> Holdings:
     """Raises PiclusterError unless all nodes answer: one that kept its copy would bring it back."""
-    outcomes = pool.each(inventory.nodes, partial(_ask, {"do": "holdings", "paths": paths}), ANSWER_S, quietly=True)
-    if silent := [f"{node}: {outcome.failure or NO_RESULT}" for node, outcome in outcomes.items() if not outcome.value]:
+    outcomes = send_quietly(pool, inventory.nodes, GetVolumeTraces(paths), ANSWER_S)
+    if silent := [f"{node}: {outcome.failure}" for node, outcome in outcomes.items() if not outcome.value]:
         raise ProvisionError(f"all nodes have to answer, so nothing was done. {'; '.join(silent)}")
     return {node: outcome.value for node, outcome in outcomes.items() if outcome.value}
-
-
-def _ask(request: Mapping[str, Any], _node: Node, shell: Shell) -> Answer:
-    return [{}, *ask(shell, request)][-1]
 
 
 def _volumes(inventory: Inventory) -> set[str]:

@@ -13,15 +13,14 @@ from picluster.core.conditions.rehearsals import Proof
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.options import JsonOption
-from picluster.core.model.inventory import Node
 from picluster.core.model.services import Outcome, Rehearsal
 from picluster.core.texts.services import takeover_json
 from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import watcher_for
 from picluster.provision.commands.ssh_session import Session, open_session
-from picluster.provision.nodes.calls import Call, call
-from picluster.provision.nodes.shell import Shell
+from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.requests import Reply, SoftwareRequest
 from picluster.services.commands.service_options import OptionalServiceWord
 from picluster.services.commands.start_stop import known
 from picluster.services.rehearsals.records import RECORDS, Records
@@ -48,15 +47,25 @@ def run(options: RehearseOptions) -> int:
         return rehearse_on(Cluster(session.pool, inventory), names, partial(fetch_lines, session), as_json=options.json)
 
 
+class GetRehearsalLines(SoftwareRequest[Sequence[str]]):
+    """Get what an app has printed last in its rehearsal, from the node's file of records."""
+
+    program = ("cat",)
+    app: str
+
+    def arguments(self) -> tuple[str, ...]:
+        return (RECORDS,)
+
+    def read(self, reply: Reply) -> Sequence[str]:
+        record = reply.read(Records).of(self.app)
+        return record.rehearsal.lines if record else ()
+
+
 def fetch_lines(session: Session, failure: Rehearsal) -> Sequence[str]:
     """Read the app's last lines over SSH, from the record of the node on which its rehearsal has failed."""
 
-    def read_lines(_node: Node, shell: Shell) -> Sequence[str]:
-        record = call(shell, Call((RECORDS,), program=("cat",))).read(Records).of(failure.subject)
-        return record.rehearsal.lines if record else ()
-
     nodes = [node for node in session.inventory.nodes if node.name == failure.node]
-    outcome = session.pool.each(nodes, read_lines, READ_S, quietly=True).get(failure.node)
+    outcome = send_quietly(session.pool, nodes, GetRehearsalLines(failure.subject), READ_S).get(failure.node)
     if outcome is None or outcome.value is None:
         cause = outcome.failure if outcome else "the inventory has no such node"
         show_message(f"! the last lines of {failure.subject} cannot be read on {failure.node}: {cause}")

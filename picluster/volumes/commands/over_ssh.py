@@ -11,27 +11,30 @@ from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import chosen, open_inventory
 from picluster.provision.commands.console import Prefixed, Quiet
 from picluster.provision.commands.ssh_session import open_session
-from picluster.provision.nodes.calls import Call, call_each, results_of
+from picluster.provision.nodes.calls import send_each
 from picluster.provision.nodes.run_command import worst
+from picluster.volumes.node_requests import RelayVolumesCommand
 
 
 def run_on_nodes(inventory_path: Path | None, node: str | None, action: str, volume_name: str, *, as_json: bool) -> int:
     """Without an action, the nodes list their volumes. With `as_json` it prints the answer of each node, by its name."""
     path, inventory = open_inventory(inventory_path)
-    words = ["volumes", *filter(None, (action, volume_name))]
     if action and not node:
-        raise PiclusterError(f"whose copy? Name its node: picluster {shlex.join(words)} --node NODE")
+        raise PiclusterError(f"whose copy? Name its node: picluster volumes {action} {shlex.quote(volume_name)} --node NODE")
     copied = [volume for service in inventory.services for volume in service.volumes if volume.is_copied]
     names = [node] if node else [name for volume in copied for name in volume.nodes]
     if not names:
         print("{}" if as_json else "no copied volumes")
         return 0
-    nodes, words = chosen(inventory, names), [*words, "--json"] if as_json else words
+    nodes = chosen(inventory, names)
     with open_session(path, inventory, Quiet(nodes) if as_json else Prefixed(nodes)) as opened_session:
-        outcomes = call_each(opened_session.pool, nodes, Call(tuple(words), only_reads=not action))
+        outcomes = send_each(opened_session.pool, nodes, RelayVolumesCommand(action, volume_name, as_json))
     if as_json:
-        results, problems = results_of(outcomes)
-        for name, problem in problems.items():
-            show_message(f"{name}: {problem}")
+        results = {}
+        for name, outcome in outcomes.items():
+            if outcome.value and outcome.value.result is not None:
+                results[name] = outcome.value.result
+            else:
+                show_message(f"{name}: {outcome.value.problem if outcome.value else outcome.failure}")
         print(json.dumps(results, indent=2))
     return worst(outcome.value.code if outcome.value else None for outcome in outcomes.values())

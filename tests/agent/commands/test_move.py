@@ -7,8 +7,8 @@ from picluster.errors import PiclusterError
 
 
 def typed(agent, to, *, no_wait=False):
-    def ask(**request):
-        if not (answer := agent.asked(request))["ok"]:
+    def ask(request):
+        if not (answer := agent.asked(dict(request)))["ok"]:
             raise PiclusterError(answer["error"])
         return answer
 

@@ -11,6 +11,7 @@ from picluster.provision.remote.delete_volume import delete
 from picluster.provision.remote.edits.holdings import LEFT, PLACE, RECORDS, look
 from picluster.provision.remote.node import Node
 from picluster.services.commands.left_data import left_volumes, own_folder, places
+from picluster.volumes.kept_requests import GetVolumeTraces
 from tests.apps.compose.folder import HOME
 
 STAYS = """
@@ -26,6 +27,10 @@ keep = "10 s"
 """
 
 
+def traces_on(node, paths):
+    return GetVolumeTraces(paths).read([look(node, paths)])
+
+
 @pytest.mark.needs("root", "unshare")  # util-linux, which has losetup
 def test_only_the_named_volume_is_deleted_and_forgotten(tmp_path):
     node, inventory = Node(str(tmp_path)), load(HOME + STAYS, "home.toml")
@@ -35,20 +40,20 @@ def test_only_the_named_volume_is_deleted_and_forgotten(tmp_path):
     node.at(RECORDS).write_text(json.dumps({name: [1, 2, "pi1", ["pi1"]] for name in ("news", "news-2")}))
     for name in ("news", "news-2"):
         node.at(f"{PLACE}/{name}.btrfs").write_bytes(bytes(2_000_000))
-    holdings = {"pi1": look(node, [])}
+    holdings = {"pi1": traces_on(node, [])}
     [left] = left_volumes(inventory, holdings).values()
     assert (left.name, [*places(left, holdings)]) == ("news", ["2.0 MB on pi1"])
     for _ in range(2):
         delete(node, "news")
-    has = look(node, [])
-    assert (left_volumes(inventory, {"pi1": has}), [*has["files"]], [*has["records"]]) == ({}, ["news-2.btrfs"], ["news-2"])
+    has = traces_on(node, [])
+    assert (left_volumes(inventory, {"pi1": has}), [*has.files_mb], [*has.recorded]) == ({}, ["news-2.btrfs"], ["news-2"])
 
 
 def test_a_plain_folder_is_deleted_only_if_picluster_chose_it_and_nothing_else_uses_it(tmp_path):
     node, inventory = Node(str(tmp_path)), load(HOME + STAYS, "home.toml")
     left = Volume("news", "/srv/news", ("pi1",))
     node.at("/srv/news/old").mkdir(parents=True)
-    [told] = places(left, {"pi1": look(node, [left.path])})
+    [told] = places(left, {"pi1": traces_on(node, [left.path])})
     assert told.endswith(" in /srv/news on pi1")
     delete(node, "news", folder=own_folder(left, inventory))
     assert list(node.at("/srv").iterdir()) == []

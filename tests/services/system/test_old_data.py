@@ -6,13 +6,22 @@ import subprocess
 import pytest
 
 from picluster.apps.moves.system.old_data import OldMachine
+from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError, UseUnknownError
 from picluster.provision.remote.edits.kept import swap_in
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
-from picluster.services import incoming_data
+from picluster.services.incoming_data import DiscardIncoming, StageArchive
 
 pytestmark = pytest.mark.needs("root", "unshare")
+
+
+def copied_volume(path):
+    return Volume("data", str(path), ("pi1",), copy_s=10)
+
+
+def unpack_command(path, number):
+    return StageArchive(copied_volume(path), number, ()).command()
 
 
 def on_node(volume, script, content=b""):
@@ -48,7 +57,7 @@ def volume(tmp_path):
 def test_folders_arrive_with_their_owners_and_what_they_replace_is_kept(old, volume):
     found, missing = old.find(["./my data", "./none/at all"], ["app"])
     assert (found.size_bytes >= 50_000, missing) == (True, None)
-    assert on_node(volume, incoming_data.unpacking(str(volume), 0), b"".join(old.archive(found.path))) == 0
+    assert on_node(volume, unpack_command(volume, 0), b"".join(old.archive(found.path))) == 0
     swap(volume, "a/my data")
     folder, file = (volume / "a/my data").stat(), (volume / "a/my data/rows").stat()
     assert (folder.st_uid, folder.st_mode & 0o777, file.st_gid, file.st_size) == (999, 0o700, 998, 50_000)
@@ -61,7 +70,7 @@ def test_a_single_file_arrives_and_so_do_links_in_a_folder(old, volume, tmp_path
     (tmp_path / "old app/my data/link").symlink_to("./rows")
     for source, target in (("./my data", "b"), ("./my data/rows", "a/my data/first")):
         [found] = old.find([source], ["app"])
-        assert on_node(volume, incoming_data.unpacking(str(volume), 0), b"".join(old.archive(found.path))) == 0
+        assert on_node(volume, unpack_command(volume, 0), b"".join(old.archive(found.path))) == 0
         swap(volume, target)
     assert ((volume / "b/same").stat().st_nlink, os.readlink(volume / "b/link")) == (2, "./rows")  # noqa: PTH115
     assert (volume / "a/my data/first").read_bytes() == (volume / "b/rows").read_bytes()
@@ -70,12 +79,12 @@ def test_a_single_file_arrives_and_so_do_links_in_a_folder(old, volume, tmp_path
 
 def test_a_cut_archive_a_closed_volume_and_a_link_change_nothing(old, volume, tmp_path):
     whole = b"".join(old.archive("./my data"))
-    assert on_node(volume, incoming_data.unpacking(str(volume), 0), whole[:20_000]) != 0
-    assert subprocess.run(["sh", "-c", incoming_data.unpacking(str(volume), 1)], input=whole, check=False).returncode != 0
+    assert on_node(volume, unpack_command(volume, 0), whole[:20_000]) != 0
+    assert subprocess.run(["sh", "-c", unpack_command(volume, 1)], input=whole, check=False).returncode != 0
     (volume / "link").symlink_to(tmp_path / "old app")
     with pytest.raises(Failure, match="is a link"):
         swap(volume, "link/my data")
-    assert on_node(volume, incoming_data.discarding(str(volume))) == 0
+    assert on_node(volume, DiscardIncoming(copied_volume(volume)).command()) == 0
     assert sorted(path.name for path in volume.iterdir()) == ["a", "link"]
     assert (tmp_path / "old app/my data/rows").exists()
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import math
 import posixpath
-import shlex
 import tarfile
 import time
 from collections.abc import Sequence
@@ -18,11 +17,11 @@ from picluster.apps.moves.commands.hosts import host_and_rest, logged_in
 from picluster.apps.moves.commands.move_in import FORGET, old_project
 from picluster.apps.moves.commands.transfer import Transfer
 from picluster.apps.moves.folders import paired_folders, parts_with_data, unfit_data
+from picluster.apps.moves.requests import GetArchitecture
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import Completion, DryRunOption, YesOption, option, word
-from picluster.core.model.containers import VOLUME_CLIENT
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, apps_of, services_named
@@ -31,9 +30,10 @@ from picluster.inventory.value_reader import suggestion
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import Session, alone, open_session
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.container_images import container_images
-from picluster.services.commands.data_swap import holder_with, must
+from picluster.services.commands.data_swap import holder_with, open_volume
 from picluster.services.commands.start_stop import change_all
 from picluster.services.control import view_of
 from picluster.services.order_storage import await_storage
@@ -146,18 +146,15 @@ class _Export:
         if volume is None:
             return
         user = next(iter(parts_with_data(inventory, self._app).values()))
-        holder, words = holder_with(cluster, volume, str(user.address)), shlex.join([volume.name, user.name])
+        holder = holder_with(cluster, volume, str(user.address))
 
         def task(_node: Node, shell: Shell) -> None:
-            made_on = must(shell, "dpkg --print-architecture")[-1]
+            made_on = send(shell, GetArchitecture())
             for one in project.containers:
                 if unfit_data(one.image, made_on, self._host.image(one.image_id)["Architecture"]):
                     raise PiclusterError(f"the files of {one.part} do not open on that processor. Bring them by a dump")
-            must(shell, f"{VOLUME_CLIENT} open {words}")
-            try:
+            with open_volume(shell, volume, user.name):
                 Transfer(self._host, shell, volume, pairs).give_back(self._suffix)
-            finally:
-                must(shell, f"{VOLUME_CLIENT} close {words}")
 
         nodes = [node for node in inventory.nodes if node.name == holder]
         self._session.ask_for_password(nodes)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import shlex
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
@@ -11,21 +10,18 @@ from contextlib import closing
 from picluster.apps.moves import listings
 from picluster.apps.moves.folders import FolderPair
 from picluster.apps.moves.listings import Listing, as_input, first_difference, read_listing, to_delete, to_send
+from picluster.apps.moves.requests import BeginPass, DeleteFiles, ListFolder, PackFolder, UnpackFiles
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.containers import Volume
 from picluster.core.model.readable_sizes import size
 from picluster.core.texts.copies import advise_on_room
 from picluster.errors import PiclusterError
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
-from picluster.services.commands.data_swap import must
-from picluster.services.incoming_data import INCOMING, in_volume
+from picluster.services.incoming_data import INCOMING
 
 PROGRESS_S = 5.0
-BEGIN = f"""[ "$(cat {INCOMING}/sources 2>/dev/null)" = "$1" ] && [ -s {INCOMING}/since ] || {{
-    rm -rf {INCOMING}; mkdir -m 700 {INCOMING}; printf %s "$1" >{INCOMING}/sources; echo "$2" >{INCOMING}/since; }}
-cat {INCOMING}/since; df --output=avail --block-size=1 . | tail -n 1"""
-"""Prints when the first pass for these sources began, by their clock; and the free bytes."""
 MOUNT_POINT = '[ ! -e "$1" ] || findmnt --noheadings --output=TARGET --target "$1"'
 EXCHANGE = '[ ! -e "$1" ] || mv -T "$1" "$1.$3" || exit; mv -T "$2" "$1" && sync'
 
@@ -43,7 +39,7 @@ class Transfer:
         """One pass into `INCOMING`. In the last one nothing may change, and the result is compared with its source."""
         self._check_mount_points()
         sources = "\n".join([self._host.name, *(f"{pair.source} {pair.folder}" for pair in self._pairs)])
-        since_s, free = map(int, self._on_node(BEGIN, sources, self._host.output(listings.CLOCK).strip())[-2:])
+        since_s, free = send(self._shell, BeginPass(self._volume, sources, self._host.output(listings.CLOCK).strip()))
         both = [
             (self._old(pair.source, is_strict=is_last), self._new(f"{INCOMING}/{number}"))
             for number, pair in enumerate(self._pairs)
@@ -59,12 +55,12 @@ class Transfer:
                 raise PiclusterError(f"{pair.source} is missing on {self._host.name}. If it is on a disk, mount that")
             place, kind = f"{INCOMING}/{number}", old[b""].kind.decode()
             if names[number] or to_delete(old, new):
-                self._on_node(listings.DELETE, place, kind, pieces=[as_input(to_delete(old, new))])
+                send(self._shell, DeleteFiles(self._volume, place, kind, to_delete(old, new)))
             if names[number]:
                 script = listings.PACK if is_last else f"({listings.PACK}); [ $? -le 1 ]"
                 options = "" if is_last else "--ignore-failed-read"
                 with closing(self._host.stream(script, pair.source, options, fed=as_input(names[number]))) as pieces:
-                    self._on_node(listings.UNPACK, place, kind, pieces=self._counted(pieces))
+                    send(self._shell, UnpackFiles(self._volume, place, kind, self._counted(pieces)))
             if is_last:
                 _compare(pair.source, self._old(pair.source), self._new(place))
 
@@ -80,9 +76,7 @@ class Transfer:
                 def take(line: str, write: Callable[[bytes], object] = write) -> None:
                     write(*self._counted([base64.b64decode(line)]))
 
-                names = r"""find -H "$1" ! -type s -printf './%P\0'"""
-                script = f"{{ {names} | ({listings.PACK}); }} 2>/dev/null | base64 -w 65536"
-                self._shell.run(self._line(script, pair.folder or ".", ""), take, root=True)
+                send(self._shell, PackFolder(self._volume, pair.folder or "."), take)
             _compare(pair.source, listing, self._old(staged))
             self._host.output(EXCHANGE, pair.source, staged, suffix)
 
@@ -98,13 +92,7 @@ class Transfer:
         return read_listing(self._host.output(listings.LIST, path).split(), path, is_strict=is_strict)
 
     def _new(self, folder: str) -> Listing:
-        return read_listing(self._on_node(listings.LIST, f"./{folder}"), f"{self._volume.path}/{folder}")
-
-    def _line(self, script: str, *words: str) -> str:
-        return in_volume(self._volume.path, shlex.join(["sh", "-c", script, "-", *words]))
-
-    def _on_node(self, script: str, *words: str, pieces: Iterable[bytes] | None = None) -> list[str]:
-        return must(self._shell, self._line(script, *words), pieces)
+        return send(self._shell, ListFolder(self._volume, folder))
 
     def _counted(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
         for piece in pieces:

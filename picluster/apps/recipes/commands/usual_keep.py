@@ -8,12 +8,13 @@ from pathlib import Path
 
 from picluster.apps.recipes.question import members
 from picluster.apps.recipes.recipe import CARD_KEEP_S, SSD_KEEP_S
-from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.errors import AccessError, PiclusterError
 from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import open_session
-from picluster.provision.nodes.shell import Shell
+from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.requests import CommandRequest, Reply
 from picluster.provision.secrets import open_secrets
 from picluster.provision.trust.known_hosts import KnownHosts
 from picluster.volumes.install.volume_space import COPIES
@@ -37,18 +38,26 @@ def is_on_ssd(devices: Sequence[str]) -> bool:
     return bool(disks) and all(map(FIXED_DISK.fullmatch, disks))
 
 
+class IsOnSsd(CommandRequest[bool]):
+    """Ask whether a node's volumes would lie on an SSD."""
+
+    timeout_s = ANSWER_S
+
+    def command(self) -> str:
+        return LIST_DEVICES
+
+    def read(self, reply: Reply) -> bool:
+        return reply.code == 0 and is_on_ssd(reply.lines)
+
+
 def find_ssd_nodes(inventory: Inventory, path: Path) -> frozenset[str]:
     """Ask the nodes on which this controller has logged in before. All others, and silent ones, are taken for cards."""
-
-    def has_ssd(_node: Node, shell: Shell) -> bool:
-        devices: list[str] = []
-        return shell.run(LIST_DEVICES, devices.append, timeout_s=ANSWER_S) == 0 and is_on_ssd(devices)
 
     try:
         known_hosts = KnownHosts.parse(open_secrets(path).known_hosts_path.read_text("utf-8-sig", errors="replace"))
         nodes = [node for node in inventory.nodes if node.name in members(inventory) and known_hosts.keys_of(node.name)]
         with open_session(path, inventory, _NoQuestions(nodes)) as session:
-            outcomes = session.pool.each(nodes, has_ssd, ANSWER_S, quietly=True)
+            outcomes = send_quietly(session.pool, nodes, IsOnSsd(), ANSWER_S)
     except (PiclusterError, OSError):
         return frozenset()  # `add` works before there is any Pi
     return frozenset(name for name, outcome in outcomes.items() if outcome.value)

@@ -14,6 +14,7 @@ from picluster.agent.clients.waiting import Wait
 from picluster.agent.requests import StartService
 from picluster.backup.commands.over_ssh import cluster_at, relist_backups
 from picluster.backup.commands.restore import restore_on
+from picluster.backup.requests import BackupListing, ListBackups, RestoreVersion
 from picluster.backup.restoring import targets_of
 from picluster.controller.cluster.config_push import Dispatch, PushedFiles
 from picluster.controller.cluster.installed_inventory import Installed
@@ -151,15 +152,16 @@ class Recovery:
     def restore(self, found: Found, rescue: Rescue) -> None:
         service, version, node = rescue.service, rescue.version, rescue.node
         assert version is not None
-        place = ["--also"] if version.id in found.second_place else []
-        left = [f"--into={path}=" for path, volume in targets_of(service, version).items() if volume in rescue.kept]
+        also = version.id in found.second_place
+        left_out = tuple((path, "") for path, volume in targets_of(service, version).items() if volume in rescue.kept)
         self._session.watcher.leave()
         with cluster_at(self._session.path, self._installed.merged(*read_for_nodes(self._session.path))[0]) as backups:
             for _ in Wait(CHANGE_S):  # the replicator has to find out that the data is lost
-                listing = backups.run(["backup", service.name, "--list", *place], backups.named([node]))[0]
-                if node not in listing or service.name in listing[node]["able"]:
+                listing = backups.ask(ListBackups([service.name], also), backups.named([node]))[0]
+                if node not in listing or service.name in listing[node].able:
                     break
-            show_lines(str(restore_on(backups, service, node, version, listing, [*place, *left])["told"]))
+            request = RestoreVersion(service.name, version, listing.get(node, BackupListing()), also, into=left_out)
+            show_lines(restore_on(backups, service, node, request, listing).text)
 
     def conclude(self, outcome: Outcome) -> int:
         """Tell whether the services run, and what is left to do; returns the exit code."""

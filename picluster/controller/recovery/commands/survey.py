@@ -10,6 +10,7 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import account_of
 from picluster.backup.commands.chosen_version import versions_in
 from picluster.backup.commands.over_ssh import cluster_at
+from picluster.backup.requests import ListBackups
 from picluster.backup.versions import Version
 from picluster.controller.cluster.installed_inventory import Installed, installed_on
 from picluster.controller.edits.holdings import Holdings
@@ -80,11 +81,11 @@ def _listed(session: Session, found: Found) -> Found:
     with cluster_at(session.path, found.inventory) as backups:
         nodes = backups.named(found.nodes.keys() - {*found.fresh})
         for also in places:
-            said, failures = backups.run(["backup", "--list", *(["--also"] if also else [])], nodes) if nodes else ({}, {})
+            said, failures = backups.ask(ListBackups(also=also), nodes)
             lines: dict[str, dict[str, list[Version]] | str] = dict.fromkeys(found.nodes, NOT_YET)
             lines |= {node: f"{node} cannot list the backups ({why})" for node, why in failures.items()}
             for node, answer in said.items():
                 lines[node] = {service.name: versions_in(answer, service.name) for service in found.services}
-            former = (name for answer in said.values() for name in answer.get("former", ()))
+            former = (name for answer in said.values() for name in answer.former)
             found = replace(with_backups(found, lines, also=also), former=tuple(dict.fromkeys((*found.former, *former))))
     return found

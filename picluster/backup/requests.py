@@ -1,0 +1,169 @@
+"""What the controller asks of a node about backups, and the answers. Only this module knows what earlier releases lack.
+
+systemd runs the work there, so it is completed if the connection is lost.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, TypeVar
+
+from picluster.backup.versions import Record, Version
+from picluster.core.model.serialization import rebuilt
+from picluster.provision.nodes.requests import PICLUSTER, Reply, SoftwareRequest
+
+RUN = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--property=Nice=10", "--property=IOSchedulingClass=idle")
+Value = TypeVar("Value")
+
+
+@dataclass(frozen=True, slots=True)
+class BackupListing:
+    """What one node knows of the backups in one repository."""
+
+    here: tuple[str, ...] = ()
+    """These services have their data in use on the node."""
+    able: tuple[str, ...] = ()
+    """The node could open the volumes of these services."""
+    former: tuple[str, ...] = ()
+    """These names have versions, and have left the inventory."""
+    versions: tuple[Version, ...] = ()
+    records: Mapping[str, Record] = field(default_factory=dict)
+    damage: tuple[str, ...] = ()
+    knows_ids: bool = False
+    """The node has 0.5.0 or later, and so takes `--id` and `--any-version`."""
+    knows_then_start: bool = False
+
+
+def read_backup_listing(answer: Mapping[str, Any]) -> BackupListing:
+    """Read what `backup --list --here --json` of any release prints."""
+    return BackupListing(
+        here=tuple(answer["here"]),
+        able=tuple(answer.get("able", answer["here"])),
+        former=tuple(answer.get("former", ())),
+        versions=tuple(rebuilt(Version, version) for version in answer["versions"]),
+        records={name: rebuilt(Record, record) for name, record in answer["records"].items()},
+        damage=tuple(answer.get("damage", ())),
+        knows_ids=bool(answer.get("knows_ids")),
+        knows_then_start="able" in answer,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class BackupReport:
+    results: Sequence[Mapping[str, Any]]
+    """There is one for each service and repository, as `--json` prints it."""
+    not_backed_up: Mapping[str, list[str]]
+    damage: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RepairReport:
+    failures: tuple[str, ...]
+    lost: tuple[Version, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreReport:
+    is_well: bool
+    text: str
+    was_awaited: bool
+    """A recovery has kept the service from starting until now."""
+    as_json: Mapping[str, Any]
+
+
+class BackupRequest(SoftwareRequest[Value]):
+    program = (*RUN, *PICLUSTER)
+
+
+class ListBackups(BackupRequest[BackupListing]):
+    services: Sequence[str] = ()
+    also: bool = False
+    avoids_password: bool = False
+
+    def arguments(self) -> tuple[str, ...]:
+        return _on_node("backup", *self.services, "--list", also=self.also)
+
+    def only_reads(self) -> bool:
+        return self.avoids_password
+
+    def read(self, reply: Reply) -> BackupListing:
+        return read_backup_listing(reply.require_result())
+
+
+class BackUp(BackupRequest[BackupReport]):
+    services: Sequence[str] = ()
+    also: bool = False
+    new_repository: bool = False
+
+    def arguments(self) -> tuple[str, ...]:
+        options = ["--new-repository"] if self.new_repository else []
+        return _on_node("backup", *self.services, *options, also=self.also)
+
+    def read(self, reply: Reply) -> BackupReport:
+        answer = reply.require_result()
+        return BackupReport(answer["results"], answer.get("not_backed_up", {}), tuple(answer.get("damage", ())))
+
+
+class TakeRepairStep(BackupRequest[RepairReport]):
+    step: str
+    also: bool = False
+
+    def arguments(self) -> tuple[str, ...]:
+        return _on_node("backup", "--repair", f"--step={self.step}", also=self.also)
+
+    def read(self, reply: Reply) -> RepairReport:
+        return reply.read(RepairReport)
+
+
+class VersionRequest(BackupRequest[RestoreReport]):
+    """A request about one version. `listing` is that of the node which gets it, and tells what its release understands."""
+
+    service: str
+    version: Version
+    listing: BackupListing
+    also: bool = False
+
+    def name_version(self) -> tuple[str, str]:
+        """Return the option that selects the version. Up to 0.4.0, that is its time to the millisecond."""
+        if self.listing.knows_ids:
+            return "--id", self.version.id
+        return "--at", datetime.fromtimestamp(self.version.time_s + 1.5e-3).astimezone().isoformat(timespec="milliseconds")
+
+    def read(self, reply: Reply) -> RestoreReport:
+        answer = reply.require_result()
+        return RestoreReport(bool(answer["well"]), str(answer["told"]), bool(answer.get("was_awaited")), answer)
+
+
+class RehearseRestore(VersionRequest):
+    def arguments(self) -> tuple[str, ...]:
+        return _on_node("rehearse", self.service, *self.name_version(), also=self.also)
+
+
+class RestoreVersion(VersionRequest):
+    """Replace a service's data, or with `folder` only extract the files."""
+
+    source: str | None = None
+    """The version was made under this name, if that is not the service's."""
+    into: tuple[tuple[str, str], ...] = ()
+    """Each pair is a path of the version, and the volume that gets it. An empty name leaves the path out."""
+    folder: str | None = None
+    any_version: bool = False
+    then_start: bool = False
+
+    def arguments(self) -> tuple[str, ...]:
+        options = [*self.name_version(), *(f"--into={path}={volume}" for path, volume in self.into)]
+        if self.source:
+            options.append(f"--from={self.source}")
+        if self.folder:
+            options.append(f"--to={self.folder}")
+        if self.any_version and self.listing.knows_ids:
+            options.append("--any-version")
+        if self.then_start:
+            options.append("--then-start")
+        return _on_node("restore", self.service, *options, "--yes", also=self.also)
+
+
+def _on_node(*words: str, also: bool) -> tuple[str, ...]:
+    return (*words, *(["--also"] if also else []), "--here", "--json")

@@ -1,0 +1,188 @@
+"""Requests about data that no service uses: what was set aside, and volumes that have left the inventory."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import ClassVar, TypeVar
+
+from picluster.core.model.containers import Volume, is_within
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.serialization import rebuilt
+from picluster.provision.nodes.requests import RemoteRequest, Reply, SoftwareRequest, last_answer
+from picluster.provision.nodes.shell import Answer
+
+Value = TypeVar("Value")
+
+
+@dataclass(frozen=True, slots=True)
+class Piece:
+    """As `picluster.provision.remote.edits.kept` lists it."""
+
+    id: str
+    node: str
+    volume: str
+    kind: str
+    place: str
+    time_s: float
+    bytes: int | None
+    """None: it could not be measured in time."""
+    folders: tuple[str, ...]
+    """Those of the volume that it has; an empty one is all of it."""
+    writer: str
+
+
+@dataclass(frozen=True, slots=True)
+class KeptPieces:
+    pieces: Sequence[Piece]
+    absent_disks: Sequence[str]
+
+
+class _KeptRequest(RemoteRequest[Value]):
+    """The node looks for data in and beside the volumes that the inventory gives it."""
+
+    do = "kept"
+    step: ClassVar[str]
+    who: str
+    inventory: Inventory
+    node: str
+
+    def message(self) -> Mapping[str, object]:
+        all_volumes = dict.fromkeys(volume for service in self.inventory.services for volume in service.volumes)
+        volumes = [volume for volume in all_volumes if self.node in volume.nodes]
+        return {
+            "step": self.step,
+            "who": self.who,
+            "node": self.node,
+            "names": [volume.name for volume in all_volumes],
+            "volumes": [
+                {
+                    "name": volume.name,
+                    "path": volume.path,
+                    "is_copied": volume.is_copied,
+                    "folders": self._list_folders(volume),
+                }
+                for volume in volumes
+            ],
+            "disks": sorted({volume.disk_on(self.node) for volume in volumes} - {""}),
+        }
+
+    def _list_folders(self, volume: Volume) -> list[str]:
+        """Return the outermost folders of the volume that containers mount."""
+        containers = (service.container for service in self.inventory.services if service.container)
+        sources = {mount.source for container in containers for mount in container.mounts}
+        inside = {source for source in sources if is_within(source, volume.path) and source != volume.path}
+        outermost = (source for source in inside if not any(is_within(source, other) for other in inside - {source}))
+        return sorted(source.removeprefix(volume.path) for source in outermost)
+
+
+class ListKeptData(_KeptRequest[KeptPieces]):
+    step = "list"
+
+    def read(self, answers: Iterable[Answer]) -> KeptPieces:
+        answer = last_answer(answers)
+        pieces = []
+        for piece in answer["pieces"]:
+            digest = hashlib.sha256(f"{self.node} {piece['place']}".encode(errors="replace")).hexdigest()
+            pieces.append(rebuilt(Piece, {**piece, "id": digest[:8], "node": self.node}))
+        return KeptPieces(pieces, answer["unseen"])
+
+
+class DeleteKeptData(_KeptRequest[None]):
+    step = "delete"
+    place: str
+
+    def message(self) -> Mapping[str, object]:
+        return {**super().message(), "place": self.place}
+
+
+class StageKeptData(_KeptRequest[None]):
+    """Copy the piece at `place` into an open volume, from where it can be swapped in."""
+
+    step = "stage"
+    place: str
+    volume: Volume
+
+    def message(self) -> Mapping[str, object]:
+        return {**super().message(), "place": self.place, "path": self.volume.path, "is_copied": self.volume.is_copied}
+
+
+class ListReplacedByRestores(SoftwareRequest[list[Piece]]):
+    """List the backups in which restores have kept the data that they replaced."""
+
+    node: str
+
+    def arguments(self) -> tuple[str, ...]:
+        return ("backup", "--list", "--here", "--json")
+
+    def only_reads(self) -> bool:
+        return True
+
+    def read(self, reply: Reply) -> list[Piece]:
+        reply.check()
+        return [
+            Piece(
+                id=version["id"][:8],
+                node=self.node,
+                volume=version["service"],
+                kind="before-restore",
+                place="the backups",
+                time_s=version["time_s"],
+                bytes=sum(content["bytes"] for content in version.get("contents", ())) or None,
+                folders=(),
+                writer="",
+            )
+            for version in reply.require_result()["versions"]
+            if version["before_restore"]
+        ]
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeTraces:
+    """All by which a node tells of volumes, whether the inventory has them or not."""
+
+    inventory: str
+    """This is the text of the installed one, or empty."""
+    files_mb: Mapping[str, int]
+    recorded: Sequence[str]
+    left: Mapping[str, Volume]
+    mounts: Collection[str]
+    filled_bytes: Mapping[str, int]
+
+
+class GetVolumeTraces(RemoteRequest[VolumeTraces]):
+    """Ask for the traces of volumes, and have the folders at these paths measured."""
+
+    do = "holdings"
+    paths: Sequence[str] = ()
+
+    def read(self, answers: Iterable[Answer]) -> VolumeTraces:
+        answer = last_answer(answers)
+        recorded = [name for name, record in answer["records"].items() if isinstance(record, list)]
+        left = {name: rebuilt(Volume, volume) for name, volume in answer["left"].items()}
+        return VolumeTraces(answer["inventory"], answer["files"], recorded, left, answer["mounts"], answer["filled"])
+
+
+class MeasureOnDisk(RemoteRequest[int]):
+    """Ask how many bytes a volume takes on the disk with this serial number."""
+
+    do = "delete_volume"
+    name: str
+    disk: str
+
+    def message(self) -> Mapping[str, object]:
+        return {**super().message(), "only_measure": True}
+
+    def read(self, answers: Iterable[Answer]) -> int:
+        return int(last_answer(answers, "measured")["bytes"])
+
+
+class DeleteVolume(RemoteRequest[None]):
+    """Delete a volume's files and its record for good, and also the plain `folder` if one is named."""
+
+    do = "delete_volume"
+    who: str
+    name: str
+    disk: str
+    folder: str
