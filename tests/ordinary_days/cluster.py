@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from picluster.lab.booted.fresh_pis import FreshWorld
-from picluster.provision.nodes.calls import PICLUSTER
+from picluster.provision.nodes.requests import PICLUSTER
 from tests.household.home import Home, Result, successor_in
 from tests.household.images import Registry
 from tests.household.phone import subscribed

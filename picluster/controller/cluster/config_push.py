@@ -25,11 +25,11 @@ from picluster.agent.clients.waiting import Wait
 from picluster.agent.install.agent import PART, UNIT, configuration
 from picluster.agent.requests import Reload
 from picluster.controller.cluster.epoch_order import waves
-from picluster.controller.edits.holdings import read_installed
 from picluster.controller.edits.verdict import needs_up
 from picluster.core.majority import electorate_of
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ControlError, ProvisionError
+from picluster.inventory.stored import read_installed
 from picluster.provision import steps
 from picluster.provision.compare import compare, question
 from picluster.provision.facts import AgentFact, Facts

@@ -8,6 +8,7 @@ from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Re
 from picluster.controller.edits.holdings import Carry, Home, Situation, kind_of, runners, volumes_of
 from picluster.controller.edits.needs import FolderNeeds
 from picluster.controller.edits.renames import Place, moved_folders, places_of
+from picluster.core.majority import is_majority
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import size
 from picluster.core.model.services import Service
@@ -18,7 +19,6 @@ from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_sizes import why_it_stays
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.admission import Verdict
-from picluster.volumes.rules.record import is_majority
 
 SET_ASIDE = f"{COPIES}/_set-aside"
 SPARE_BYTES = 100 * MEGABYTE
@@ -240,7 +240,7 @@ def _in_place(now: Situation, home: Home, volume: Volume) -> Iterator[Finding]:
         yield from _stopped(now, name, f"the new mirror of {name}", staying)
     if dropped := [node for node in was.nodes if node not in volume.nodes]:
         # Fewer voters may not know whose copy is current.
-        is_known = is_majority(sum(voter in now.seen for voter in voters), voters)
+        is_known = is_majority(now.seen, voters)
         yield Needs(name, f"taking {name} from {listed(dropped)}", (*staying, *(() if is_known else voters)))
         yield Notice(f"{listed(dropped)} gets no more copies of {name}. The last one stays in {_places(home, dropped)}")
     for node in (node for node in was.nodes if node in volume.nodes and was.disk_on(node) != volume.disk_on(node)):

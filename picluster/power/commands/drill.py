@@ -154,8 +154,8 @@ def usual_service(inventory: Inventory) -> str | None:
         nodes = [node for node in inventory.candidates(service) if not service.data_elsewhere(node.name)]
         if len(nodes) > 1 and not service.devices:
             with suppress(PiclusterError):
-                chosen_service(inventory, service.app or service.name)
-                return service.app or service.name
+                chosen_service(inventory, service.app_name)
+                return service.app_name
     return None
 
 

@@ -27,7 +27,7 @@ def intention(prospect: DrillPlan, service: Service | None = None) -> list[str]:
         f"{floating.name} ({floating.address}) is held by {holder}; {' or '.join(prospect.heirs)} could take over",
         how,
         *([f"{' and '.join(prospect.going_too)} on the same outlet loses its power too"] if prospect.going_too else []),
-        expected if service is None else f"the drill measures how long {service.app or service.name} does not answer",
+        expected if service is None else f"the drill measures how long {service.app_name} does not answer",
         *(f"✗ {trouble}" for trouble in prospect.troubles),
     ]
 

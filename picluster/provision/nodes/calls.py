@@ -1,8 +1,4 @@
-"""The way to call a node, with progress and a result.
-
-`call` starts picluster's own software there. `ask` is for what has to work without it: it sends the program of
-`picluster.provision.remote` along. Both raise AccessError if the connection fails.
-"""
+"""Sends the requests of `picluster.provision.nodes.requests`. Only the owner's own commands reach a node another way."""
 
 from __future__ import annotations
 
@@ -10,41 +6,29 @@ import json
 import math
 import shlex
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from picluster.core.model.inventory import Node
 from picluster.errors import ProvisionError
 from picluster.provision.lock import busy
 from picluster.provision.nodes.pool import NodePool, Outcome
-from picluster.provision.nodes.privileges import NOT_ENOUGH, Rights, inspect
+from picluster.provision.nodes.privileges import INSPECT, INSPECTED, NOT_ENOUGH, Rights
 from picluster.provision.nodes.progress import Kind, Progress
-from picluster.provision.nodes.requests import NO_RESULT as NO_RESULT  # noqa: PLC0414
-from picluster.provision.nodes.requests import PICLUSTER as PICLUSTER  # noqa: PLC0414
 from picluster.provision.nodes.requests import (
     CommandRequest,
     NodeRequest,
     RelayedRequest,
     RemoteRequest,
+    Reply,
     SoftwareRequest,
     UploadRequest,
 )
-from picluster.provision.nodes.requests import Reply as Reply  # noqa: PLC0414
 from picluster.provision.nodes.shell import Answer, Shell
 
 Value = TypeVar("Value")
 Report = Callable[[str], None]
-
-
-@dataclass(frozen=True, slots=True)
-class Call:
-    arguments: tuple[str, ...]
-    program: tuple[str, ...] = PICLUSTER
-    only_reads: bool = False
-    """Then `picluster.cli.inspection` may answer it, which needs no password for sudo."""
-    timeout_s: float | None = None
 
 
 def _ignore(_text: str) -> None:
@@ -97,9 +81,15 @@ def _ask_software(shell: Shell, request: SoftwareRequest[Value], on_line: Report
 
 def _inspect(shell: Shell, request: SoftwareRequest[Any], on_line: Report) -> Reply | None:
     """Ask without a password. Returns None if the node does not answer so, as before its first `up` with this version."""
+    lines: list[str] = []
+    command = f"test -x {INSPECT} && sudo -n {shlex.join([INSPECT, *request.arguments()])}"
+    code = shell.run(command, lines.append, timeout_s=request.timeout_s) - INSPECTED
+    if code not in (0, 1, 2):
+        return None
     output = _Output(on_line, _ignore)
-    code = inspect(shell, request.arguments(), output.hear, request.timeout_s)
-    return None if code is None else _reply(code, output)
+    for line in lines:
+        output.hear(line)
+    return _reply(code, output)
 
 
 def _ask_remote_program(shell: Shell, request: RemoteRequest[Value], on_progress: Report) -> Value:
@@ -115,7 +105,7 @@ def _ask_remote_program(shell: Shell, request: RemoteRequest[Value], on_progress
 
 def _receive_answers(shell: Shell, request: RemoteRequest[Any], on_progress: Report) -> Iterator[Answer]:
     for answer in shell.talk({"do": request.do, **request.message()}, request.blobs()):
-        raise_if_refused(answer)
+        _raise_if_refused(answer)
         if answer.get("kind") == "wait":
             on_progress(str(answer.get("text", "")))
         else:
@@ -172,67 +162,12 @@ class _Output:
             self._on_line(line)
 
 
-def call(shell: Shell, wanted: Call, on_line: Report = _ignore, on_progress: Report = _ignore) -> Reply:
-    """As root. `on_line` gets each line of text as it comes."""
-    if wanted.only_reads and (reply := call_without_password(shell, wanted, on_line)):
-        return reply
-    output, line = _Output(on_line, on_progress), f"{shlex.join((*wanted.program, *wanted.arguments))} 2>&1"
-    return _reply(shell.run(line, output.hear, root=True, timeout_s=wanted.timeout_s), output)
-
-
-def call_without_password(shell: Shell, wanted: Call, on_line: Report = _ignore) -> Reply | None:
-    """None if the node does not answer that way, as before its first `up` with this version."""
-    output = _Output(on_line, _ignore)
-    code = inspect(shell, wanted.arguments, output.hear, wanted.timeout_s)
-    return None if code is None else _reply(code, output)
-
-
 def _reply(code: int, output: _Output) -> Reply:
     return Reply(code, output.result, (*output.lines, *output.unfinished[-1:]))
 
 
-def call_each(pool: NodePool, nodes: Iterable[Node], wanted: Call) -> dict[str, Outcome[Reply]]:
-    """Side by side. The pool's watcher gets their lines of text."""
-
-    def task(node: Node, shell: Shell) -> Reply:
-        return call(shell, wanted, lambda line: pool.prompts.emit(Progress(node.name, Kind.OUTPUT, line)))
-
-    return pool.each(nodes, task, math.inf)
-
-
-def results_of(outcomes: Mapping[str, Outcome[Reply]]) -> tuple[dict[str, Mapping[str, Any]], dict[str, str]]:
-    """By node: the results, and why the others gave none."""
-    results, problems = dict[str, Mapping[str, Any]](), dict[str, str]()
-    for name, outcome in outcomes.items():
-        if outcome.value and outcome.value.result is not None:
-            results[name] = outcome.value.result
-        else:
-            problems[name] = outcome.value.problem if outcome.value else str(outcome.failure)
-    return results, problems
-
-
-def ask(shell: Shell, request: Mapping[str, object], on_progress: Report = _ignore) -> list[Answer]:
-    """The answers, without those that only report a wait. Raises ProvisionError."""
-    answers = []
-    for answer in shell.talk(request):
-        raise_if_refused(answer)
-        if answer.get("kind") == "wait":
-            on_progress(str(answer.get("text", "")))
-        else:
-            answers.append(answer)
-    return answers
-
-
-def ask_for(shell: Shell, request: Mapping[str, object], kind: str = "", on_progress: Report = _ignore) -> Answer:
-    """The last answer, of this kind if one is given. Raises ProvisionError, also if there is none."""
-    answers = [answer for answer in ask(shell, request, on_progress) if kind in ("", answer.get("kind"))]
-    if not answers:
-        raise ProvisionError(NO_RESULT)
-    return answers[-1]
-
-
-def raise_if_refused(answer: Answer) -> None:
-    """If the node is busy, or the whole request failed."""
+def _raise_if_refused(answer: Answer) -> None:
+    """Raise ProvisionError if the node is busy, or the whole request failed."""
     if answer.get("kind") == "busy":
         raise ProvisionError(busy(str(answer.get("who", "")), float(answer.get("since", 0)), time.time()))
     if answer.get("kind") == "failed" and "step" not in answer:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import ClassVar
 
 from picluster.core.conditions.reasons import Code, Reason
@@ -11,10 +11,9 @@ from picluster.core.model.inventory import Node
 from picluster.core.model.service_notes import start_check
 from picluster.core.model.services import Service
 from picluster.errors import ProvisionError
-from picluster.provision.nodes.calls import ask, send
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.requests import RemoteRequest
-from picluster.provision.nodes.shell import Shell
 
 AWAITED = "/var/lib/picluster/awaited"
 
@@ -46,7 +45,12 @@ class AwaitRestores(EditStep):
     released: Sequence[Service] = ()
 
     def message(self) -> Mapping[str, object]:
-        return {"step": self.step, "who": self.who, **hold_request(self.held, self.released)}
+        return {
+            "step": self.step,
+            "who": self.who,
+            "hold": {service.name: (service.unit, _build_drop_in(service.name)) for service in self.held},
+            "release": [service.name for service in self.released],
+        }
 
 
 def run_edit_step(pool: NodePool, nodes: Sequence[Node], step_for: Callable[[str], EditStep], doing: str = "") -> None:
@@ -58,24 +62,7 @@ def run_edit_step(pool: NodePool, nodes: Sequence[Node], step_for: Callable[[str
         raise ProvisionError("\n".join(failures))
 
 
-def edit_step(
-    pool: NodePool, nodes: Sequence[Node], who: str, step: str, more: Callable[[str], Mapping[str, object]]
-) -> None:
-    """`more` gives the rest of the request for a node. Raises ProvisionError."""
-
-    def task(node: Node, shell: Shell) -> None:
-        ask(shell, {"do": "edit", "who": who, "step": step, **more(node.name)})
-
-    outcomes = pool.each(nodes, task, math.inf, "moving data" if step == "copy" else "", quietly=True) if nodes else {}
-    if failures := [f"{name}: {outcome.failure}" for name, outcome in outcomes.items() if not outcome.ok]:
-        raise ProvisionError("\n".join(failures))
-
-
-def hold_request(held: Iterable[Service], released: Iterable[Service]) -> dict[str, object]:
-    """For the step `await`."""
-
-    def drop_in(name: str) -> str:
-        message = f"{Reason(Code.RESTORE_AWAITED)}. Run: picluster recover"
-        return f"[Service]\nExecCondition=+{start_check(name, [f'{AWAITED}/{name}'], Code.RESTORE_AWAITED, message)}\n"
-
-    return {"hold": {one.name: (one.unit, drop_in(one.name)) for one in held}, "release": [one.name for one in released]}
+def _build_drop_in(service: str) -> str:
+    """Return the addition to the service's unit that refuses a start while its restore is awaited."""
+    message = f"{Reason(Code.RESTORE_AWAITED)}. Run: picluster recover"
+    return f"[Service]\nExecCondition=+{start_check(service, [f'{AWAITED}/{service}'], Code.RESTORE_AWAITED, message)}\n"

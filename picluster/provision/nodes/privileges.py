@@ -1,4 +1,4 @@
-"""Runs a command on a node with as few rights as possible: as the login user if that is enough, otherwise as root by sudo.
+"""A command runs on a node with as few rights as possible: as the login user if that is enough, otherwise as root by sudo.
 
 `picluster up` puts the login into two groups, that of the agent and that of the journal. So commands that only read, or
 send the agent a request, need no sudo password. On nodes of 0.1.0, or if the groups were changed, root runs them.
@@ -7,15 +7,8 @@ What only root can read is asked through `INSPECT`, which sudo starts without a 
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Callable, Sequence
 from enum import Enum
 
-from picluster.provision.nodes.shell import Shell
-
-COMMANDS_AGENT = "test -w /run/picluster/agent.sock"
-READS_JOURNAL = "id -nG | grep -qwE 'systemd-journal|adm|root' && id -nG | grep -qwE 'picluster|root'"
-"""The agent's group may read the history on the disk."""
 NOT_ENOUGH = 77
 """The exit code if the rights are not enough (sysexits.h: EX_NOPERM); no command here uses it."""
 INSPECT = "/usr/local/libexec/picluster-inspect"
@@ -27,18 +20,7 @@ class Rights(Enum):
     """What a command needs. The value is a shell line that succeeds if the login user has that right."""
 
     LOGIN = "true"
-    AGENT = COMMANDS_AGENT
-    JOURNAL = READS_JOURNAL
+    AGENT = "test -w /run/picluster/agent.sock"
+    JOURNAL = "id -nG | grep -qwE 'systemd-journal|adm|root' && id -nG | grep -qwE 'picluster|root'"
+    """The agent's group may read the history on the disk."""
     ROOT = "false"
-
-
-def inspect(shell: Shell, words: Sequence[str], emit: Callable[[str], None], timeout_s: float | None = None) -> int | None:
-    """Ask a question of `picluster.cli.inspection`; returns its exit code. None if this node does not answer it without a
-    password, as before its first `up` with this version. Then `emit` gets nothing. Raises as `Shell.run`."""
-    lines: list[str] = []
-    code = shell.run(f"test -x {INSPECT} && sudo -n {shlex.join([INSPECT, *words])}", lines.append, timeout_s=timeout_s)
-    if code - INSPECTED not in (0, 1, 2):
-        return None
-    for line in lines:
-        emit(line)
-    return code - INSPECTED

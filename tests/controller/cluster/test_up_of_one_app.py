@@ -1,8 +1,9 @@
 """`up NAME` takes that app from the owner's files, and all others from the Pis."""
 
 from picluster.controller.cluster.installed_inventory import installed_but
-from picluster.controller.edits.holdings import Holdings, read_installed
+from picluster.controller.edits.holdings import Holdings
 from picluster.inventory.files import read_for_nodes
+from picluster.inventory.stored import read_installed
 from tests.apps.compose.test_apps import Desk
 
 OTHERS = '[addresses.web]\naddress = "192.168.1.50"\n[apps.wiki]\ncompose = "wiki"\naddress = "192.168.1.61"\n'

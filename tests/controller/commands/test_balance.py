@@ -81,6 +81,7 @@ def test_every_placement_becomes_even_by_the_fewest_moves():
         {"other": {"state": ServiceState.FAILED}},
         {"other": {"state": ServiceState.MISSING, "reasons": (Reason(Code.DATA_ELSEWHERE, ("pi1",)),)}},
         {"other": {"reasons": (Reason(Code.OUTDATED),)}},
+        {"other": {"reasons": (Reason(Code.PAUSED),)}},
     ],
 )
 def test_what_keeps_apps_where_they_are(changes):
