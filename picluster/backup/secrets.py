@@ -24,7 +24,7 @@ from picluster.core.secret_files import variables_in
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.provision.node_context import BackupMaterial
-from picluster.provision.secrets import KeyMaker, Secrets
+from picluster.provision.secrets import KeyMaker, Secrets, place_of
 from picluster.provision.steps import SMALL_BYTES
 from picluster.provision.trust.known_hosts import KnownHosts
 
@@ -68,7 +68,7 @@ def backup_material(inventory: Inventory, path: Path, secrets: Secrets, makers: 
             public_key=text_in(Path(f"{place / 'key'}.pub")).strip(),
             environment=environment.encode(),
             cluster=cluster,
-            host_keys=lambda node: _host_keys(secrets, node),
+            host_keys=lambda node: read_host_keys(secrets, node),
             paper_key=paper_key(" ".join(words))[1],
         )
     except OSError as error:
@@ -103,7 +103,7 @@ def environment_in(path: Path) -> str:
     return "".join(f"{name}={value}\n" for name, value in variables.items())
 
 
-def _host_keys(secrets: Secrets, node: str) -> str:
+def read_host_keys(secrets: Secrets, node: str) -> str:
     """The lines of known_hosts with the keys of that node; empty before the first login."""
     known = KnownHosts()
     if secrets.known_hosts_path.exists():
@@ -128,20 +128,24 @@ def _archive(inventory: Inventory, path: Path, secrets: Secrets) -> bytes:
 def _entries(inventory: Inventory, path: Path, secrets: Secrets) -> dict[str, Path]:
     """The files by their names in the archive, with Compose files and what they read. Those outside the inventory's folder
     have their whole path below `outside`, since tar extracts no name with `..`."""
-    folder, found = path.parent.resolve(), {}
-    files = [folder / file.relative_to(path.parent) for file in _files(inventory, path, secrets)]
-    files += [Path(source) for app in apps_of(inventory).values() for source in app.sources]
-    for file in (file.resolve() if ".." in file.parts else file for file in files):
-        name = file.relative_to(folder) if file.is_relative_to(folder) else Path("outside", *file.parts[1:])
-        found[name.as_posix()] = file
-    return found
+    folder = path.parent.resolve()
+    files = [(folder / place.relative_to(path.parent), file) for place, file in _files(inventory, path, secrets)]
+    files += [(Path(source), Path(source)) for app in apps_of(inventory).values() for source in app.sources]
+    entries = {}
+    for written_place, file in files:
+        place = written_place.resolve() if ".." in written_place.parts else written_place
+        name = place.relative_to(folder) if place.is_relative_to(folder) else Path("outside", *place.parts[1:])
+        entries[name.as_posix()] = file
+    return entries
 
 
-def _files(inventory: Inventory, path: Path, secrets: Secrets) -> Iterator[Path]:
-    named = {path.parent / source for service in inventory.services for _, source in service.files}
-    own = {path, path.with_suffix(".images.json")}
-    private = {file for entry in secrets.directory.iterdir() if entry.name not in NOT_COPIED for file in _below(entry)}
-    yield from sorted(file for file in own | named | private if file.is_file())
+def _files(inventory: Inventory, path: Path, secrets: Secrets) -> list[tuple[Path, Path]]:
+    """Return where each file belongs, and where it is read. These differ if `secrets` is the copy of a dry run."""
+    named = (path.parent / source for service in inventory.services for _, source in service.files)
+    files = {file: file for file in (path, path.with_suffix(".images.json"), *named)}
+    private = (file for entry in secrets.directory.iterdir() if entry.name not in NOT_COPIED for file in _below(entry))
+    files |= {place_of(path) / file.relative_to(secrets.directory): file for file in private}
+    return sorted((place, file) for place, file in files.items() if file.is_file())
 
 
 def _below(path: Path) -> Iterator[Path]:

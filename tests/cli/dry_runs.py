@@ -1,0 +1,56 @@
+"""What each command does with `--dry-run`. A new command needs a row in one of these tables."""
+
+REFUSING = {
+    *("demo", "check", "discover", "edit", "backup", "restore", "rehearse", "status", "watch", "events", "availability"),
+    *("doctor", "logs", "lights", "identify", "standby", "active", "maintenance", "run", "ssh", "reboot", "shutdown"),
+    *("forget-host", "reset", "inventory", "agent", "companion", "executor", "replicator", "notifier", "reload", "docs"),
+    *("completion", "simulate", "key", "key rotate", "certificates", "certificates root", "vpn", "vpn add", "vpn remove"),
+    *("node add", "node remove", "node replace", "image list", "image fetch", "image prepare", "image verify"),
+    *("notify", "notify add", "notify test", "notify show", "notify versions", "notify remove"),
+    *("services password", "services rehearse", "services exec", "volumes", "volumes open", "volumes close"),
+    *("volumes accept", "volumes check", "volumes discard", "volumes move", "volumes start-empty"),
+    *("lab up", "lab down", "lab plugs", "lab status", "lab cut", "lab plug", "lab freeze", "lab thaw", "lab reboot"),
+    *("lab shell", "lab run", "lab flash", "lab stall", "lab switch"),
+}
+# The rows below have the command, its further words, and a text that shows that it has come as far as its plan.
+AT_THE_DESK = [
+    ("new", "cabin --no-look --nodes=3 --yes", "[nodes.pi3]"),
+    ("new", "home --yes", "would not be changed"),
+    ("services add", "dns --set address=192.0.2.8 --yes", "[services.dns]"),
+    ("services add", "stacks/wiki --set address=192.0.2.8 --yes", "[apps.wiki]"),
+    ("services add", "stacks --set address=192.0.2.8 --yes", "[apps.wiki]"),
+    ("services import", "stacks/wiki --set address=192.0.2.8 --yes", "[services.wiki]"),
+    ("services remove", "mosquitto --yes", "loses [services.mosquitto]"),
+    ("services renew", "--yes", "the recipe has changes"),
+    ("power", "pi1 off --force --yes", "pi1"),
+    ("tune", "--from pi1.json -i home", "+lease_ms"),
+]
+WITH_A_CARD = [("image flash", "pi1 --serial {serial} --loop-devices --yes", "pi1")]
+ON_NEW_PIS = [("up", "--yes", "album")]
+ON_RUNNING_PIS = [
+    ("services", "", "album"),
+    ("services ps", "album", "album"),
+    ("services logs", "album", "has no effect"),
+    ("services stop", "album", "this would stop"),
+    ("services start", "album", "this would start"),
+    ("services restart", "album", "this would restart"),
+    ("services update", "album --to 1 --yes", "album:2"),
+    ("services rollback", "album --yes", "goes back to the version"),
+    ("services kept", "--restore {kept} --yes", "Replace"),
+    ("services kept", "--delete {kept} --yes", "Delete this data"),
+    ("services copy", "album --stopped --yes", "→ /srv/album"),
+    ("services export", "album --to pi3 --yes", "starts on pi3"),
+    ("move", "--balance", "move"),
+    ("spread", "-- touch /var/tmp/spread-{{}} ::: a b", "pi3"),
+    ("drill", "album --yes", "album"),
+    ("system-update", "--yes", "pi3"),
+]
+AFTER_AN_EDIT = [("up", "--yes", "album"), ("up", "album --yes", "album"), ("upgrade", "--yes", "pi3")]
+AFTER_A_LOSS = [("services accept", "album --yes", "It lacks all later changes"), ("recover", "--yes", "album")]
+RUNNING = [*AT_THE_DESK, *WITH_A_CARD, *ON_NEW_PIS, *ON_RUNNING_PIS, *AFTER_AN_EDIT, *AFTER_A_LOSS]
+
+
+def read_files(folder):
+    """Return the content of all files below the folder, except for downloads and the host keys that a login has seen."""
+    paths = (path for path in folder.rglob("*") if not {".cache", "known_hosts"} & {*path.relative_to(folder).parts})
+    return {str(path.relative_to(folder)): path.is_file() and path.read_bytes() for path in paths}
