@@ -275,8 +275,3 @@ class EditGuard:
 
     def _nodes(self, names: Collection[str]) -> list[Node]:
         return [node for node in self.inventory.nodes if node.name in names]
-
-
-def ask_holdings(shell: Shell) -> Holdings:
-    """Raises ProvisionError."""
-    return send(shell, GetHoldings())

@@ -240,3 +240,8 @@ def test_one_run_is_enough_whatever_replaces_an_updated_service(first, second):
         facts = installed(text, facts, "3")
         steps = planned(text, facts, "3")[1].nodes[0].steps
         assert [step for step in steps if isinstance(step, Stamp | Write | Restore | LoadImage)] == []
+
+
+def test_unchanged_services_have_the_digest_that_release_5_gave_them():
+    text = f'{COPIED}ports = ["80"]\nenvironment = {{ A = "1" }}\noptions = ["--memory=1g"]\n{DATABASE}'
+    assert '"digest": "0cf84c4179aa1ae6"' in installed(text).stamps["version-notes"]
