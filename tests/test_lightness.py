@@ -65,3 +65,9 @@ def test_the_replicator_loads_no_snapshot_of_the_cluster() -> None:
 
 def test_the_list_of_services_loads_nothing_for_ssh_or_drawing() -> None:
     assert not loaded_by("services") & {"picluster.provision", "rich"}
+
+
+def test_the_commands_for_nodes_load_no_library_that_nodes_lack() -> None:
+    lines = ("services ps", "services stop a", "services restart a", "volumes check a", "backup", "restore a", "standby")
+    statements = (f"parse_line({line.split()[0]!r}, {line.split()[1:]!r})" for line in lines)
+    assert not loaded_by("status", *statements) & {"rich", "yaml", "paramiko", "cryptography"}

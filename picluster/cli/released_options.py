@@ -76,6 +76,8 @@ def adapt_line(
         is_condition = option in CONDITIONS.get(verb, ()) and name not in READING[verb]
         if is_condition or (option == "--keep-data" and {name, *given}.intersection(REPLACING_DATA)):
             raise refuse_option(program, option)
+    if ignored and name == "exec" and len(rest) > 1 and "--" not in rest:
+        raise refuse_option(program, ignored[0], "If it is meant for the command in the container, put -- before that")
     if (verb, name) == ("notify", "test") and len(rest) == 1 and not rest[0].startswith("-"):
         ignored += rest  # the name of a receiver, although all of them get the message
         rest = []

@@ -87,3 +87,8 @@ def test_no_data_goes_despite_keep_data(line):
 def test_unusual_lines_find_their_command(line, command):
     verb, *words = line.split()
     assert parse_line(verb, words)[0] is COMMANDS[command]
+
+
+def test_exec_drops_no_option_of_the_command_in_the_container():
+    with pytest.raises(PiclusterError, match="put -- before"):
+        parse_line("services", ["-T", "exec", "photos", "make", "-n", "install"])
