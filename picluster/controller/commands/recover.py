@@ -16,10 +16,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from picluster.controller.recovery.commands.lost_controller import unpacked
+from picluster.controller.recovery.commands.lost_controller import bring_back_files
 from picluster.controller.recovery.commands.steps import Recovery, RecoverySettings
 from picluster.controller.recovery.decision import has_steps
 from picluster.controller.recovery.procedure import recover
+from picluster.controller.recovery.system.controller_files import temporary_folder
 from picluster.controller.recovery.text import no_node_answers
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines, show_message
@@ -55,18 +56,33 @@ class RecoverOptions(InventoryWord, YesOption):
 def run(options: RecoverOptions) -> int:
     if options.source and options.inventory:
         raise PiclusterError("--from brings the inventory, so name none")
-    try:
-        path = unpacked(options.source) if options.source else find_inventory(options.inventory)
-    except PiclusterError as error:
-        if options.source or inventories():
-            raise
-        raise PiclusterError(
-            "no inventory is here. On a new computer, run: picluster recover --from PLACE-OF-THE-BACKUPS"
-        ) from error
-    inventory = read_for_nodes(path)[0]
     settings = RecoverySettings(
         dict(options.use), options.wheels, with_edits=options.with_edits, dry_run=options.dry_run, yes=options.yes
     )
+    if not options.source:
+        return recover_cluster(_find_inventory(options.inventory), settings)
+    if options.dry_run:
+        with temporary_folder() as folder:
+            path = bring_back_files(options.source, folder)
+            show_lines(f"{path.name}, its files and its secrets would be written into this folder")
+            return recover_cluster(path, settings)
+    path = bring_back_files(options.source, Path())
+    show_lines(f"✓ {path}, its files and its secrets are back")
+    return recover_cluster(path, settings)
+
+
+def _find_inventory(given: Path | None) -> Path:
+    try:
+        return find_inventory(given)
+    except PiclusterError as error:
+        if inventories():
+            raise
+        advice = "On a new computer, run: picluster recover --from PLACE-OF-THE-BACKUPS"
+        raise PiclusterError(f"no inventory is here. {advice}") from error
+
+
+def recover_cluster(path: Path, settings: RecoverySettings) -> int:
+    inventory = read_for_nodes(path)[0]
     with alone(path, "recover"), open_session(path, inventory, watcher_for(inventory.nodes)) as session:
         recovery = Recovery(session, settings)
         outcome = recover(recovery)
@@ -81,7 +97,7 @@ def run(options: RecoverOptions) -> int:
                 *([] if any(rescue.choices for rescue in outcome.decision.rescues) else ["There is nothing to recover."])
             )
             return recovery.conclude(outcome)
-        if not options.dry_run:
+        if not settings.dry_run:
             show_message("nothing was done")
         return 0
 

@@ -1,6 +1,7 @@
 """From the sheet and a real repository back to the files of a controller."""
 
 import shutil
+import socket
 import subprocess
 
 import pytest
@@ -8,10 +9,12 @@ import pytest
 from picluster.backup.commands.sheet import sheet
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.system.password import decrypted
+from picluster.controller.commands import recover
 from picluster.controller.commands.up_run import note_data
+from picluster.controller.recovery.commands import lost_controller
 from picluster.controller.recovery.commands.lost_controller import fetched_archive, host_in
 from picluster.controller.recovery.system.controller_files import unpack
-from picluster.errors import BackupError
+from picluster.errors import BackupError, PiclusterError
 from picluster.provision.secrets import open_secrets
 from tests.backup import test_secrets
 from tests.backup.test_secrets import material
@@ -71,6 +74,28 @@ def test_the_newest_files_come_back_from_a_disk_and_a_wrong_word_is_named(path, 
     assert unpack(fetched_archive(str(disk), line_of(path)), desk) == desk / "home.toml"
     assert files_in(desk) == files_in(path.parent)
     open_secrets(desk / "home.toml")
+
+
+@pytest.mark.slow
+@pytest.mark.needs("restic")
+def test_a_dry_run_looks_at_the_nodes_and_leaves_no_file(path, tmp_path_factory, monkeypatch):
+    disk = tmp_path_factory.mktemp("disk")
+    desk = tmp_path_factory.mktemp("desk")
+    with socket.socket() as closed_port:
+        closed_port.bind(("127.0.0.1", 0))
+        node = f'[nodes.pi3]\naddress = "127.0.0.1"\nssh_port = {closed_port.getsockname()[1]}\n'
+        path.write_text(f'[cluster]\nname = "home"\n{node}')
+        archive = material(path).cluster
+        password = line_of(path).split()[0]
+        make_repository(disk / "picluster", password)
+        repository = {"RESTIC_REPOSITORY": str(disk / "picluster"), "RESTIC_PASSWORD": password}
+        back_up(archive, {"PATH": shutil.which("restic").rpartition("/")[0], **repository})
+        monkeypatch.setattr(lost_controller, "asked_line", lambda: line_of(path))
+        monkeypatch.chdir(desk)
+        for dry_run in (True, False):
+            with pytest.raises(PiclusterError, match="pi3 may be alive"):
+                recover.run(recover.RecoverOptions(source=str(disk), dry_run=dry_run))
+            assert (files_in(desk) == {}) is dry_run
 
 
 def test_unpacking_can_be_repeated_and_replaces_no_other_file(path, tmp_path_factory):

@@ -11,7 +11,7 @@ from picluster.backup.places import CLUSTER_FILES
 from picluster.controller.commands.up_run import note_data
 from picluster.controller.recovery.commands.survey import ASK_S
 from picluster.controller.recovery.system.controller_files import archive_in_repository, unpack
-from picluster.core.console.dialogue import show_lines, show_message, typed
+from picluster.core.console.dialogue import show_message, typed
 from picluster.core.model.inventory import DEFAULT_SSH_PORT
 from picluster.errors import BackupError, PiclusterError
 from picluster.inventory.files import read_for_nodes
@@ -45,21 +45,20 @@ class GetClusterFiles(CommandRequest[bytes]):
         return base64.b64decode("".join(reply.lines))
 
 
-def unpacked(place: str) -> Path:
+def bring_back_files(place: str, folder: Path) -> Path:
     """Write the controller's files into this folder; returns the inventory. Raises PiclusterError."""
     host_in(place)  # before the password is typed
     line = asked_line()
     archive = fetched_archive(place, line)
     try:
-        path = unpack(archive, Path())
-        if Path("outside").is_dir():
+        path = unpack(archive, folder)
+        if (folder / "outside").is_dir():
             show_message("! files from outside the inventory's folder are in outside/. Put them where it expects them")
         if len(newer := archives_of_nodes(path)) == 1:
-            unpack(_decrypted(newer.pop(), line), Path(), archive)
+            unpack(_decrypted(newer.pop(), line), folder, archive)
         note_data(path)
     except OSError as error:
         raise PiclusterError(f"{error.filename} cannot be written: {error.strerror}") from error
-    show_lines(f"✓ {path}, its files and its secrets are back")
     return path
 
 

@@ -7,6 +7,9 @@ import json
 import os
 import re
 import tarfile
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path, PurePosixPath
 
@@ -70,6 +73,13 @@ def unpack(archive: bytes, folder: Path, own: bytes = b"") -> Path:
         beside.chmod(mode)
         beside.replace(folder / name)
     return folder / inventory
+
+
+@contextmanager
+def temporary_folder() -> Iterator[Path]:
+    """Yield a folder that only this user can read, and delete it afterwards."""
+    with tempfile.TemporaryDirectory(prefix="picluster-recover-") as folder:
+        yield Path(folder)
 
 
 def _files(archive: bytes) -> dict[PurePosixPath, tuple[bytes, int]]:
