@@ -3,7 +3,7 @@
 import pytest
 
 from picluster.errors import PiclusterError
-from picluster.jobs.commands import spread_job
+from picluster.jobs.commands import spread, spread_job
 from picluster.jobs.settings import JobSettings
 from picluster.jobs.sources import Source, Task
 from picluster.jobs.system.nodes import NobodyError, Nodes
@@ -34,3 +34,9 @@ def test_the_cause_is_named_although_all_pieces_fail_between_two_looks(nodes, tm
 def test_a_piece_that_no_node_takes_has_the_cause_of_each(nodes):
     with pytest.raises(NobodyError, match="pi1: Permission denied; pi2: Permission denied"):
         nodes.take(1, "a", not_on=(), rather_not_on=())
+
+
+def test_a_dry_run_does_not_compute_the_example(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(PiclusterError, match="--example has no --dry-run"):
+        spread.run(spread.SpreadOptions(example=64, dry_run=True))
