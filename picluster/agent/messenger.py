@@ -28,6 +28,7 @@ from picluster.failover.configuration_step import supersedes
 from picluster.failover.membership.peer_link import Link, silent_after_ns
 from picluster.failover.wire import Codec, Keyring, WireFault
 from picluster.failover.wire.fragments import Reassembly, fragments_of
+from picluster.failover.wire.releases import FIRST_RELEASE, find_wire_support
 from picluster.failover.wire.vitals import for_release
 
 OBSERVER_HINTS = 3
@@ -116,7 +117,7 @@ class Messenger:
         targets = link.targets(now_ns, search=isinstance(message, Heartbeat))
         if not targets:
             return
-        if isinstance(message, Grant) and message.alone_ms and not _is_after_0_5(link.heartbeat):
+        if isinstance(message, Grant) and message.alone_ms and not _knows_grant_history(link.heartbeat):
             message = replace(message, alone_ms=0)
         own = self.identity
         envelope = Envelope(own.node, own.incarnation, to, link.next_sequence(now_ns), link.echo, message)
@@ -132,13 +133,17 @@ class Messenger:
             own = None if link.peer in told else link.hearing(now_ns)
             hearings = common if own is None else (own, *common)
             # One that is silent may come back with older software.
-            version = link.heartbeat.version if link.heartbeat is not None and link.is_heard(now_ns) else "0.1.0"
+            version = link.heartbeat.version if link.heartbeat is not None and link.is_heard(now_ns) else FIRST_RELEASE
             vitals = for_release(heartbeat.vitals, version)
             self.send(now_ns, link.peer, replace(heartbeat, challenge=link.challenge, hearings=hearings, vitals=vitals))
 
     def send_services(self, now_ns: int, services: Services) -> None:
         """To all that know what that is."""
-        peers = [name for name, link in self.links.items() if link.heartbeat and is_after_0_1(link.heartbeat.version)]
+        peers = [
+            name
+            for name, link in self.links.items()
+            if link.heartbeat and find_wire_support(link.heartbeat.version).services
+        ]
         self._report(now_ns, services, peers)
 
     def send_data(self, now_ns: int, data: DataReports) -> None:
@@ -148,7 +153,7 @@ class Messenger:
     def _report(self, now_ns: int, report: Services | DataReports, peers: Collection[str]) -> None:
         """Whole to peers from 0.4.0 on; the others get what fits into one datagram of their format."""
         heard = self.heartbeats(now_ns)
-        new = {name for name in peers if name in heard and not heard[name].version.startswith(("0.2.", "0.3."))}
+        new = {name for name in peers if name in heard and find_wire_support(heard[name].version).fragments}
         fragments = fragments_of(report) if new else []
         for name in peers:
             for message in fragments if name in new else (report,):
@@ -156,7 +161,7 @@ class Messenger:
 
     def peers_after_0_2(self, now_ns: int) -> list[str]:
         """Those that know the messages of 0.3.0. A silent peer may come back with older software."""
-        return [name for name, said in self.heartbeats(now_ns).items() if not said.version.startswith(("0.1.", "0.2."))]
+        return [name for name, said in self.heartbeats(now_ns).items() if find_wire_support(said.version).data_reports]
 
     def hearings(self, now_ns: int) -> tuple[Hearing, ...]:
         """How this node hears its peers."""
@@ -426,14 +431,8 @@ class Messenger:
         return link.heartbeat is not None and link.heartbeat.role is Role.OBSERVER
 
 
-def is_after_0_1(version: str) -> bool:
-    """Agents of 0.1.0 know no services, and take a message about them for a damaged one."""
-    return not version.startswith("0.1.")
-
-
-def _is_after_0_5(heartbeat: Heartbeat | None) -> bool:
-    """Earlier agents take a grant with a history for a damaged datagram."""
-    return heartbeat is not None and not heartbeat.version.startswith(("0.1.", "0.2.", "0.3.", "0.4.", "0.5."))
+def _knows_grant_history(heartbeat: Heartbeat | None) -> bool:
+    return heartbeat is not None and find_wire_support(heartbeat.version).grant_history
 
 
 def _is_news(before: Heartbeat, heartbeat: Heartbeat) -> bool:
@@ -445,3 +444,7 @@ def _is_news(before: Heartbeat, heartbeat: Heartbeat) -> bool:
         or (before.fit, before.standby, before.leaving, before.note)
         != (heartbeat.fit, heartbeat.standby, heartbeat.leaving, heartbeat.note)
     )
+
+
+def is_after_0_1(version: str) -> bool:
+    return find_wire_support(version).services

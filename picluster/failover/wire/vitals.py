@@ -23,6 +23,7 @@ from typing import Any, cast
 
 from picluster.core.model.vitals import Vitals
 from picluster.failover.wire.fields import malformed
+from picluster.failover.wire.releases import find_wire_support
 
 _COLDEST_C = -273.2
 _WIDTHS = {
@@ -91,9 +92,10 @@ def write_vitals(vitals: Vitals | None) -> bytes:
 @lru_cache(maxsize=4)
 def for_release(vitals: Vitals | None, version: str) -> Vitals | None:
     """Without the readings that an agent of this version would refuse."""
-    if vitals is None or not version.startswith(("0.1.", "0.2.")):
+    support = find_wire_support(version)
+    if vitals is None or support.data_reports:
         return vitals
-    unknown: dict[str, Any] = dict.fromkeys(_LATEST if version.startswith("0.2.") else _LATER | _LATEST)
+    unknown: dict[str, Any] = dict.fromkeys(_LATEST if support.services else _LATER | _LATEST)
     return replace(vitals, **unknown)
 
 
