@@ -15,7 +15,7 @@ from picluster.agent.commands.own_machine import confirm_own_machine
 from picluster.backup.commands.over_ssh import relist_backups
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
-from picluster.backup.secrets import Makers, backup_material
+from picluster.backup.secrets import Makers, backup_material, read_host_keys
 from picluster.controller.cluster.installed_inventory import Installed, installed_but
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.edits.requests import GetHoldings
@@ -30,6 +30,7 @@ from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.system.files import create_file, renew_file
 from picluster.core.system.network.tcp_check import answers
+from picluster.core.system.scratch_copy import open_scratch_copy
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, services_named
@@ -172,7 +173,7 @@ class Round:
     """None if nothing was done: after a declined question or with --dry-run."""
 
 
-@dataclass(kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class UpSettings:
     """Says what a run sets up, and how."""
 
@@ -396,8 +397,18 @@ class UpRun:
         return confirm(question, yes=self._settings.yes)
 
     def _material(self, inventory: Inventory, content: bytes) -> Material:
-        secrets = self._session.secrets
-        prepare_certificates(self._session.path, inventory, self._say)
+        """Missing keys and certificates are created, in a dry run only in a copy of the secrets."""
+        path = self._session.path
+        if not self._settings.dry_run:
+            prepare_certificates(path, inventory, self._say)
+            return self._read_material(inventory, content, self._session.secrets)
+        with open_scratch_copy(self._session.secrets.directory, "lock") as copy:
+            prepare_certificates(copy.with_name(path.name), inventory, lambda _text: None)
+            material = self._read_material(inventory, content, Secrets(copy))
+        # Host keys are read later, after the logins that may add some.
+        return replace(material, backup=replace(material.backup, host_keys=partial(read_host_keys, self._session.secrets)))
+
+    def _read_material(self, inventory: Inventory, content: bytes, secrets: Secrets) -> Material:
         of_services = read_service_files(inventory, self._session.path, secrets, self._say_once)
         units = unit_files()
         public = Path(f"{secrets.controller_key_path}.pub")

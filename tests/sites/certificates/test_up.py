@@ -18,6 +18,7 @@ from picluster.provision.commands.ssh_session import Session
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 from picluster.sites.commands.site_certificates import certificates_of, site_names
+from tests.cli.dry_runs import read_files
 from tests.sites.door import Door, nodes
 
 TEXT = """
@@ -47,11 +48,11 @@ def path(tmp_path, monkeypatch):
     return tmp_path / "home.toml"
 
 
-def material(path, text):
+def material(path, text, **settings):
     """What `up` brings to nodes."""
     path.write_text(text)
     inventory = load(text, "home.toml")
-    work = UpRun(Session(path, inventory, open_secrets(path), None, Quiet(())), UpSettings())
+    work = UpRun(Session(path, inventory, open_secrets(path), None, Quiet(())), UpSettings(**settings))
     return work._material(inventory, text.encode())
 
 
@@ -94,3 +95,24 @@ def test_haproxy_answers_with_it(path, tmp_path):
         connection.sock = context.wrap_socket(plain, server_hostname="photos.home")
         connection.request("GET", "/")
         assert connection.getresponse().read().decode().endswith(" https")
+
+
+def test_a_dry_run_creates_no_key_and_plans_with_those_that_exist(path):
+    text = TEXT + SITES + '[backup]\nto = "/mnt/backups"\n'
+    path.write_text(text)
+    before = read_files(path.parent)
+    assert material(path, text, dry_run=True).service_secrets["sites/photos.home.pem"]
+    assert read_files(path.parent) == before
+    real = material(path, text)
+    planned = material(path, text, dry_run=True)
+    assert (planned.service_secrets, planned.backup.cluster) == (real.service_secrets, real.backup.cluster)
+
+
+def test_a_dry_run_names_the_real_place_of_a_wrong_secret(path):
+    text = TEXT + '[backup]\nto = "/mnt/backups"\n'
+    material(path, text)
+    password = path.with_suffix(".secrets") / "backup/password"
+    password.write_text("short")
+    with pytest.raises(PiclusterError) as raised:
+        material(path, text, dry_run=True)
+    assert str(raised.value).startswith(f"{password} has 1 words")
