@@ -12,7 +12,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 
 from picluster.agent.commands.own_machine import AGENT
 from picluster.agent.configuration import Place, read_place
@@ -36,8 +35,7 @@ from picluster.core.system.clock import BootClock
 from picluster.errors import BackupError
 from picluster.inventory.groups import group_of
 from picluster.provision.remote.node import Node
-from picluster.services.containers.container_mounts import paths_without_volume
-from picluster.services.containers.install import unit_path
+from picluster.services.system.stored_images import find_paths_without_volume
 from picluster.volumes.system.service_leases import lease_end_ns
 
 TELL_S = 2.0
@@ -79,9 +77,7 @@ class Here:
             wanted = not names and service.name not in self.backup.without
             if service.container and (service.name in backed_up_here or (wanted and self._runs(service))):
                 with suppress(FileNotFoundError):
-                    found[service.name] = paths_without_volume(
-                        service.name, Path(unit_path(service)).read_text(encoding="utf-8")
-                    )
+                    found[service.name] = find_paths_without_volume(service)
         return {name: paths for name, paths in found.items() if paths}
 
     def users_of(self, service: Service) -> list[str]:
