@@ -80,7 +80,9 @@ class Findings:
 
     def _placed(self, path: KeyPath, problem: str, fix: str) -> Mistake:
         if length := next((length for length in (3, 2) if path[:length] in self._origins), 0):
-            path = (*self._origins[path[:length]], *path[length:])
+            written_path = self._origins[path[:length]]
+            fix = fix.replace(f"{path[length - 1]} = ", f"{written_path[-1]} = ") if length == 3 else fix
+            path = (*written_path, *path[length:])
         for made, origin in self._origins.items() if "[" in fix else ():
             fix = fix.replace(f"[{'.'.join(made)}]", f"[{'.'.join(origin)}]")
         return Mistake(self.source, self._lines.line_of(path), spelled_out(path), problem, fix)

@@ -6,8 +6,11 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
+from picluster.errors import InventoryError
 from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.files import read_inventory
+from picluster.inventory.keys import all_keys
+from picluster.inventory.toml.writer import write_section
 from picluster.services.containers.podman_command import write_options
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
@@ -140,3 +143,18 @@ def test_an_app_knows_only_the_names_of_apps_in_its_networks(desk, network, know
     desk.write({"news/compose.yml": file % ("web", "front"), "proxy/compose.yml": file % ("nginx", network)})
     proxy = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "news"').services()["proxy-nginx"]
     assert ("--add-host=web:" in str(write_options(proxy.container))) is knows
+
+
+@pytest.mark.parametrize("key", all_keys()["apps.*"])
+def test_advice_for_a_key_of_an_app_names_only_keys_that_apps_have(desk, key):
+    keys = {"compose": "news", "address": "192.168.1.60", "nodes": ["pi1", "pi2"]}
+    mistakes = []
+    for value in ("pi1, pi2", 1.5, [], [7], ["pi9"], {"pi9": 7}):
+        try:
+            desk.write({"home.toml": HOME + write_section(("apps", "news"), keys | {key: value})}).services()
+        except InventoryError as error:
+            mistakes += error.mistakes
+    assert mistakes
+    for mistake in mistakes:
+        assert set(re.findall(r"(\w+) = ", mistake.mend.partition("{")[0])) <= set(all_keys()["apps.*"]), str(mistake)
+        assert mistake.key.startswith("apps.news"), str(mistake)
