@@ -13,7 +13,7 @@ from itertools import product
 from typing import Any
 
 from picluster.apps.compose.draft import ServiceDraft, Target, Volume
-from picluster.apps.compose.network import add_peers
+from picluster.apps.compose.network import add_docker_names, add_peers
 from picluster.apps.compose.project import ComposeProject, images_beside, project_beside
 from picluster.apps.compose.site_ports import door_ports
 from picluster.apps.compose.stack import Imported
@@ -203,17 +203,24 @@ def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft]) -> None:
     """Gives it the names of the apps in its networks. Those at its address are always on its node; the others are reached
     at their published ports."""
     names: dict[tuple[str, str], str] = {}
+    docker_names: dict[tuple[str, str], str] = {}
     for other in (other for other in drafts if other is not draft and other.imported.networks & draft.imported.networks):
         if other.address == draft.address:
             names |= other.imported.hosts
+            docker_names |= other.imported.docker_names
         elif other.imported.published_hosts and ":" not in other.ip_address:
             names = dict.fromkeys(other.imported.published_hosts, other.ip_address) | names
-        elif names_one_of(draft.imported, {alias for _, alias in other.imported.hosts}):
+            published = {other.imported.hosts[host] for host in other.imported.published_hosts}
+            docker_names |= {
+                host: other.ip_address for host, address in other.imported.docker_names.items() if address in published
+            }
+        elif names_one_of(draft.imported, {alias for _, alias in (*other.imported.hosts, *other.imported.docker_names)}):
             problem = f"{draft.name} is in its network, but has another address and so cannot reach it by name"
             other.table.warn("address", problem, f'Write address = "{draft.address}", or publish a port as in "8080:8080"')
     if names:
         for service in draft.imported.services:
             add_peers(service, names)
+            add_docker_names(service, docker_names)
         notes = tuple(note for note in draft.imported.changed if note not in draft.imported.unreachable_notes)
         draft.imported = replace(draft.imported, changed=notes)
 
@@ -403,7 +410,7 @@ def _app(draft: _Draft, sections: Sections, specs: tuple[ServiceSpec, ...], data
         draft.keys.get("from", ""),
         tuple(draft.keys.get("without", ())),
         tuple(project.names),
-        tuple(imported.hosts),
+        (*imported.hosts, *imported.docker_names),
         posixpath.normpath(draft.keys["compose"]),
         {path: keys for path, keys in sections.items() if path[0] != "services"},
     )

@@ -228,6 +228,8 @@ class Stack:
         """Of the services that are imported: by their name in the compose file."""
         self.containers: dict[str, str] = {}
         """The addresses of their containers, where they have networks of their own."""
+        self.is_solitary = False
+        """Whether the file has one container, which no other one can call by name or address."""
         self.aliases: dict[str, tuple[str, ...]] = {}
         """By which others reach them."""
         self.joins: dict[str, frozenset[str]] = {}

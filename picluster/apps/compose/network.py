@@ -18,6 +18,7 @@ from itertools import combinations, product
 from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.section import Section
 from picluster.core.model.containers import (
+    Host,
     Network,
     NetworkMode,
 )
@@ -55,7 +56,8 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
                 stack.replaced[old] = address
             network.skip(*network.keys)
         stack.aliases[name] = tuple(dict.fromkeys(aliases))
-        if len(services) > 1 or stack.replaced or stack.networks:
+        stack.is_solitary = len(services) == 1 and not stack.replaced and not stack.networks
+        if stack.target.is_app or not stack.is_solitary:
             stack.containers[name] = address
     pairs = () if stack.target.is_app else combinations(joined, 2)
     if separate := next(((first, other) for first, other in pairs if not joined[first] & joined[other]), None):
@@ -93,6 +95,15 @@ def host_names(stack: Stack) -> dict[tuple[str, str], str]:
         for name, address in stack.containers.items()
         for network in sorted(stack.joins[name])
         for alias in stack.aliases[name]
+    }
+
+
+def list_docker_names(stack: Stack) -> dict[tuple[str, str], str]:
+    """Return the same as `host_names` for the names that Compose gives its containers, such as `notes-app-1`."""
+    return {
+        (network, f"{stack.project}-{name}-1"): address
+        for name, address in stack.containers.items()
+        for network in sorted(stack.joins[name])
     }
 
 
@@ -144,13 +155,15 @@ def add_hosts(name: str, section: Section, draft: ServiceDraft, stack: Stack) ->
     draft.networks = networks | {ANY_NETWORK} if stack.networks else networks
     add_peers(draft, host_names(stack))
     add_peers(draft, stack.target.neighbours)
-    values = " ".join((*draft.environment.values(), *draft.passwords.values(), *draft.container.command))
-    by_docker = {f"{stack.project}-{other}-1": at for other, at in stack.containers.items() if networks & stack.joins[other]}
-    draft.peers |= {container: address for container, address in by_docker.items() if container in values}
+    texts = " ".join((*draft.environment.values(), *draft.passwords.values(), *draft.container.command))
+    add_docker_names(draft, list_docker_names(stack), texts)
     for link in section.texts("links"):
         other, _, alias = link.partition(":")
         if other in stack.containers:
             draft.peers[alias or other] = stack.containers[other]
+    if stack.is_solitary:
+        hosts = tuple(Host(*peer) for peer in draft.peers.items())
+        draft.spelling = replace(draft.spelling, unversioned=Network(address=draft.network.address, hosts=hosts))
 
 
 def add_peers(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str]) -> None:
@@ -158,3 +171,14 @@ def add_peers(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str]) -> 
     draft.peers = {
         host: address for (network, host), address in addresses.items() if network in draft.networks
     } | draft.peers
+
+
+def add_docker_names(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str], texts: str = "") -> None:
+    """Add hosts as `add_peers` does. Only those that occur in `texts` count for the container's version."""
+    unversioned = list(draft.spelling.unversioned.hosts)
+    for (network, host), address in addresses.items():
+        if network in draft.networks and host not in draft.peers:
+            draft.peers[host] = address
+            if host not in texts:
+                unversioned.append(Host(host, address))
+    draft.spelling = replace(draft.spelling, unversioned=Network(hosts=tuple(unversioned)))

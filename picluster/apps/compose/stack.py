@@ -15,6 +15,7 @@ from picluster.apps.compose.network import (
     add_hosts,
     host_names,
     join_networks,
+    list_docker_names,
     note_docker_addresses,
     published_hosts,
     read_networks,
@@ -66,6 +67,8 @@ class Imported:
     weighed: tuple[tuple[Weight, str], ...]
     unreachable_notes: tuple[Mistake, ...]
     """The notes that hold only while no other file uses its networks."""
+    docker_names: Mapping[tuple[str, str], str]
+    """The same as `hosts`, for names such as `notes-app-1`."""
 
 
 def convert(document: Document, variables: Mapping[str, str], files: Files, target: Target) -> Imported:
@@ -129,6 +132,7 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         tuple(stack.without_socket),
         tuple(notes.weighed),
         tuple(stack.unreachable_notes),
+        list_docker_names(stack),
     )
 
 

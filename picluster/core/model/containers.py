@@ -270,6 +270,8 @@ class Spelling:
     """How many tmpfs come from `volumes`."""
     secret_labels: tuple[int, ...] = ()
     """The positions that the last `secret_options` had among the labels and annotations."""
+    unversioned: Network = Network()
+    """The address and hosts that picluster 0.5.0 did not give the container. They do not make it a new version."""
 
 
 @dataclass(frozen=True, slots=True)

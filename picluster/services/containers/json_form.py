@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
-from picluster.core.model.containers import Container, Host, Network
+from picluster.core.model.containers import Container
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.model.services import Service
 from picluster.services.containers.podman_command import spell_options, write_options
@@ -35,18 +33,8 @@ def collect_version_settings(service: Service) -> object:
     container = service.container
     if container is None:
         return []
-    unchosen = write_options(Container("", network=Network(hosts=tuple(_find_unchosen_hosts(container)))))
+    unversioned = write_options(Container("", network=container.spelling.unversioned))
     fields = export_container(container)
-    fields["options"] = [word for word in spell_options(container) if word not in unchosen]
+    fields["options"] = [word for word in spell_options(container) if word not in unversioned]
     settings = [(name, value) for name, value in fields.items() if value and name != "image"]
     return settings and (settings, plain(service.ports), service.devices)
-
-
-def _find_unchosen_hosts(container: Container) -> Iterator[Host]:
-    """Yield the names PROJECT-SERVICE-1 that an app gets unasked. 0.5.0 gave it only those in a variable or its command."""
-    hosts = container.network.hosts if container.like_docker else ()
-    texts = " ".join((*dict(container.environment).values(), *container.command))
-    for host in hosts:
-        endings = tuple(f"-{other.name}-1" for other in hosts if other.address == host.address)
-        if host.name.endswith(endings) and host.name not in texts:
-            yield host

@@ -137,7 +137,7 @@ def _add_spelling(base: Container | None, options: tuple[str, ...]) -> Spelling:
         return Spelling(options)
     from picluster.services.containers.podman_command import spell_options  # noqa: PLC0415  nodes translate no apps
 
-    return Spelling((*spell_options(base), *options)) if options else base.spelling
+    return replace(base.spelling, options=(*spell_options(base), *options)) if options else base.spelling
 
 
 def _read_command(section: Table, key: str, example: str) -> tuple[str, ...]:

@@ -29,7 +29,11 @@ OWNER_KEYS = (
 VALUES = {
     "command": ("serve --port 80", ["redis", "--requirepass", "sesame"], "call news-db-1"),
     "entrypoint": ("", "/bin/sh -c", ["run", "--token=sesame"]),
-    "environment": ({"A": "b"}, {"A": "1", "B": "2", "TERM": "x", "PASSWORD": "sesame"}),
+    "environment": (
+        {"A": "b"},
+        {"A": "1", "B": "2", "TERM": "x", "PASSWORD": "sesame"},
+        {"URL": "db://me:sesame@news-db-1"},
+    ),
     "volumes": (
         ["./data:/data", "./data/icons:/icons:ro", "/cache", "/etc/localtime:/etc/localtime:ro"],
         [
@@ -84,7 +88,7 @@ def write_app(folder, seed):
     random = Random(seed)
     services = {
         name: {"image": "app:1"} | {key: random.choice(values) for key, values in VALUES.items() if random.random() < 0.3}
-        for name in ("web", "db")
+        for name in random.choice((("web", "db"), ("web", "db"), ("web",)))
     }
     services["web"]["ports"] = random.sample(PORTS, 2)
     (folder / "news").mkdir(exist_ok=True)

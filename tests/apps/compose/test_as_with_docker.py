@@ -86,7 +86,8 @@ def test_a_container_has_the_names_of_those_in_its_networks(tmp_path):
     desk = Desk(tmp_path).write({"news/compose.yml": f"services:\n{lines}networks: {{front: , back: {{internal: true}}}}"})
     networks = {name: service.container.network for name, service in desk.services().items()}
     names = {name: sorted(host.name for host in network.hosts) for name, network in networks.items()}
-    assert names == {"news-web": ["db", "proxy", "web"], "news-db": ["db", "web"], "news-proxy": ["proxy", "web"]}
+    peers = {"news-web": ["db", "proxy", "web"], "news-db": ["db", "web"], "news-proxy": ["proxy", "web"]}
+    assert names == {name: sorted([*parts, *(f"news-{part}-1" for part in parts)]) for name, parts in peers.items()}
     assert [name for name, network in networks.items() if network.is_internal] == ["news-db"]
 
 
@@ -146,3 +147,17 @@ def test_the_name_of_an_app_works_in_every_key_that_names_services(tmp_path):
         ("http://news.home/",),
     )
     assert read_inventory(desk.path).backup.without == ("news-web", "news-db")
+
+
+def test_the_only_container_of_an_app_knows_its_own_names(tmp_path):
+    network = desk_with(tmp_path, "restart: always").services()["news-web"].container.network
+    assert {host.name: host.address for host in network.hosts} == dict.fromkeys(("web", "news-web-1"), network.address)
+
+
+@pytest.mark.parametrize("address", ["news", "192.168.1.61"])
+def test_another_app_in_the_network_knows_the_name_that_compose_gives(tmp_path, address):
+    text = "services: {%s: {image: a, ports: [%s]}}\nnetworks: {default: {name: common}}"
+    desk = Desk(tmp_path).write({"news/compose.yml": text % ("web", 81), "proxy/compose.yml": text % ("caddy", 80)})
+    desk.keys(f'[apps.proxy]\ncompose = "proxy"\naddress = "{address}"\n')
+    hosts = {host.name: host.address for host in desk.services()["proxy-caddy"].container.network.hosts}
+    assert hosts["news-web-1"] == hosts["web"]
