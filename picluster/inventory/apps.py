@@ -85,6 +85,8 @@ class AppSource:
     """The key `compose`, as a normalised path."""
     other_sections: Mapping[KeyPath, Mapping[str, object]] = field(default_factory=dict, hash=False)
     """The keys of its address and its volume."""
+    exports: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The folders of file servers that its Compose file names, by their mount points."""
     sections: str = ""
     """All that it stands for, as text for nodes and people."""
 

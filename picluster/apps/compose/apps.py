@@ -13,6 +13,7 @@ from itertools import product
 from typing import Any
 
 from picluster.apps.compose.draft import ServiceDraft, Target, Volume
+from picluster.apps.compose.file_servers import find_clashes
 from picluster.apps.compose.network import add_docker_names, add_peers
 from picluster.apps.compose.project import ComposeProject, images_beside, project_beside
 from picluster.apps.compose.site_ports import door_ports
@@ -90,6 +91,7 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
     for draft in drafts:
         _meet_neighbours(draft, drafts)
         _warn_of_idle_shares(draft)
+        _warn_of_clashing_exports(draft, apps)
         data = _place_data(draft)
         sections = _collect_sections(draft, data, _usual_nodes(draft, content))
         for (kind, name), keys in sections.items():
@@ -183,6 +185,15 @@ def _warn_of_idle_shares(draft: _Draft) -> None:
         folders = [volume.origin for volume in draft.imported.volumes if volume.origin.startswith("/")]
         fix = f"So {folders[0]} goes into its volume. Correct the path" if folders else "Delete it"
         draft.table.warn("shares", f"the Compose file mounts nothing in {share}", fix)
+
+
+def _warn_of_clashing_exports(draft: _Draft, earlier: Sequence[AppSource]) -> None:
+    """Neither place changes by itself, since only the owner knows what the nodes have mounted there."""
+    for clash in find_clashes(draft.name, draft.imported.exports, earlier):
+        problem = f"it expects {clash.export} at {clash.place}, where {clash.other_app} expects another share"
+        fix = f'Add "{clash.free_place}" to its shares, and mount it there'
+        draft.table.warn("shares", problem, fix)
+        draft.imported = replace(draft.imported, weighed=((Weight.DOUBTFUL, f"{problem}. {fix}"), *draft.imported.weighed))
 
 
 def _sites(content: Mapping[str, Any]) -> Iterator[tuple[str, int]]:
@@ -413,4 +424,5 @@ def _app(draft: _Draft, sections: Sections, specs: tuple[ServiceSpec, ...], data
         (*imported.hosts, *imported.docker_names),
         posixpath.normpath(draft.keys["compose"]),
         {path: keys for path, keys in sections.items() if path[0] != "services"},
+        imported.exports,
     )

@@ -111,6 +111,8 @@ class Declared:
     external: bool = False
     share: str = ""
     """If the data is on a file server, which each node mounts at `path`: the type of its file system."""
+    export: str = ""
+    """That server and its folder, as /etc/fstab names them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,6 +258,8 @@ class Stack:
         """Whether any service has the key `restart`."""
         self.declared: dict[str, Declared] = {}
         """Volumes, by their name in the compose file."""
+        self.exports: dict[str, str] = {}
+        """The folders of file servers that containers use, by their mount points."""
         self.shared: dict[str, dict[str, Shared]] = {"configs": {}, "secrets": {}}
         self.volumes: dict[str, Volume] = {}
         """By origin."""

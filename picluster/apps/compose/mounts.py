@@ -146,6 +146,8 @@ def _mount(
     elif source in stack.declared and (stack.declared[source].share or _is_share(stack.declared[source].path, stack)):
         if (helper := MOUNT_HELPERS.get(stack.declared[source].share)) and helper not in draft.packages:
             draft.packages.append(helper)
+        if export := stack.declared[source].export:
+            stack.exports[stack.declared[source].path] = export
         _share(draft, MountSpec("", posixpath.normpath(f"{stack.declared[source].path}/{subpath}"), target, read_only))
     elif source in stack.declared and SYSTEM.fullmatch(stack.declared[source].path):
         _warn_of_node_folder(stack, path, stack.declared[source].path, read_only=read_only)

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.document import Document
 from picluster.apps.compose.draft import Declared, Files, ServiceDraft, Shared, Stack, Target, Volume, joined
+from picluster.apps.compose.file_servers import choose_mount_point
 from picluster.apps.compose.folders import add_image_volumes, add_volumes_from, join_folders
 from picluster.apps.compose.network import (
     add_hosts,
@@ -69,6 +70,8 @@ class Imported:
     """The notes that hold only while no other file uses its networks."""
     docker_names: Mapping[tuple[str, str], str]
     """The same as `hosts`, for names such as `notes-app-1`."""
+    exports: Mapping[str, str]
+    """The folders of file servers that its containers use, by their mount points."""
 
 
 def convert(document: Document, variables: Mapping[str, str], files: Files, target: Target) -> Imported:
@@ -133,6 +136,7 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         tuple(notes.weighed),
         tuple(stack.unreachable_notes),
         list_docker_names(stack),
+        stack.exports,
     )
 
 
@@ -205,11 +209,13 @@ def _read_volumes(top: Section, stack: Stack) -> None:
         external = section.is_section("external") or section.flag("external")
         old_form = section.section("external").text("name") if section.is_section("external") else ""
         docker_name = section.text("name") or old_form or (name if external else f"{stack.project}_{name}")
+        export = ""
         if is_share := kind not in ("none", "bind", "tmpfs", "ext4"):
             server = match[1] if device.startswith(":") and (match := re.search(r"\baddr=([^,]+)", how)) else ""
-            fix = f"Mount {server}{device} at /mnt/{name} on each of its Pis, in /etc/fstab"
+            export = posixpath.normpath(f"{server}{device}")
+            device = choose_mount_point(name, stack.target.shares)
+            fix = f"Mount {export} at {device} on each of its Pis, in /etc/fstab"
             stack.notes.differ(options.path, Difference.SHARES, fix)
-            device = f"/mnt/{name}"
         elif device.startswith("/dev/"):
             fix = f"Mount it on the node, and write the directory as path of the volume {name}"
             stack.notes.leave(options.path, f"the data is on the disk {device}", fix, Weight.DOUBTFUL)
@@ -226,7 +232,7 @@ def _read_volumes(top: Section, stack: Stack) -> None:
             )
         section.skip(*section.keys)
         path = posixpath.normpath(device) if device.startswith("/") else ""
-        stack.declared[name] = Declared(docker_name, path, external, kind * is_share)
+        stack.declared[name] = Declared(docker_name, path, external, kind * is_share, export)
 
 
 def _read_shared(top: Section, stack: Stack) -> None:
