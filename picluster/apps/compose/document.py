@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import Any
 
 import yaml
 
@@ -21,6 +22,7 @@ KEPT = ("tag:yaml.org,2002:null", "tag:yaml.org,2002:merge")
 """What plain values may mean besides their letters."""
 TAGS = ("!reset", "!override")
 END_OF_LINE = re.compile(r"[ \t]*[#\r\n\0]")
+ANCHOR_NAME = re.compile(r"[^\s\0,:\[\]{}]+")
 MEND = "Look at this line and the one above: spaces before the keys, never tabs, and a blank after each colon"
 
 
@@ -34,6 +36,22 @@ class _Loader(yaml.SafeLoader):
     def peek(self, index: int = 0) -> str:
         letter: str = super().peek(index)
         return "x" if letter == "?" and self._hides_question_marks else letter
+
+    def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
+        """An anchor may be set again, and an alias means the latest one (YAML 1.2, section 3.2.2.2)."""
+        event = self.peek_event()  # type: ignore[no-untyped-call]
+        if not isinstance(event, yaml.AliasEvent):
+            self.anchors.pop(event.anchor, None)
+        return super().compose_node(parent, index)
+
+    def scan_anchor(self, token_class: Any) -> Any:
+        """PyYAML allows only letters, digits, hyphens and underscores in the name of an anchor."""
+        name = ANCHOR_NAME.match(self.buffer, self.pointer + 1)
+        if name is None:
+            return super().scan_anchor(token_class)
+        start = self.get_mark()
+        self.forward(1 + len(name[0]))
+        return token_class(name[0], start, self.get_mark())
 
     def scan_plain(self) -> yaml.ScalarToken:
         """Compose takes a question mark within `[…]` for a letter."""
@@ -87,6 +105,8 @@ class Document:
     """Whether the content may have a `Replacement`."""
     others: tuple[Document, ...] = ()
     """The files that were merged into its content."""
+    included_variables: Mapping[KeyPath, Mapping[str, str]] = field(default_factory=dict, repr=False)
+    """For each service, config and secret of an included file, the variables of that file."""
 
     def place_of(self, path: KeyPath) -> tuple[str, int | None]:
         """The file that has most of the path, and the line there."""

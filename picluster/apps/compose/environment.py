@@ -71,7 +71,9 @@ def read_environment(section: Section, draft: ServiceDraft, stack: Stack) -> Non
             stack.notes.mistake(
                 section.at("env_file"), f"there is no file {path}", f"Put it beside {stack.notes.document.source}"
             )
-    found |= section.pairs("environment")
+    for name, value in section.pairs("environment").items():
+        # Compose looks into the .env of an included file only for the names in a list.
+        found[name] = section.variables.get(name) if value is None and section.is_list("environment") else value
     _sort(section, draft, stack, found)
 
 
@@ -109,7 +111,7 @@ def _sort(section: Section, draft: ServiceDraft, stack: Stack, found: Mapping[st
             stack.notes.leave(path, "this is not a variable name", "Use letters, digits and underscores")
         elif set(value) & set("\r\0"):
             stack.notes.mistake(path, "its value has control characters", "Put it into a file, if the program can read one")
-        elif not (is_secret(name, value) or (stack.target.is_app and has_secret(value, stack.notes.variables))):
+        elif not (is_secret(name, value) or (stack.target.is_app and has_secret(value, section.variables))):
             draft.environment[name] = with_new_addresses(value, stack.replaced)
         elif "\n" in value.removesuffix("\n"):
             stack.notes.mistake(path, "this secret has several lines", "Put it into a file, if the program can read one")

@@ -101,7 +101,7 @@ def _without_password(command: list[str], inner: Section, draft: ServiceDraft, s
     """A command with a password becomes a script among the secrets."""
     if not command or not all(map(is_argument, command)):
         inner.notes.mistake(inner.at("test"), "it is empty, or has control characters", "Write a script, and mount that")
-    elif has_password(command) or has_secret(" ".join(command), {**stack.notes.variables, **draft.passwords}):
+    elif has_password(command) or has_secret(" ".join(command), {**inner.variables, **draft.passwords}):
         draft.secrets[READY] = f"{draft.name}-ready.sh"
         stack.private[draft.secrets[READY]] = f"exec {shlex.join(command)}\n"
         return ("/bin/sh", READY)

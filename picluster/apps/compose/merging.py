@@ -42,7 +42,7 @@ def whole_document(paths: Sequence[str], reader: Reader, variables: Mapping[str,
     first, *others = merger.read
     if not isinstance(content.get("services"), dict) or not content["services"]:
         raise _mistake(first, ("services",), "it has no services", "Name the file that `docker compose` reads")
-    return replace(first, content=content, others=tuple(others))
+    return replace(first, content=content, others=tuple(others), included_variables=merger.included_variables)
 
 
 class _Merger:
@@ -50,6 +50,7 @@ class _Merger:
         self._reader = reader
         self._values = 0
         self.read: list[Document] = []
+        self.included_variables: dict[KeyPath, Mapping[str, str]] = {}
 
     def project(self, paths: Sequence[str], folder: str, variables: Mapping[str, str], depth: int) -> Content:
         """Relative paths in all of these files start at `folder`."""
@@ -111,6 +112,8 @@ class _Merger:
                 if isinstance(theirs := included.get(kind), dict):
                     ours = content[kind] if isinstance(content.get(kind), dict) else {}
                     content[kind] = _merged(theirs, self._counted(ours, document), (kind,))
+                    for name in theirs:
+                        self.included_variables.setdefault((kind, str(name)), {**own, **variables})
 
     def _counted(self, value: object, document: Document) -> Any:
         """Anchors can multiply what is merged."""
@@ -125,7 +128,8 @@ class _Merger:
                 whole = fill(text, variables, missing)
             except ValueError:
                 return text
-            return text if missing else whole.replace("$", "$$")
+            # A variable without a value adds nothing at the end, where the reader finds it and warns.
+            return whole.replace("$", "$$") + "".join(f"${{{name}}}" for name in missing)
 
         return self._mapped(value, document, filled, keeps_tags=True)
 

@@ -130,6 +130,11 @@ class Section:
     def keys(self) -> tuple[str, ...]:
         return tuple(self._content)
 
+    @property
+    def variables(self) -> Mapping[str, str]:
+        """The variables of the file that has this section. An included file has a `.env` of its own."""
+        return self.notes.document.included_variables.get(self.path[:2], self.notes.variables)
+
     def is_list(self, key: str) -> bool:
         return isinstance(self._content.get(key), list)
 

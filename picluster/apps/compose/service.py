@@ -110,7 +110,7 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     read_health_check(name, section, draft, stack)
     draft.container = _replace_addresses(draft.container, stack.replaced)
     if stack.target.is_app:
-        _hide_passwords(draft, stack)
+        _hide_passwords(section, draft, stack)
     _note_lost_data(section, draft, stack)
     if "DOCKER_MODS" in draft.environment:  # images of linuxserver.io install these at the start
         section.notes.differ(section.at("environment"), Difference.OWN_FILES, "So its mods are fetched at each start")
@@ -139,10 +139,10 @@ def _read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
             section.notes.change(section.at(key), problem, "Let the program read it from a variable or a file, if it can")
 
 
-def _hide_passwords(draft: ServiceDraft, stack: Stack) -> None:
+def _hide_passwords(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Move commands, entry points, labels and annotations with a password to a secret file (man 5 systemd.exec)."""
     lines: list[str] = []
-    variables = {**stack.notes.variables, **draft.passwords}
+    variables = {**section.variables, **draft.passwords}
 
     def hide_word(word: str) -> str:
         name = f"PICLUSTER_WORD_{len(lines)}"
@@ -205,7 +205,7 @@ def _read_files(section: Section, draft: ServiceDraft, stack: Stack) -> None:
             shared = stack.shared[kind].get(name)
             if shared is None:
                 stack.notes.mistake(section.at(kind), f"the file has no {name} below {kind}:", "Add it there")
-            elif kind == "configs" and not has_secret(shared.content, stack.notes.variables):
+            elif kind == "configs" and not has_secret(shared.content, section.variables):
                 draft.files[path] = _config(stack, name, shared, mode or 0)
             else:
                 draft.secrets[path] = _secret(section, stack, name, shared)

@@ -240,7 +240,7 @@ def _read_shared(top: Section, stack: Stack) -> None:
     for kind in ("configs", "secrets"):
         for name, section in top.sections(kind).items():
             variable = section.text("environment")
-            content = stack.notes.variables.get(variable or "", "") or section.text("content") or ""
+            content = section.variables.get(variable or "", "") or section.text("content") or ""
             if section.flag("external"):
                 stack.notes.leave(section.at("external"), "only Swarm keeps it", "Write file: and the path of a file")
             section.skip("name", "template_driver", "driver", "labels")

@@ -34,6 +34,35 @@ PARTS = (
         '"',
     ),
 )
+APP = "services:\n  app:\n    image: app\n    command: [run]\n    %s\n"
+INCLUDING = {"compose.yml": "include: [part/compose.yml]", ".env": "A=outer", "part/.env": "A=inner\nB=inner"}
+WRITTEN_FOLDERS = (
+    INCLUDING | {"part/compose.yml": APP % "environment: [A, B]"},
+    INCLUDING | {"part/compose.yml": APP % "environment: {A: , B: }"},
+    INCLUDING | {"part/compose.yml": APP % "environment: ['C=$GONE$B$$']"},
+    INCLUDING | {"part/compose.yml": APP % "env_file: app.env", "part/app.env": "B\nC=${A}-${B}"},
+    INCLUDING
+    | {
+        "part/compose.yml": "include: [deep/compose.yml]",
+        "part/deep/compose.yml": APP % "environment: [A, B, C]",
+        "part/deep/.env": "B=deep\nC=deep",
+    },
+    INCLUDING | {"part/compose.yml": "volumes: {data: }", "compose.override.yml": APP % "environment: ['C=${B:-none}']"},
+    {
+        "compose.yml": "x-a: &same one\nx-b: &first {A: *same}\nx-c: &same two\n"
+        + APP % "environment: {<<: *first, B: *same}"
+    },
+    {"compose.yml": "x-a: &same {A: one}\n" + APP % "environment: &same {A: two}"},
+    {"compose.yml": APP % "environment: *later" + "x-a: &later {A: one}"},
+    {"compose.yml": "x-a: &with.dot {A: one}\n" + APP % "environment: *with.dot"},
+)
+"""These have what the generated folders lack: included files and anchors."""
+
+
+def write_files(place, files):
+    for name, text in files.items():
+        (place / name).parent.mkdir(parents=True, exist_ok=True)
+        (place / name).write_bytes(text.encode())
 
 
 def text_of(chance):
@@ -64,20 +93,20 @@ def folder(chance):
 def answer(compose, files):
     """The variables and the command; None where Compose refuses the files."""
     with tempfile.TemporaryDirectory() as place:
-        for name, text in files.items():
-            Path(place, name).write_bytes(text.encode())
+        write_files(Path(place), files)
         done = subprocess.run(
             [*compose, "-p", "app", "config", "--format=json"], cwd=place, capture_output=True, check=False
         )
     if done.returncode:
         return None
     app = json.loads(done.stdout.replace(b"$$", b"$"))["services"]["app"]
-    return {"environment": app["environment"], "command": app["command"]}
+    environment = {name: value for name, value in app["environment"].items() if value is not None}
+    return {"environment": environment, "command": app["command"]}
 
 
 def record(compose, seeds):
     folders = (folder(random.Random(seed)) for seed in seeds)
-    return [{"files": files, "compose": answer(compose, files)} for files in folders]
+    return [{"files": files, "compose": answer(compose, files)} for files in (*folders, *WRITTEN_FOLDERS)]
 
 
 if __name__ == "__main__":

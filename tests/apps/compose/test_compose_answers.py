@@ -5,13 +5,12 @@ import json
 from picluster.apps.compose.draft import Target
 from picluster.apps.compose.project import ComposeProject
 from picluster.errors import PiclusterError
-from tests.apps.compose.compose_answers import ANSWERS
+from tests.apps.compose.compose_answers import ANSWERS, write_files
 
 
 def imported(files, place):
     """As `compose_answers.answer`."""
-    for name, text in files.items():
-        (place / name).write_bytes(text.encode())
+    write_files(place, files)
     try:
         [app] = ComposeProject(place / "compose.yml").converted(Target("app", "pi1"), place / "home.toml").services
     except PiclusterError:
@@ -27,5 +26,5 @@ def expected(answer):
 def test_generated_files_mean_the_same(tmp_path):
     cases = json.loads(ANSWERS.read_text(encoding="utf-8"))
     assert sum(bool(expected(case["compose"])) for case in cases) > len(cases) / 3
-    for case in cases:
-        assert imported(case["files"], tmp_path) == expected(case["compose"]), case["files"]
+    for number, case in enumerate(cases):
+        assert imported(case["files"], tmp_path / str(number)) == expected(case["compose"]), case["files"]

@@ -63,8 +63,8 @@ def test_an_override_file(first, second, both):
         "a long volume": ("sub/b", "volumes: [{type: volume, source: d}]", "volumes: [{type: volume, source: d}]"),
         "files of variables": ("sub/b", "env_file: [d, {path: e}]", "env_file: [./sub/d, {path: ./sub/e}]"),
         "another directory": ("{path: sub/b, project_directory: other}", "env_file: d", "env_file: [./other/d]"),
-        "other variables": ("{path: sub/b, env_file: named.env}", "user: $WHO", "user: me"),
-        "unset ones stay": ("sub/b", "user: $WHO, image: '${WHAT:?}'", "user: $WHO, image: '${WHAT:?}'"),
+        "other variables": ("{path: sub/b, env_file: named.env}", "user: '${WHO}'", "user: me"),
+        "unset ones stay": ("sub/b", "user: '${WHO}', image: '${WHAT:?}'", "user: '${WHO}', image: '${WHAT:?}'"),
     },
 )
 def test_an_included_file_is_seen_from_the_first(entry, written, seen):
