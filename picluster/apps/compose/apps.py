@@ -112,15 +112,15 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
 
 def _find_fixed_addresses(content: Mapping[str, Any]) -> Iterator[str]:
     """Yield the addresses that the inventory itself gives to containers. Their sections are checked later."""
-
-    def list_sections(outer: Mapping[str, Any], kind: str) -> list[Mapping[str, Any]]:
-        sections = outer[kind].values() if isinstance(outer.get(kind), dict) else ()
-        return [section for section in sections if isinstance(section, dict)]
-
-    for outer in (content, *list_sections(content, "apps")):
-        for section in list_sections(outer, "services"):
+    for outer in (content, *_list_sections(content, "apps")):
+        for section in _list_sections(outer, "services"):
             if isinstance(options := section.get("options"), list):
                 yield read_options(Container(""), [str(word) for word in options]).network.address
+
+
+def _list_sections(outer: Mapping[str, Any], kind: str) -> list[Mapping[str, Any]]:
+    sections = outer[kind].values() if isinstance(outer.get(kind), dict) else ()
+    return [section for section in sections if isinstance(section, dict)]
 
 
 def _read_app(
@@ -138,6 +138,8 @@ def _read_app(
     site_ports = tuple(port for service, port in _sites(content) if service.partition("/")[0] == name)
     target = replace(target, main=table.text("main", '"server"') or "", site_ports=site_ports)
     target = replace(target, images=images_beside(table.findings.source), part_images=_part_images(keys))
+    if any("network" in part or "options" in part for part in _list_sections(keys, "services")):
+        target = replace(target, has_network_changes=True)
     try:
         project = project_beside(table.findings.source, path)
         imported = project.converted(target, table.findings.source)

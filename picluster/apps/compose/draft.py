@@ -78,6 +78,8 @@ class Target:
     """Folders that each node mounts."""
     container_address: Callable[[str], str] | None = None
     """By the service's name, instead of `first_container`."""
+    has_network_changes: bool = False
+    """Whether the inventory may put a container into another network, in which a fixed address would be wrong."""
     neighbours: Mapping[tuple[str, str], str] = field(default_factory=dict)
     """The addresses of the containers of other files, by Docker's name of a network, and their host name in it. A
     network without a name stands for any that the file declares."""

@@ -57,7 +57,7 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
             network.skip(*network.keys)
         stack.aliases[name] = tuple(dict.fromkeys(aliases))
         stack.is_solitary = len(services) == 1 and not stack.replaced and not stack.networks
-        if stack.target.is_app or not stack.is_solitary:
+        if not stack.is_solitary or (stack.target.is_app and not stack.target.has_network_changes):
             stack.containers[name] = address
     pairs = () if stack.target.is_app else combinations(joined, 2)
     if separate := next(((first, other) for first, other in pairs if not joined[first] & joined[other]), None):

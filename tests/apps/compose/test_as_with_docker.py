@@ -161,3 +161,9 @@ def test_another_app_in_the_network_knows_the_name_that_compose_gives(tmp_path, 
     desk.keys(f'[apps.proxy]\ncompose = "proxy"\naddress = "{address}"\n')
     hosts = {host.name: host.address for host in desk.services()["proxy-caddy"].container.network.hosts}
     assert hosts["news-web-1"] == hosts["web"]
+
+
+@pytest.mark.parametrize("line", ['network = "host"', 'options = ["--network=lan"]'])
+def test_a_container_that_the_owner_connects_otherwise_gets_no_fixed_address(tmp_path, line):
+    desk = desk_with(tmp_path, "restart: always").keys(f"[apps.news.services.web]\n{line}")
+    assert desk.services()["news-web"].container.network.address == ""
