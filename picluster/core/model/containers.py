@@ -218,6 +218,10 @@ class Namespaces:
     user: str = ""
     uid_maps: tuple[str, ...] = ()
 
+    @property
+    def has_own_hostname(self) -> bool:
+        return self.uts in ("", "private")
+
 
 @dataclass(frozen=True, slots=True)
 class Limits:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from picluster.core.model.containers import Container, Tmpfs, UnmanagedMount
+from picluster.services.containers.conflicts import normalize_capability
 
 CAPABILITIES = ("NET_RAW", "AUDIT_WRITE")
 """Docker also grants MKNOD. But nothing filters devices here, so root in a container could open the card with it."""
@@ -25,11 +26,11 @@ def unit_settings(container: Container) -> Iterator[str]:
 
 def add_docker_defaults(container: Container) -> Container:
     """Return the container with Docker's value wherever it has none of its own."""
-    dropped = {name.upper().removeprefix("CAP_") for name in container.dropped_capabilities}
+    dropped = set(map(normalize_capability, container.dropped_capabilities))
     capabilities = [name for name in CAPABILITIES if not dropped & {name, "ALL"} and not container.is_privileged]
     if container.has_prepared_network:
         container = replace(container, sysctls=tuple((SYSCTLS | dict(container.sysctls)).items()))
-    if container.shared_memory_mb is None and not container.namespaces.ipc:
+    if container.shared_memory_mb in (None, 0):
         container = replace(container, shared_memory_mb=SHARED_MEMORY_MB)
     mark = UnmanagedMount(MARK, "/.dockerenv", ("ro",))
     if mark.target not in container.mount_targets:

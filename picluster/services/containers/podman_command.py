@@ -20,6 +20,7 @@ from picluster.core.model.containers import (
     UnmanagedMount,
 )
 from picluster.core.model.services import Service
+from picluster.services.containers.conflicts import resolve_conflicts
 from picluster.services.containers.docker_defaults import add_docker_defaults
 from picluster.services.containers.limits import LIMIT_OPTIONS
 from picluster.services.containers.name_server import HOOKS, INTERNAL, add_name_server, has_name_server
@@ -39,9 +40,8 @@ def build_podman_command(
         *_write_supervision(service, container, log),
         *_write_connection(service, container),
         *(f"--volume={mount.source}:{mount.target}{':ro' if mount.read_only else ''}" for mount in bound_mounts),
-        *(_write_device(Device(path, path)) for path in service.devices),
         *_write_pairs("--env", container.environment),
-        *write_options(_add_defaults(service, container)),
+        *write_options(resolve_conflicts(_add_defaults(service, container))),
         number,
         *container.command,
     )
@@ -116,11 +116,12 @@ def _add_defaults(service: Service, container: Container) -> Container:
     if container.like_docker:
         container = add_docker_defaults(container)
     network = container.network
-    if network.mode is NetworkMode.BRIDGE and IPV4.fullmatch(network.address) and not network.mac_address:
+    if IPV4.fullmatch(network.address) and not network.mac_address:
         # With a new MAC address at each start, the others would use the old one until their ARP entry expires.
         octets = ":".join(f"{int(number):02x}" for number in network.address.split("."))
         network = replace(network, mac_address=f"02:70:{octets}")
-    return replace(container, network=network, limits=Limits(), spelling=Spelling())
+    devices = (*(Device(path, path) for path in service.devices), *container.devices)
+    return replace(container, network=network, devices=devices, limits=Limits(), spelling=Spelling())
 
 
 def _write_supervision(service: Service, container: Container, log: str) -> Iterator[str]:
@@ -144,7 +145,7 @@ def _write_connection(service: Service, container: Container) -> Iterator[str]:
     elif container.network.mode is NetworkMode.CONTAINER:
         yield f"--network=container:{container.network.owner}"
     else:
-        if not container.network.hostname:
+        if container.namespaces.has_own_hostname and not container.network.hostname:
             yield f"--hostname={service.name}"
         yield from (_write_ports(PortRange(port.number, port.inside, 1, port.protocol, port.at)) for port in service.ports)
     if has_name_server(service):
