@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from picluster.core.model.containers import Container, Volume
 from picluster.core.model.inventory import Inventory
@@ -15,6 +15,8 @@ DATABASES = ("postgres", "postgis", "pgvector", "timescaledb", "mariadb", "mysql
 """Names of images."""
 FREE_MB = {"jellyfin": 2_148}
 """Programs that do not start with less free space: jellyfin/jellyfin, StorageHelper.cs."""
+COMMON_DEVICES = ("", "disk", "fuse", "kmsg", "log", "net", "null", "random", "shm", "stderr", "stdout", "urandom", "zero")
+"""Every node has these in /dev."""
 SPARE_MB = 1_000
 """For the data of such a program, at least."""
 
@@ -51,11 +53,21 @@ def describe_survival(inventory: Inventory, name: str, services: Sequence[Servic
         return f"! {name} {objection}."
     app, lost_s = apps_of(inventory).get(name), max((one.copy_s for part in services for one in part.volumes), default=0)
     loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
-    needs = [path for service in services for path in service.devices]
-    needs += [path for service in services if service.container for path in service.container.shares]
+    needs = [path for service in services for path in _list_needed_paths(service)]
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needs))}" if needs else ""
     doubt = f", but {app.heaviest[1]}" if app and app.heaviest else ""
     return f"✓ {name} {'can fail over' if app else 'survives a dead Pi'}{loss}{condition}{doubt}."
+
+
+def _list_needed_paths(service: Service) -> Iterator[str]:
+    """Yield the devices and shares that a node must have for the service."""
+    yield from service.devices
+    if container := service.container:
+        sources = [mount.source for mount in container.mounts]
+        sources += [mount.source for mount in container.unmanaged_mounts]
+        sources += [device.source for device in container.devices]
+        yield from (path for path in sources if path.startswith("/dev/") and path.split("/")[2] not in COMMON_DEVICES)
+        yield from container.shares
 
 
 def survival_lines(inventory: Inventory) -> list[str]:

@@ -10,6 +10,7 @@ import pytest
 from picluster.apps.compose.differences import Difference
 from picluster.inventory.apps import apps_of
 from picluster.inventory.files import read_inventory
+from picluster.inventory.survival import survival_lines
 from picluster.services.containers.image_facts import with_facts
 from picluster.services.containers.install import unit_text
 from tests.apps.compose.folder import HOME
@@ -167,3 +168,22 @@ def test_another_app_in_the_network_knows_the_name_that_compose_gives(tmp_path, 
 def test_a_container_that_the_owner_connects_otherwise_gets_no_fixed_address(tmp_path, line):
     desk = desk_with(tmp_path, "restart: always").keys(f"[apps.news.services.web]\n{line}")
     assert desk.services()["news-web"].container.network.address == ""
+
+
+@pytest.mark.parametrize(
+    ("path", "ties_it", "is_named"),
+    [
+        ("/dev/ttyUSB0", True, True),
+        ("/dev/serial/by-id/usb-Sonoff-if00", True, True),
+        ("/dev/dri/renderD128", True, True),
+        ("/dev/bus/usb", False, True),
+        ("/dev/zigbee", False, True),
+        ("/dev/net/tun", False, False),
+        ("/dev/shm/cache", False, False),
+    ],
+)
+def test_a_device_under_volumes_is_a_condition_for_failover(tmp_path, path, ties_it, is_named):
+    desk = desk_with(tmp_path, f"ports: [80], volumes: ['{path}:/dev/inner']")
+    assert desk.mounts("news-web") == {"/dev/inner": path}
+    assert desk.services()["news-web"].devices == ((path,) if ties_it else ())
+    assert (f"if each of its Pis has {path}" in survival_lines(read_inventory(desk.path))[0]) is is_named
