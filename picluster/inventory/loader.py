@@ -7,7 +7,9 @@ other. Only a text that is not valid TOML ends it early.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 
+from picluster import features
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.errors import Mistake
 from picluster.features import parts
@@ -73,16 +75,23 @@ class Reading:
 
 def read_text(text: str, source: str) -> Reading:
     """Read the inventory once, for callers that need more than its value. Raises InventoryError like `load`."""
-    plain_text = plain(text)
-    content = parse(plain_text, source)
-    expansion = Expansion(content)
+    if reading := _read_without_apps(text, source, features.FEATURES):
+        return reading
+    content = parse(plain(text), source)
+    [expand] = [part.expand for part in parts("inventory", Section) if part.expand]
+    expansion = expand(Table(Findings(source, plain(text), all_keys()), content), content)
+    findings = Findings(source, plain(text), all_keys(), expansion.origins)
+    return Reading(_read(Table(findings, expansion.content), expansion.settings), text, findings, expansion)
+
+
+@lru_cache(maxsize=4)
+def _read_without_apps(text: str, source: str, _features: tuple[str, ...]) -> Reading | None:
+    """Return None if the text has apps. Any other depends on no file, and `up` gets the same one from each node."""
+    content = parse(plain(text), source)
     if "apps" in content:
-        [expand] = [part.expand for part in parts("inventory", Section) if part.expand]
-        expansion = expand(Table(Findings(source, plain_text, all_keys()), content), content)
-    findings = Findings(source, plain_text, all_keys(), expansion.origins)
-    inventory = _read(Table(findings, expansion.content), expansion.settings)
-    findings.raise_if_any()
-    return Reading(inventory, text, findings, expansion if "apps" in content else None)
+        return None
+    findings = Findings(source, plain(text), all_keys())
+    return Reading(_read(Table(findings, content), ()), text, findings, None)
 
 
 def _remove_apps(text: str) -> str:
@@ -116,6 +125,7 @@ def _read(root: Table, apps: tuple[object, ...]) -> Inventory:
     inventory = Inventory(name, tuple(nodes.values()), configuration, network.subnet, network.gateway, system, settings)
     for part in parts("inventory", Section):
         inventory = part.complete(root, inventory) if part.complete else inventory
+    root.findings.raise_if_any()
     return inventory
 
 

@@ -12,8 +12,9 @@ from collections.abc import Collection, Iterator, Mapping
 from picluster.errors import Mistake
 from picluster.inventory.keys import all_keys
 from picluster.inventory.loader import load
-from picluster.inventory.toml.syntax import plain
-from picluster.inventory.value_reader import Findings, quoted
+from picluster.inventory.system import read_system
+from picluster.inventory.toml.syntax import parse, plain
+from picluster.inventory.value_reader import Findings, Table, quoted
 
 COUNTRIES = """
 AD AE AF AG AI AL AM AO AQ AR AS AT AU AW AX AZ BA BB BD BE BF BG BH BI BJ BL BM BN BO BQ BR BS BT BV BW BY BZ CA CC CD
@@ -62,8 +63,14 @@ CITIES: Mapping[str, str] = {
 def misplaced(text: str, source: str, zones: Collection[str]) -> list[Mistake]:
     """Countries and time zones in the inventory that do not exist. `zones` are the names of the time zone database; empty
     where this machine has none. Raises InventoryError where the text is no valid inventory."""
-    system = load(text, source).system
+    load(text, source)
+    return find_unknown_places(text, source, zones)
+
+
+def find_unknown_places(text: str, source: str, zones: Collection[str]) -> list[Mistake]:
+    """Do the same as `misplaced` for an inventory that is known to be valid. Only `[system]` is read."""
     findings = Findings(source, plain(text), all_keys())
+    system = read_system(Table(findings, parse(plain(text), source)).section("system"))
     if system.wifi_country is not None and system.wifi_country not in COUNTRIES.split():
         code, name = MEANT.get(system.wifi_country, ("", ""))
         fix = f'{name[:1].upper()}{name[1:]} is "{code}"' if code else 'Write the code of ISO 3166, such as "DE" or "GB"'

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any
 
 import yaml
@@ -48,7 +49,7 @@ class _Loader(yaml.SafeLoader):
         """PyYAML allows only letters, digits, hyphens and underscores in the name of an anchor."""
         name = ANCHOR_NAME.match(self.buffer, self.pointer + 1)
         if name is None:
-            return super().scan_anchor(token_class)
+            return super().scan_anchor(token_class)  # type: ignore[no-untyped-call]
         start = self.get_mark()
         self.forward(1 + len(name[0]))
         return token_class(name[0], start, self.get_mark())
@@ -134,8 +135,12 @@ class Document:
         return depth, line
 
 
+@lru_cache(maxsize=256)
 def parse_document(text: str, source: str, *, is_part: bool = False) -> Document:
-    """Raises InventoryError where it is no YAML, or no compose file. A part of another one needs no services."""
+    """Raises InventoryError where it is no YAML, or no compose file. A part of another one needs no services.
+
+    One command reads the inventory several times. So the result is shared, and must not be changed.
+    """
     if len(text) > LARGEST:
         raise _mistake(source, None, f"it has more than {LARGEST:_} characters", "Name a compose file")
     loader = None
