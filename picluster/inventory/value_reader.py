@@ -81,7 +81,8 @@ class Findings:
     def _placed(self, path: KeyPath, problem: str, fix: str) -> Mistake:
         if length := next((length for length in (3, 2) if path[:length] in self._origins), 0):
             written_path = self._origins[path[:length]]
-            fix = fix.replace(f"{path[length - 1]} = ", f"{written_path[-1]} = ") if length == 3 else fix
+            for key in path[2:length]:  # the owner has written this key under another name
+                fix = fix.replace(f"{key} = ", f"{written_path[-1]} = ")
             path = (*written_path, *path[length:])
         for made, origin in self._origins.items() if "[" in fix else ():
             fix = fix.replace(f"[{'.'.join(made)}]", f"[{'.'.join(origin)}]")
