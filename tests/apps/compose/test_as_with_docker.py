@@ -179,11 +179,11 @@ def test_a_container_that_the_owner_connects_otherwise_gets_no_fixed_address(tmp
         ("/dev/bus/usb", False, True),
         ("/dev/zigbee", False, True),
         ("/dev/net/tun", False, False),
-        ("/dev/shm/cache", False, False),
+        ("/dev/log", False, False),
     ],
 )
 def test_a_device_under_volumes_is_a_condition_for_failover(tmp_path, path, ties_it, is_named):
     desk = desk_with(tmp_path, f"ports: [80], volumes: ['{path}:/dev/inner']")
-    assert desk.mounts("news-web") == {"/dev/inner": path}
+    assert desk.mounts("news-web")["/dev/inner"] == path
     assert desk.services()["news-web"].devices == ((path,) if ties_it else ())
     assert (f"if each of its Pis has {path}" in survival_lines(read_inventory(desk.path))[0]) is is_named

@@ -42,6 +42,7 @@ WAITS = "services:\n  web: {image: a, depends_on: {db: {condition: service_healt
 def test_services_of_one_file_reach_each_other_by_name():
     found = tomllib.loads(inventory_of(converted(BLOG)))["services"]
     names = ("web:10.88.128.1", "Blog_Web:10.88.128.1", "db:10.88.128.2", "database:10.88.128.2", "cache:10.88.128.3")
+    names += ("blog-web-1:10.88.128.1", "blog-db-1:10.88.128.2", "blog-cache-1:10.88.128.3")
     hosts = [f"--add-host={name}" for name in names]
     assert found["app-web"]["options"] == ["--ip=10.88.128.1", *hosts, "--add-host=mysql:10.88.128.2"]
     assert found["app-db"]["options"] == ["--ip=10.88.128.2", *hosts]
