@@ -55,6 +55,8 @@ WITHOUT_NEED = (
     *("attach", "develop", "links", "profiles", "device_cgroup_rules"),
 )
 """The journal has the logs, and services reach each other at all ports."""
+LOGIN_LABEL = re.compile(r"(?:basic|digest)_?auth|auth\.basic", re.IGNORECASE)
+"""Proxies take the hashes of passwords from such labels."""
 NAME = re.compile(r"\w[\w.-]*")
 PIECE = re.compile(
     r"""(?P<blank>[ \t\r\n]+) | (?P<operator>[;&|<>]) | '(?P<literal>[^']*+)' | "(?P<quoted>(?:[^"\\]|\\.)*+)"
@@ -154,7 +156,9 @@ def _hide_passwords(section: Section, draft: ServiceDraft, stack: Stack) -> None
         return has_password(words) or has_secret(" ".join(words), variables)
 
     def is_private_label(name: str, value: str) -> bool:
-        is_route = name.startswith("traefik.") and "auth" not in f"{name}={value}"
+        if LOGIN_LABEL.search(name):
+            return True
+        is_route = name.startswith("traefik.") and "auth" not in f"{name}={value}".lower()
         return not is_route and (is_secret(name, value) or has_secret(f"{name}={value}", variables))
 
     container = draft.container

@@ -9,7 +9,7 @@ import pytest
 
 from picluster.apps.compose.differences import Difference
 from picluster.inventory.apps import apps_of
-from picluster.inventory.files import read_inventory
+from picluster.inventory.files import read_for_nodes, read_inventory
 from picluster.inventory.survival import survival_lines
 from picluster.services.containers.image_facts import with_facts
 from picluster.services.containers.install import unit_text
@@ -187,3 +187,12 @@ def test_a_device_under_volumes_is_a_condition_for_failover(tmp_path, path, ties
     assert desk.mounts("news-web")["/dev/inner"] == path
     assert desk.services()["news-web"].devices == ((path,) if ties_it else ())
     assert (f"if each of its Pis has {path}" in survival_lines(read_inventory(desk.path))[0]) is is_named
+
+
+@pytest.mark.parametrize(
+    "label", ["traefik.http.middlewares.a.basicAuth.users", "traefik.frontend.auth.basic", "caddy.basic_auth.me"]
+)
+def test_the_hash_of_a_proxy_login_is_not_in_the_inventory_of_nodes(tmp_path, label):
+    inventory, text = read_for_nodes(desk_with(tmp_path, f"labels: ['{label}=me:HASH']").path)
+    assert b"HASH" not in text
+    assert len(inventory.services[0].container.secret_options) == 1
