@@ -118,10 +118,7 @@ def is_reached(inventory: Inventory, parts: Sequence[Service]) -> bool:
 def _obstacle(inventory: Inventory, services: Sequence[Service]) -> str:
     """The cause and the cure; empty if there is none."""
     configuration = inventory.configuration
-    if (
-        any(service.address for service in services)
-        and len(configuration.voters) + configuration.tie_breaker <= configuration.majority
-    ):
+    if any(service.address for service in services) and not configuration.has_quorum(configuration.voters[1:]):
         return "without it the voters have no majority. Add a third Pi, or a witness: picluster node add"
     for service in services:
         if len(homes := homes_of(inventory, service)) < 2:
