@@ -29,7 +29,6 @@ from picluster.services.containers.name_server import CONTAINERS
 
 FIRST_CONTAINER = IPv4Address("10.88.128.1")
 """In the middle of Podman's default network, 10.88.0.0/16. Containers without a fixed address get the lowest ones."""
-FIXED_ADDRESS = re.compile(r"--ip=(10\.88\.\d{1,3}\.\d{1,3})\b")
 
 
 class Files(Protocol):
@@ -180,14 +179,6 @@ class ServiceDraft:
     @network.setter
     def network(self, network: Network) -> None:
         self.container = replace(self.container, network=network)
-
-    @property
-    def volumes(self) -> list[str]:
-        return [str(mount) for mount in self.mounts]
-
-    @property
-    def others(self) -> list[str]:
-        return ["oneshot"] if self.oneshot else []
 
     def build_spec(self, address: str) -> ServiceSpec:
         """`address` is the name of the floating address that the service follows."""

@@ -26,6 +26,3 @@ def written(imported: Imported, address: str, node: str, new_address: str = "", 
         path = {"path": volume.path} if volume.path != f"/srv/{volume.name}" else {}
         sections.append(write_section(("volumes", volume.name), {"nodes": [node], **path}))
     return "\n".join(sections)
-
-
-section_text = write_section

@@ -346,7 +346,6 @@ class Container:
     """A `SECRET_WORD` for each entry point, label or annotation that has a password."""
     unknown_options: tuple[PodmanOption, ...] = ()
     """Options for which there is no field, or whose value cannot be read. Podman gets them as they are."""
-    options: tuple[str, ...] = field(default=(), compare=False, repr=False)
     spelling: Spelling = field(default=Spelling(), compare=False, repr=False)
 
     @property

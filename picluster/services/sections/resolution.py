@@ -12,7 +12,6 @@ from picluster.core.model.containers import SEEDS, Mount, Port, Seed, Volume, he
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.services.containers.inventory import full_reference
-from picluster.services.containers.podman_command import spell_options
 
 READ_HEALTH = (
     "sh",
@@ -34,7 +33,6 @@ def resolve_service(spec: ServiceSpec, volumes: Mapping[str, Volume], held_addre
         image=full_reference(spec.container.image),
         mounts=tuple(_resolve_mounts(spec, volumes)),
         door_ports=tuple(port.number for port in door_ports),
-        options=spell_options(spec.container),
         like_docker=bool(spec.app),
     )
     usual_priority = DNS_PRIORITY if any(port.number == DNS_PORT for port in ports) else 0

@@ -106,7 +106,7 @@ CHOICES = {
     },
 }
 """A field gets one item of a tuple, some items of a list, or a variation of any other value."""
-DERIVED = {Container: {"mounts", "door_ports", "door", "like_docker", "spelling", "options"}}
+DERIVED = {Container: {"mounts", "door_ports", "door", "like_docker", "spelling"}}
 
 
 def vary(value, random):
