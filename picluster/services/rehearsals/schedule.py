@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 
-from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.fitness import ServiceFitness, judge_fitness
 from picluster.core.conditions.rehearsals import Proof, control_of, is_confirmed, rehearsal_on, verdict_on
 from picluster.core.model.services import Outcome, Rehearsal, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, ServiceView
@@ -34,8 +34,7 @@ def holder_of(parts: Sequence[ServiceView]) -> str:
 
 
 def could_take_over(parts: Sequence[ServiceView], node: str) -> bool:
-    reports = [next((report for report in part.nodes if report.node == node), None) for part in parts]
-    return all(one and one.state is ServiceState.STOPPED and not one.because(Code.OUTDATED, Code.PAUSED) for one in reports)
+    return all(judge_fitness(part, node) is ServiceFitness.READY for part in parts)
 
 
 def next_due(snapshot: ClusterSnapshot, node: str, paused: Collection[str] = ()) -> str:
