@@ -60,7 +60,7 @@ def replicator(script, handle):
 
 
 def refuse():
-    raise VolumeError(AWKWARD)
+    raise VolumeError(f"{AWKWARD} 📷 \udcff")
 
 
 def read_opening_note(script):
@@ -108,7 +108,7 @@ def test_the_executor_sees_a_start_wait_for_its_volume(script):
     assert read_opening_note(script) is None
 
 
-@pytest.mark.parametrize(("handle", "cause"), [(refuse, AWKWARD), (None, "the replicator closed the connection")])
+@pytest.mark.parametrize(("handle", "cause"), [(refuse, f"{AWKWARD} ? ?"), (None, "the replicator closed the connection")])
 def test_a_refusal_is_noted_until_an_attempt_succeeds(script, handle, cause):
     before_ns = BootClock().now_ns()
     with replicator(script, handle):
