@@ -89,12 +89,6 @@ def paths_without_volume(service: str, unit: str) -> list[str]:
     return re.findall(rf"--volume={re.escape(f'{LOCAL_DATA}/{service}')}(/[^:]*):", unit.replace(INSIDE, "/"))
 
 
-def option_values(options: Sequence[str], *names: str) -> list[str]:
-    """The values of an option of Podman, written as one word or as two."""
-    joined = (f"{word}={after}" if word in names else word for word, after in zip(options, (*options[1:], ""), strict=False))
-    return [word.partition("=")[2] for word in joined if word.partition("=")[0] in names]
-
-
 def _marked(mount: Mount, tops: Sequence[str]) -> Mount:
     """`tops` are the folders in which containers write, outer ones first."""
     source = posixpath.normpath(mount.source)
