@@ -55,3 +55,4 @@ def test_a_wheel_has_them(tmp_path: Path) -> None:
     assert Path(where).is_relative_to(target)
     assert keys == [recipe.key for recipe in recipes()]
     assert int(length) == len(template("firstrun.sh"))
+    assert (target / "picluster/services/systemd/picluster-step").read_bytes().startswith(b"#!/bin/sh\n")

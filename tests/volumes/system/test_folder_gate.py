@@ -9,13 +9,14 @@ import pytest
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.needs import FolderNeeds
 from picluster.core.conditions.reasons import Code
+from picluster.errors import VolumeError
 from picluster.inventory import load
 from picluster.provision.remote.delete_volume import delete
 from picluster.provision.remote.edits import folders
 from picluster.provision.remote.edits.places import LEFT, PLACE
 from picluster.provision.versions import CONSENT, Version, stamp_name
 from picluster.volumes.rules.folders import FolderNeed
-from picluster.volumes.system.folder_gate import refusal
+from picluster.volumes.system.folder_gate import admit_folders, refusal
 from tests.provision.remote.stage import Pretended
 from tests.support.tables import cases
 
@@ -132,3 +133,13 @@ def test_a_volume_whose_data_was_deleted_begins_empty_again(pi):
     assert start(pi) is Code.DATA_MISSING
     delete(pi.node(), "diary")
     assert start(pi) is None
+
+
+def test_the_replicator_admits_only_the_folder_that_has_had_the_data(pi):
+    note = "/run/picluster-notes/diary.start/note"
+    pi.put(note, "an earlier refusal")
+    admit_folders(pi.node(), "diary", [f"diary={PATH}"])
+    assert not pi.node().at(note).exists()
+    shutil.rmtree(pi.node().at(PATH))
+    with pytest.raises(VolumeError, match="its data is not in its folder"):
+        admit_folders(pi.node(), "diary", [f"diary={PATH}"])
