@@ -36,6 +36,13 @@ OWN_SECRETS = frozenset(
 OWN_PLACES = ("/etc/picluster/", "/opt/picluster", "/var/lib/picluster/", "/etc/systemd/system/picluster")
 
 
+class _UnusableFileError(PiclusterError):
+    def __init__(self, problem: str, fix: str) -> None:
+        super().__init__(f"{problem}. {fix}")
+        self.problem = problem
+        self.fix = fix
+
+
 @dataclass(frozen=True, slots=True)
 class ServiceFiles:
     """The contents, by their names in the inventory."""
@@ -55,9 +62,8 @@ def read_service_files(
     def read(service: Service, key: str, name: str, reader: Callable[[str], Value]) -> dict[str, Value]:
         try:
             return {name: reader(name)}
-        except PiclusterError as error:
-            wrong, _, fix = str(error).partition(". ")
-            mistakes.append(Mistake(str(path), None, f"services.{service.name}.{key}", wrong, fix))
+        except _UnusableFileError as error:
+            mistakes.append(Mistake(str(path), None, f"services.{service.name}.{key}", error.problem, error.fix))
             return {}
 
     files: dict[str, Source] = {}
@@ -104,26 +110,28 @@ def _source(written: bytes, mode: int) -> Source:
 
 def _secret(secrets: Secrets, name: str) -> bytes:
     if name in OWN_SECRETS:
-        raise PiclusterError(f"{name} is a secret of picluster itself. Give the service a file of its own")
+        raise _UnusableFileError(f"{name} is a secret of picluster itself", "Give the service a file of its own")
     path = secrets.directory / name
     content, _ = _read(path)
     if not is_private(path):
-        raise PiclusterError(f"others may read {path}. Run: {how_to_close(path)}")
+        raise _UnusableFileError(f"others may read {path}", f"Run: {how_to_close(path)}")
     return for_linux(content) if WINDOWS else content
 
 
 def _read(path: Path) -> tuple[bytes, int]:
-    """The content and the mode. Raises PiclusterError with the problem and its fix."""
+    """The content and the mode. Raises _UnusableFileError."""
     try:
         status = path.stat()
         if not stat.S_ISREG(status.st_mode):
-            raise PiclusterError(f"{path} is not a regular file. Name each file separately")
+            raise _UnusableFileError(f"{path} is not a regular file", "Name each file separately")
         if status.st_size > SMALL_BYTES:
             limit = f"at most {SMALL_BYTES // 1024} KiB"
-            raise PiclusterError(f"{path} has {status.st_size // 1024} KiB, and may have {limit}. Install it by a package")
+            raise _UnusableFileError(
+                f"{path} has {status.st_size // 1024} KiB, and may have {limit}", "Install it by a package"
+            )
         return path.read_bytes(), status.st_mode
     except OSError as error:
-        raise PiclusterError(f"{path} cannot be read: {error.strerror}. Create it, or name another file") from error
+        raise _UnusableFileError(f"{path} cannot be read: {error.strerror}", "Create it, or name another file") from error
 
 
 def _conflicts(services: tuple[Service, ...]) -> Iterator[tuple[str, str, str]]:
