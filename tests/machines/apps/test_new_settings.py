@@ -47,6 +47,7 @@ def read_turns(stage, app):
 def test_a_variable_is_kept_or_undone_also_after_ctrl_c_and_a_power_cut(stage):
     new(stage)
     put_cards_in(stage, *stage.names)
+    stage.environment = {**stage.environment, "TERM": "dumb"}  # for a line at each step
     with (stage.desk / "home.toml").open("a") as inventory:
         for app, address in ADDRESSES.items():
             inventory.write(APP.format(app, address))
