@@ -11,7 +11,6 @@ import pytest
 
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
-from picluster.services.containers.image import RELEASE_LINE
 from picluster.services.image_versions import NewerTags, is_risky_step, newer_tags, waiting_versions
 from picluster.services.system.image_registry import ImageRegistry
 
@@ -231,10 +230,11 @@ def test_without_a_list_of_tags_nothing_is_called_up_to_date(home, tmp_path):
 def test_the_weekly_look_sees_a_new_image_behind_latest_without_a_pull(home, tmp_path):
     (tmp_path / "compose.yml").write_text(f"services: {{web: {{image: '{home.place}/notes'}}}}")
     home.file.write_text(f'{HOME}[apps.book]\ncompose = "compose.yml"\naddress = "web"\n')
-    registry, unit = ImageRegistry(tmp_path / "cache"), f"[Unit]\n{RELEASE_LINE}{home.tags['notes', 'latest']}\n"
+    registry = ImageRegistry(tmp_path / "cache")
+    installed = home.tags["notes", "latest"]
 
     def waiting():
-        return waiting_versions(read_inventory(home.file), registry.tags, registry.digest, lambda _: unit)
+        return waiting_versions(read_inventory(home.file), registry.tags, registry.digest, lambda _: installed)
 
     assert waiting() == []
     home.push("notes", "latest", "4.0")
