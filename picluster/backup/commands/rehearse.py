@@ -17,12 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from picluster.backup.commands.chosen_version import (
-    VersionChoice,
-    VersionOptions,
-    found_version,
-    version_there,
-)
+from picluster.backup.commands.chosen_version import VersionChoice, VersionOptions, found_version, version_there
 from picluster.backup.places import SPARE, parts_of
 from picluster.backup.requests import RehearseRestore
 from picluster.core.console.command import Command

@@ -38,12 +38,7 @@ from picluster.discovery.scan.mdns_diagnosis import hindrances
 from picluster.discovery.scan.next_commands import next_steps
 from picluster.discovery.scan.text import ScanResult, as_json, change_line
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import (
-    ENVIRONMENT,
-    InventoryWord,
-    find_inventory,
-    inventory_option,
-)
+from picluster.inventory.commands.inventory_option import ENVIRONMENT, InventoryWord, find_inventory, inventory_option
 from picluster.inventory.editing import with_board
 from picluster.inventory.files import read_document, read_inventory
 

@@ -35,20 +35,14 @@ from picluster.jobs.slots import asked_for
 from picluster.jobs.sources import Source, Task, split_words, total
 from picluster.jobs.system.connection import OPTIONS, Connection
 from picluster.jobs.system.nodes import Nodes
-from picluster.provision.commands.chosen_nodes import (
-    LimitOption,
-    chosen,
-    open_inventory,
-    target,
-    trust_of,
-)
+from picluster.provision.commands.chosen_nodes import LimitOption, chosen, open_inventory, target, trust_of
 from picluster.provision.secrets import open_secrets
 from picluster.provision.ssh.openssh import open_ssh_command
 from picluster.provision.ssh.user_config import Configuration
 
 
 def job_count(word: str) -> str:
-    """Raises ValueError for anything else."""
+    """Return a valid value of `--jobs` unchanged, or raise ValueError."""
     asked_for(word, 1)
     return word
 
@@ -127,14 +121,15 @@ def compute_example(
     given: Path | None, limit: Sequence[str], width: int, for_parallel: Sequence[str], settings: JobSettings
 ) -> int:
     """The same job with more and more nodes."""
-    from picluster.jobs.commands.spread_example import COMMAND, first_rows, make_pictures  # noqa: PLC0415  not for other jobs
+    from picluster.jobs.commands import spread_example  # noqa: PLC0415  not for other jobs
     from picluster.jobs.commands.spread_job import Job  # noqa: PLC0415  as above
     from picluster.jobs.system.parallel import find_parallel  # noqa: PLC0415  as above
 
     find_parallel()
     path, inventory = open_inventory(given)
     place = Path("mandelbrot").absolute()
-    rows, template = first_rows(width), [*COMMAND, str(width)]
+    rows = spread_example.first_rows(width)
+    template = [*spread_example.COMMAND, str(width)]
 
     def compute(names: Sequence[str]) -> float | None:
         nodes = connected(path, inventory, chosen(inventory, names), settings.jobs, template)
@@ -144,7 +139,7 @@ def compute_example(
         )
         return None if job.run() else job.elapsed_s
 
-    lines = make_pictures(place, width, [node.name for node in chosen(inventory, limit)], compute)
+    lines = spread_example.make_pictures(place, width, [node.name for node in chosen(inventory, limit)], compute)
     print("\n".join(lines))
     return 0 if lines else 1
 

@@ -15,11 +15,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from picluster.agent.commands.observer_session import (
-    ObserverOptions,
-    observe_cluster,
-    open_feed,
-)
+from picluster.agent.commands.observer_session import ObserverOptions, observe_cluster, open_feed
 from picluster.core.console.canvas import Frame
 from picluster.core.console.command import Command
 from picluster.core.console.diff_renderer import DiffRenderer

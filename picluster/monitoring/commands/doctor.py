@@ -24,12 +24,7 @@ from picluster.core.console.options import Completion, flag, words
 from picluster.core.portable.host import LINUX
 from picluster.core.vitals import Verdict
 from picluster.discovery.commands.network_scan import NetworkScan
-from picluster.inventory.commands.inventory_option import (
-    ENVIRONMENT,
-    InventoryOption,
-    find_inventory,
-    inventories,
-)
+from picluster.inventory.commands.inventory_option import ENVIRONMENT, InventoryOption, find_inventory, inventories
 from picluster.monitoring.doctor import text
 from picluster.monitoring.doctor.checks import examine
 from picluster.monitoring.doctor.evidence import Network
