@@ -152,6 +152,21 @@ def test_no_verb_makes_up_the_arguments_of_another() -> None:
     assert [place(path) for path in MODULES if "argparse.Namespace(" in path.read_text(encoding="utf-8")] == []
 
 
+def test_only_the_transport_and_the_owners_commands_use_a_shell() -> None:
+    """All else sends a typed request. A shell is known by its name, by `root=`, or by a method that only shells have."""
+    users = set()
+    for path in (path for path in MODULES if parts_of(path)[:2] != ("provision", "ssh")):
+        text = path.read_text(encoding="utf-8")
+        if re.search(r"(?<!def )run_everywhere\(", text):
+            users.add(place(path))
+        for node in ast.walk(ast.parse(text)) if re.search("[Ss]hell|pool", text) else ():
+            match node:
+                case ast.Call(ast.Attribute(receiver, "run" | "feed" | "exchange" | "talk" as method), _, keywords):
+                    if method == "talk" or "shell" in ast.unparse(receiver) or any(word.arg == "root" for word in keywords):
+                        users.add(place(path))
+    assert users == {"provision/nodes/calls.py", "provision/nodes/run_command.py", "provision/commands/run.py"}
+
+
 def test_no_modules_import_each_other_in_a_circle() -> None:
     """Imports inside functions count too."""
     modules = {".".join(("picluster", *parts_of(path))).removesuffix(".__init__"): path for path in MODULES}

@@ -6,12 +6,13 @@ import os
 import threading
 from collections.abc import Callable, Mapping
 
+from picluster.core.majority import is_majority
 from picluster.core.model.containers import Volume
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.failover.configuration_step import supersedes
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import ReadRecord, Recorded, WriteRecord
-from picluster.volumes.rules.record import Record, Writer, epoch_of, first_turn, is_majority, is_settled, newest
+from picluster.volumes.rules.record import Record, Writer, epoch_of, first_turn, is_settled, newest
 
 NO_MAJORITY = "waits for a majority of the voters to record whose copy is current"
 
@@ -64,7 +65,7 @@ class MajorityRecord:
         voters = self._node.voters()
 
         def agreed(answers: Mapping[str, Record]) -> bool:
-            return is_majority(sum(answer == record for answer in answers.values()), voters)
+            return is_majority([voter for voter, answer in answers.items() if answer == record], voters)
 
         self._check_lease(volume)
         answers = self._answers(WriteRecord(volume.name, record), agreed)

@@ -26,6 +26,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from picluster.core.majority import is_majority
 from picluster.errors import VolumeWaitsError
 from picluster.failover.configuration_step import supersedes
 from picluster.volumes.rules.snapshots import turn_of
@@ -83,24 +84,20 @@ def read_record(values: Any) -> Record:
     return Record(turn, count, writer, tuple(map(str, current)), identity, floor)
 
 
-def is_majority(count: int, voters: Sequence[str]) -> bool:
-    return 2 * count > len(voters)
-
-
 def newest(answers: Mapping[str, Record], voters: Sequence[str], nodes: Sequence[str]) -> Record:
     """The valid record, from what the voters answered. `nodes` are those of the volume: the first one has the first data.
     Raises VolumeWaitsError where the answers do not suffice."""
-    written = [record for voter, record in answers.items() if voter in voters and record.turn]
+    written = {voter: record for voter, record in answers.items() if voter in voters and record.turn}
     silent = [voter for voter in voters if voter not in answers]
-    if silent and not is_majority(len(written), voters):
+    if silent and not is_majority(written, voters):
         what = "a majority of the voters" if written else "all voters, since this volume is new"
         raise VolumeWaitsError(f"waits for {what}; silent: {', '.join(silent)}")
-    return max(written, default=Record(current=tuple(nodes[:1])))
+    return max(written.values(), default=Record(current=tuple(nodes[:1])))
 
 
 def is_settled(turn: int, answers: Mapping[str, Record], voters: Sequence[str]) -> bool:
     """Whether a majority has reached this turn, so that the next one may begin."""
-    return is_majority(sum(answer.turn >= turn for answer in answers.values()), voters)
+    return is_majority([voter for voter, answer in answers.items() if answer.turn >= turn], voters)
 
 
 class Writer:
