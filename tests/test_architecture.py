@@ -16,6 +16,7 @@ import pytest
 
 import picluster
 from picluster.provision.remote.steps.environment import FOR_CONTROLLERS
+from tests.cli.declared import COMMANDS
 from tests.support.syntax import statements
 
 HOUSE = Path(picluster.__file__).parent
@@ -148,8 +149,28 @@ def test_every_module_keeps_the_rules(package: str) -> None:
     assert not broken, "\n".join(broken)
 
 
-def test_no_verb_makes_up_the_arguments_of_another() -> None:
-    assert [place(path) for path in MODULES if "argparse.Namespace(" in path.read_text(encoding="utf-8")] == []
+def test_only_the_parser_knows_argparse_and_builds_options() -> None:
+    """So nothing else can take or subclass a Namespace, and nothing treats typed options like one."""
+    texts = {place(path): path.read_text(encoding="utf-8") for path in MODULES}
+    assert [name for name, text in texts.items() if re.search(r"(import|from) argparse", text)] == ["core/console/parser.py"]
+    classes = {base.__name__ for command in COMMANDS.values() for base in command.options.__mro__[:-1]}
+    imitation = re.compile(rf"(?<!class )\b({'|'.join(classes)})\(|\b(vars|[gs]etattr|hasattr)\((self\._?)?options\b")
+    assert [(name, match[0]) for name, text in texts.items() if (match := imitation.search(text))] == []
+
+
+def test_no_verb_starts_another() -> None:
+    """A command needs its options, which only the parser builds. That leaves a new process, and a borrowed `run`."""
+    functions = [getattr(command.run, "func", command.run) for command in COMMANDS.values()]
+    entries = {(function.__module__, name) for function in functions for name in (function.__name__, "COMMAND")}
+    for path in MODULES:
+        text = path.read_text(encoding="utf-8")
+        imported = [node for node in statements(ast.parse(text)) if isinstance(node, ast.ImportFrom)]
+        assert not entries & {(node.module, alias.name) for node in imported for alias in node.names}, place(path)
+        if '"picluster.cli.main"' in text:
+            is_front_end = parts_of(path)[0] == "cli"
+            restarts_itself = "*sys.argv[1:]" in text
+            starts_a_virtual_node = parts_of(path)[0] == "lab" and '"picluster.cli.main", "agent"' in text
+            assert is_front_end or restarts_itself or starts_a_virtual_node, f"{place(path)} starts a verb"
 
 
 def test_only_the_transport_and_the_owners_commands_use_a_shell() -> None:
