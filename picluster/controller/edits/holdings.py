@@ -10,7 +10,7 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import rebuilt
 from picluster.core.model.services import Service
-from picluster.inventory.stored import read_installed as read_installed  # noqa: PLC0414
+from picluster.inventory.stored import read_installed
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, admit
 from picluster.volumes.rules.folders import Folder, FolderNeed
