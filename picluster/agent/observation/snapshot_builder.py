@@ -309,9 +309,9 @@ class _Looker:
             replace(last.later(self.testimonies[node].data_age_ns // NS_PER_S), node=node, lines=())
             for node, report in said.items()
             for last in self.testimonies[node].data.rehearsals
-            if (last.subject, last.version) == (service.title, report.digest)
+            if (last.subject, last.version) == (service.app_name, report.digest)
         )
-        busy = tuple(one.node for one in view.nodes if self.testimonies[one.node].data.rehearsing == service.title)
+        busy = tuple(one.node for one in view.nodes if self.testimonies[one.node].data.rehearsing == service.app_name)
         return replace(view, is_rehearsed=service.is_rehearsed, rehearsals=rehearsals, rehearsing_on=busy)
 
     def _data_reports(self, service: str) -> dict[str, DataReport]:

@@ -53,7 +53,7 @@ class Rescue:
 
     @property
     def name(self) -> str:
-        return self.service.title
+        return self.service.app_name
 
     @property
     def has_work(self) -> bool:
@@ -85,10 +85,10 @@ def rescue_on(found: Found, service: Service, node: str, rivals: Sequence[str] =
     if (choice := _plain_choice(found, service, node, answers)) is not None:
         return _chosen(found, service, node, choice)
     choices = tuple(dict.fromkeys(_choices(found, service, node, rivals)))
-    if (choice := found.choices.get(service.title, "")) and choice in choices:
+    if (choice := found.choices.get(service.app_name, "")) and choice in choices:
         return _chosen(found, service, node, choice)
     if choice and choices:
-        raise PiclusterError(f"{choice} is no choice for {service.title}. There are: {', '.join(choices)}")
+        raise PiclusterError(f"{choice} is no choice for {service.app_name}. There are: {', '.join(choices)}")
     is_lost = all(answer.verdict is Verdict.LOST for answer in answers.values())
     return Rescue(service, Source.NOTHING if is_lost else Source.UNDECIDED, node, unseen=unseen, choices=choices)
 

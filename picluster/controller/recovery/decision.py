@@ -90,7 +90,7 @@ def _homes(found: Found, services: list[Service]) -> list[str]:
     inventory, volumes = found.inventory, [volume for service in services for volume in service.volumes]
     homes = [name for name in runners(inventory, services[0]) if name in found.nodes]
     homes = [name for name in homes if all(name in volume.nodes for volume in volumes)]
-    named = {word for service in services for word in found.choices.get(service.title, "").split("+")}
+    named = {word for service in services for word in found.choices.get(service.app_name, "").split("+")}
 
     def quality(node: str) -> tuple[bool, int, int, int, bool]:
         own = {volume: stamp for volume in volumes if (stamp := stamp_on(found, volume, node))}

@@ -219,7 +219,7 @@ def found_with(
     """`own` is the owner's file, and `inventory` has the services of the Pis. Raises PiclusterError."""
     names = {service.name for service in inventory.services}
     services = tuple(with_all_data(inventory, service) for service in inventory.services if service.volumes)
-    for name in choices.keys() - (known := {service.title for service in services}):
+    for name in choices.keys() - (known := {service.app_name for service in services}):
         raise PiclusterError(f"--use names {name}, which has no data here. {suggestion(name, sorted(known))}")
     awaited = frozenset((service, node) for node, has in nodes.items() for service in has.awaited)
     unknown = tuple(service for service in own.services if service.volumes and service.name not in names)

@@ -158,10 +158,10 @@ def replacement(inventory: Inventory, node: str) -> Iterator[str]:
             then = "until picluster recover has restored its backup" if is_backed_up else "for you, since it has no backup"
             then = f"Unless that is on a disk that you mount again, it waits {then}"
             then = "It begins empty there" if service.run is Run.EVERYWHERE and not is_backed_up else then
-            told[service.title] = f"has data that only {node} has. {then}"
+            told[service.app_name] = f"has data that only {node} has. {then}"
         elif volumes:
             source = f"the disk of {node}" if alone else "the other Pis"
-            told.setdefault(service.title, f"gets its data from {source}")
+            told.setdefault(service.app_name, f"gets its data from {source}")
     yield from (f"  {name} {text}" for name, text in told.items())
 
 

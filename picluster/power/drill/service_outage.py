@@ -94,8 +94,10 @@ def port_of(service: Service) -> int:
     """The TCP or DNS port at which clients reach it. Raises ProvisionError if its check has none."""
     check = service.check
     if service.container and service.tcp_port in service.container.door_ports:
-        fix = f"`picluster services rehearse {service.title}` measures its start, and --address {service.address} its move"
-        raise ProvisionError(f"only the front door can reach {service.title}: {fix}")
+        fix = (
+            f"`picluster services rehearse {service.app_name}` measures its start, and --address {service.address} its move"
+        )
+        raise ProvisionError(f"only the front door can reach {service.app_name}: {fix}")
     if service.app and service.tcp_port and (check is None or check.kind is CheckKind.COMMAND):
         return service.tcp_port
     if check is None or check.kind is CheckKind.COMMAND:
