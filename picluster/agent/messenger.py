@@ -444,7 +444,3 @@ def _is_news(before: Heartbeat, heartbeat: Heartbeat) -> bool:
         or (before.fit, before.standby, before.leaving, before.note)
         != (heartbeat.fit, heartbeat.standby, heartbeat.leaving, heartbeat.note)
     )
-
-
-def is_after_0_1(version: str) -> bool:
-    return find_wire_support(version).services

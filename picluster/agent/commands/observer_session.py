@@ -9,7 +9,6 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.agent.configuration import read_keyring
-from picluster.agent.messenger import is_after_0_1
 from picluster.agent.observation.entry import open_observer
 from picluster.agent.observation.observer import Feed, Observer
 from picluster.core.console.options import option, repeated
@@ -17,6 +16,7 @@ from picluster.core.console.time_arguments import length_s
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
 from picluster.core.texts.links import AWAY
+from picluster.failover.wire.releases import find_wire_support
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_inventory
 
@@ -116,7 +116,7 @@ def complete(seen: ClusterSnapshot) -> bool:
     address."""
     if any(node.state is NodeState.STARTING for node in seen.nodes):
         return False
-    there = {node.name for node in seen.nodes if node.state not in AWAY and is_after_0_1(node.version)}
+    there = {node.name for node in seen.nodes if node.state not in AWAY and find_wire_support(node.version).services}
     candidates = {floating.name: floating.candidates for floating in seen.addresses}
     return all(
         there.intersection(candidates.get(service.address or "", there)) <= {node.node for node in service.nodes}
