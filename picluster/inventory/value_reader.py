@@ -245,8 +245,8 @@ class Table:
             found[name] = Table(self.findings, inner, path, f"{key}.*")
         return found
 
-    def domain_sections(self, key: str, example: str) -> tuple[Table, dict[str, Table]]:
-        """The section's own keys, and the sections `[KEY."NAME.DOMAIN"]` in it by name. Names are checked."""
+    def domain_sections(self, key: str, example: str, *, with_paths: bool = False) -> tuple[Table, dict[str, Table]]:
+        """The section's own keys, and the sections `[KEY."NAME.DOMAIN"]` in it by name. Names are checked, up to a path."""
         content = self._take(key, dict, f'Give each its own section, [{key}."{example}"]') or {}
         own, found = self.findings.schema[key], {}
         for name, inner in content.items():
@@ -261,7 +261,7 @@ class Table:
                 while deeper and all(isinstance(value, dict) for value in deeper.values()):
                     whole, deeper = f"{whole}.{next(iter(deeper))}", next(iter(deeper.values()))
                 self.findings.add(path, "a name with dots needs quotes", f"Write [{key}.{quoted(whole)}]")
-            elif check_domain(self.findings, path, name, example):
+            elif check_domain(self.findings, path, name.partition("/")[0] if with_paths else name, example):
                 found[name] = Table(self.findings, inner, path, f"{key}.*")
         return Table(self.findings, {name: content[name] for name in own if name in content}, (*self.path, key), key), found
 

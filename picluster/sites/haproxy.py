@@ -13,11 +13,14 @@ from picluster.core.unit_steps import UnitStep, format_step
 from picluster.services.name_records import is_pihole
 from picluster.sites import pihole_page
 from picluster.sites.backends import Server, servers
+from picluster.sites.guards import list_routing_rules, list_tcp_rules
 from picluster.sites.settings import HTTP_PORTS, Site, Sites
 
 CONFIGURATION = "/etc/haproxy/haproxy.cfg"
 CERTIFICATES = "/etc/haproxy/sites"
 """The directory with a file for each site: private key, certificate and chain."""
+USERLISTS = "/etc/haproxy/users"
+"""The directory with the hashes of passwords, which only root may read. HAProxy does not start if a list is missing."""
 OVERVIEW = "/etc/haproxy/sites.html"
 HANDED_OUT = "/etc/haproxy/root-certificates"
 """The directory with what new devices need to trust the certificates."""
@@ -124,7 +127,8 @@ def unit_settings() -> str:
     save = SAVE_STATE.format(socket=SOCKET, state=STATE)
     lines = (
         "[Service]",
-        f"ConfigurationDirectory={CERTIFICATES.removeprefix('/etc/')}",
+        f"ConfigurationDirectory={CERTIFICATES.removeprefix('/etc/')} {USERLISTS.removeprefix('/etc/')}",
+        f'Environment="CONFIG={CONFIGURATION} -f {USERLISTS}"',
         "ExecReload=",
         "ExecReload=/usr/sbin/haproxy -Ws -f $CONFIG -c -q $EXTRAOPTS",
         f'ExecReload=-/usr/bin/python3 -c "{save}"',
@@ -141,7 +145,7 @@ def configuration(
     has too, with their media types."""
     sites = _with_pihole(inventory, sites, address)
     piholes = {service.name for service in inventory.services if is_pihole(service)}
-    behind = {site.name: tuple(servers(inventory, site)) for site in sites.sites}
+    behind = {site.key: tuple(servers(inventory, site)) for site in sites.sites}
     buffer = max(WIDEST_BUFFER, len(page.encode()) + ROOM)
     text = GLOBAL.format(socket=SOCKET, state=STATE, buffer=buffer)
     if any(_is_named(server) for found in behind.values() for server in found):
@@ -149,12 +153,12 @@ def configuration(
     by_name = [site for site in sites.sites if site.listen is None]
     http, https = (_bind(inventory, address, port) for port in (HTTP, HTTPS))
     text += DOOR.format(http=http, https=https, certificates=CERTIFICATES, many=MANY_S, claims=f"'{CLAIMS}'")
-    text += "".join(f"    use_backend {site.name} if {{ var(txn.site) -m str {site.name} }}\n" for site in by_name)
+    text += "".join(f"    {rule}\n" for rule in list_routing_rules(by_name))
     text += "".join(f"{line}\n" for line in _first_page(address, handed_out or {}))
     for site in sites.sites:
         own = (one.container for one in inventory.services if one.name == site.service and one.container)
         source = next((container.door for container in own if site.port in container.door_ports), "")
-        lines = list(_site(site, behind[site.name], _bind(inventory, address, site.listen or 0), source))
+        lines = list(_site(site, behind[site.key], _bind(inventory, address, site.listen or 0), source))
         if site.service in piholes and site.listen is None:
             lines.append(TO_PIHOLE_PAGE)
         text += "\n" + "".join(f"{line}\n" for line in lines)
@@ -162,9 +166,10 @@ def configuration(
 
 
 def _with_pihole(inventory: Inventory, sites: Sites, address: IPAddress) -> Sites:
-    """The name pi.hole arrives here if the door shares Pi-hole's address."""
+    """The name pi.hole arrives here if the door shares Pi-hole's address. It must not lead past the guard of a site."""
     for service, its_address, port in pihole_page.pages(inventory):
-        if its_address == address and all(site.name != pihole_page.NAME for site in sites.sites):
+        is_guarded = any(site.is_guarded and (site.service, site.port) == (service.name, port) for site in sites.sites)
+        if its_address == address and not is_guarded and all(site.name != pihole_page.NAME for site in sites.sites):
             return replace(sites, sites=(*sites.sites, Site(pihole_page.NAME, port, service.name, holder=True)))
     return sites
 
@@ -194,10 +199,11 @@ def _site(site: Site, found: Sequence[Server], bind: str, source: str = "") -> I
             f"frontend port-{site.listen}",
             "    mode tcp",
             f"    bind {bind}",
-            f"    default_backend {site.name}",
+            *(f"    {rule}" for rule in list_tcp_rules(site)),
+            f"    default_backend {site.backend}",
             "",
         )
-    yield f"backend {site.name}"
+    yield f"backend {site.backend}"
     yield f"    mode {'http' if site.listen is None else 'tcp'}"
     if site.listen is None:
         yield f"    {AGAIN}"

@@ -12,11 +12,22 @@ from picluster.core.model.inventory import Configuration, FloatingAddress, Inven
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.inventory.apps import services_named
 from picluster.inventory.section import Section
+from picluster.inventory.site_paths import split_site_key
+from picluster.inventory.site_users import name_userlist_file
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.name_records import is_pihole
 from picluster.sites.acme.section import read_domains, renewing_service
 from picluster.sites.backends import agent_port, candidates, servers
-from picluster.sites.haproxy import CERTIFICATES, CONFIGURATION, HANDED_OUT, OVERVIEW, configuration, unit_settings
+from picluster.sites.guard_keys import check_guards, read_path_and_guards
+from picluster.sites.haproxy import (
+    CERTIFICATES,
+    CONFIGURATION,
+    HANDED_OUT,
+    OVERVIEW,
+    USERLISTS,
+    configuration,
+    unit_settings,
+)
 from picluster.sites.names import with_names
 from picluster.sites.pihole_page import with_page_rules
 from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, Site, Sites
@@ -33,9 +44,15 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
 
 def _with_sites(root: Table, inventory: Inventory) -> Inventory:
     """The inventory with its sites, and with the service that answers for them."""
-    own, sections = root.domain_sections("sites", EXAMPLE)
-    found = {name: site for name, section in sections.items() if (site := _read_site(name, section, inventory))}
-    domains = read_domains(root, [name for name, section in sections.items() if "listen" not in section])
+    own, sections = root.domain_sections("sites", EXAMPLE, with_paths=True)
+    by_key = {
+        key: read_path_and_guards(site, section)
+        for key, section in sections.items()
+        if (site := _read_site(key, section, inventory))
+    }
+    check_guards(by_key, sections, inventory)
+    http_names = (split_site_key(key)[0] for key, section in sections.items() if "listen" not in section)
+    domains = read_domains(root, list(dict.fromkeys(http_names)))
     if not sections:
         if "address" in own:
             own.add("address", "there is no site", f"Add a section [sites.{quoted(EXAMPLE)}], or delete the line")
@@ -43,13 +60,13 @@ def _with_sites(root: Table, inventory: Inventory) -> Inventory:
     floating = _read_address(own, inventory)
     if floating is None:
         return inventory
-    sites = Sites(floating.name, tuple(found.values()), public_domains=domains)
+    sites = Sites(floating.name, tuple(by_key.values()), public_domains=domains)
     if floating.address.version == 6 and any(one.container and one.container.door_ports for one in inventory.services):
         own.warn("address", "with IPv6, the front door reaches only published ports", "Publish them in the Compose files")
     _check_service(own, inventory)
     _check_ports(own, sections, sites, inventory, floating)
     inventory = replace(inventory, services=tuple(_behind_door(service, sites, floating) for service in inventory.services))
-    inventory, names_known = with_names(inventory, tuple(found), floating.address, [domain.name for domain in domains])
+    inventory, names_known = with_names(inventory, sites.names, floating.address, [domain.name for domain in domains])
     sites = replace(sites, names_known=names_known)
     door = _door(inventory, sites, floating)
     added = (renewing_service(root, inventory, floating.name, domains), door) if domains else (door,)
@@ -68,7 +85,7 @@ def _behind_door(service: Service, sites: Sites, door: FloatingAddress) -> Servi
     if service.container and service.container.door_ports and door.address.version == 4:
         service = replace(service, container=replace(service.container, door=str(door.address)))
     ports = {site.port for site in own if service.run is Run.EVERYWHERE and not site.holder}
-    return replace(service, drained_ports=tuple(sorted(ports)), sites=tuple(site.url for site in own))
+    return replace(service, drained_ports=tuple(sorted(ports)), sites=tuple(site.url for site in own if site.allow != ()))
 
 
 def _door(inventory: Inventory, sites: Sites, floating: FloatingAddress) -> Service:
@@ -76,7 +93,8 @@ def _door(inventory: Inventory, sites: Sites, floating: FloatingAddress) -> Serv
     from picluster.sites.overview import overview  # noqa: PLC0415  as above
 
     counts = [len(tuple(servers(inventory, site))) for site in sites.sites]
-    by_name = [site.name for site in sites.sites if site.listen is None]
+    by_name = sites.http_names
+    list_names = sorted({site.users for site in sites.sites if site.users})
     handed_out = served_files([name for name in by_name if "." in name])
     page = overview(inventory.cluster, sites, counts, floating.address, PAGE if handed_out else "")
     made = {
@@ -91,10 +109,13 @@ def _door(inventory: Inventory, sites: Sites, floating: FloatingAddress) -> Serv
         floating.name,
         packages=("haproxy",),
         made_files=tuple(made.items()),
-        secrets=tuple((f"{HANDED_OUT}/{name}", f"{SERVED}/{name}") for name in handed_out),
+        secrets=(
+            *((f"{HANDED_OUT}/{name}", f"{SERVED}/{name}") for name in handed_out),
+            *((f"{USERLISTS}/{name}.cfg", name_userlist_file(name)) for name in list_names),
+        ),
         certificates=tuple((f"{CERTIFICATES}/{name}.pem", f"sites/{name}.pem") for name in by_name),
         answers_at=str(floating.address),
-        sites=tuple(site.url for site in sites.sites if site.host),
+        sites=tuple(site.url for site in sites.sites if site.host and site.allow != ()),
         check=Check(CheckKind.HTTP, ("http://localhost/",)),
     )
 
@@ -250,11 +271,11 @@ def _check_ports(
     of_nodes = {port for node in inventory.nodes for port in (node.access.port, node.port, node.port + 1, agent_port(node))}
     for site in sites.sites:
         if site.listen in wanted:
-            sections[site.name].add("listen", f"the front door already uses port {site.listen}", "Choose another port")
+            sections[site.key].add("listen", f"the front door already uses port {site.listen}", "Choose another port")
         elif site.listen in of_nodes:
-            sections[site.name].add("listen", f"SSH or picluster uses port {site.listen} on the Pis", "Choose another port")
+            sections[site.key].add("listen", f"SSH or picluster uses port {site.listen} on the Pis", "Choose another port")
         elif site.listen is not None:
-            wanted[site.listen] = sections[site.name]
+            wanted[site.listen] = sections[site.key]
     for service in inventory.services:
         shared = [node.name for node in candidates(inventory, service) if node.name in floating.candidate_names]
         for port in sorted(set(_ports(service, sites, floating)) & wanted.keys()):
@@ -284,7 +305,7 @@ PART = Section(
         "certificates": (),
         "certificates.*": ("provider", "email", "server", "resolvers", "options"),
         "sites": ("address",),
-        "sites.*": ("service", "port", "to", "sticky", "holder", "listen", "visitor_address", "https"),
+        "sites.*": ("service", "port", "to", "sticky", "holder", "listen", "visitor_address", "https", "users", "allow"),
     },
     kind=Sites,
     exported="sites",

@@ -30,7 +30,7 @@ def names_seen(
     floating = inventory.configuration.floating(sites.address) if sites else None
     if sites is None or floating is None:
         return None
-    names = [site.name for site in sites.sites]
+    names = sites.names
     found = addresses_of(names)
     return NamesSeen(str(floating.address), {name: found.get(name, ()) for name in names}, sites.names_known)
 
@@ -54,4 +54,4 @@ def names_to_enter(inventory: Inventory) -> list[str]:
     floating = inventory.configuration.floating(sites.address) if sites else None
     if sites is None or floating is None or sites.names_known:
         return []
-    return [f"{site.name} → {floating.address}" for site in sites.sites]
+    return [f"{name} → {floating.address}" for name in sites.names]

@@ -21,7 +21,7 @@ STYLE = (
 def overview(cluster: str, sites: Sites, counts: Sequence[int], address: IPAddress, more: str = "") -> str:
     """A format for HAProxy, in which only `%[…]` is no HTML. `counts` are the servers of each site; `more` is the path of a
     page on which devices get the root certificates."""
-    rows = "".join(_row(site, count, address) for site, count in zip(sites.sites, counts, strict=True))
+    rows = "".join(_row(site, count, address) for site, count in zip(sites.sites, counts, strict=True) if site.allow != ())
     names = "" if sites.names_known else _names(sites, address)
     names += f'<p><a href="/{escape(more)}">Open the sites by HTTPS without a warning</a></p>\n' if more else ""
     head = (
@@ -33,15 +33,16 @@ def overview(cluster: str, sites: Sites, counts: Sequence[int], address: IPAddre
 
 
 def _row(site: Site, count: int, address: IPAddress) -> str:
-    up = f"nbsrv({site.name})"
-    name = escape(site.name)
-    shown = f'<a href="//{name}/">{name}</a>' if site.listen is None else f"<b>{name}</b> {address} port {site.listen}"
+    up = f"nbsrv({site.backend})"
+    name = escape(site.key)
+    link = escape(site.url.removeprefix("http:"))
+    shown = f'<a href="{link}">{name}</a>' if site.listen is None else f"<b>{name}</b> {address} port {site.listen}"
     how = f"%[{up}] of {count} Pis answer" if count > 1 else f'%[{up},bool,iif("answers","does not answer")]'
     return f'<li>{shown}<small class="%[{up},bool,iif(up,down)]">{how}</small></li>\n'
 
 
 def _names(sites: Sites, address: IPAddress) -> str:
-    lines = "".join(f"<li><code>{escape(site.name)}</code> → <code>{address}</code></li>" for site in sites.sites)
+    lines = "".join(f"<li><code>{escape(name)}</code> → <code>{address}</code></li>" for name in sites.names)
     return f"<p>If a name does not open, enter it in your router, or wherever your home's DNS is:</p>\n<ul>{lines}</ul>\n"
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from picluster.inventory.site_paths import EXACT
 from picluster.sites.acme.settings import Domain
 
 FRONT_DOOR = "front-door"
@@ -32,10 +33,34 @@ class Site:
     """Whether the program behind the site speaks HTTPS."""
     holder: bool = False
     """Whether a service that runs everywhere is asked only at its floating address."""
+    path: str = ""
+    """The requests for the name that it gets, as `picluster.inventory.site_paths` describes."""
+    users: str | None = None
+    """The name of the list of users who may log in. Without one, no password is asked for."""
+    allow: tuple[str, ...] | None = None
+    """The networks whose visitors are let in. None lets in everybody, and an empty list nobody."""
+
+    @property
+    def key(self) -> str:
+        """The name of its section in the inventory."""
+        return self.name + self.path
+
+    @property
+    def backend(self) -> str:
+        """Its name in HAProxy, which allows few characters."""
+        return "".join(letter if letter.isalnum() or letter in ".-" else f"_{ord(letter):x}" for letter in self.key)
+
+    @property
+    def is_guarded(self) -> bool:
+        return self.users is not None or self.allow is not None
 
     @property
     def url(self) -> str:
-        return f"http://{self.name}/" if self.listen is None else f"{self.name}:{self.listen}"
+        return (
+            f"http://{self.name}{self.path.removesuffix(EXACT) or '/'}"
+            if self.listen is None
+            else f"{self.name}:{self.listen}"
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,3 +72,12 @@ class Sites:
     """Whether the cluster's own DNS service answers the names."""
     public_domains: tuple[Domain, ...] = ()
     """Those whose certificates the nodes get themselves."""
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(site.name for site in self.sites))
+
+    @property
+    def http_names(self) -> tuple[str, ...]:
+        """The names that answer by HTTP and HTTPS, and not at a port of their own."""
+        return tuple(dict.fromkeys(site.name for site in self.sites if site.listen is None))

@@ -1,15 +1,17 @@
 """A real HAProxy with the configuration that nodes get, before small web servers that stand for the nodes."""
 
+import base64
 import fcntl
 import http.client
 import itertools
 import os
 import re
 import socket
+import ssl
 import subprocess
 import threading
 import time
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import ip_address
 from pathlib import Path
@@ -98,6 +100,7 @@ class Door:
         self.directory, self.more, self.moved, self.addresses = directory, more, moved or {}, addresses
         self.port = next(PORTS)
         (directory / "sites").mkdir()
+        (directory / "users").mkdir()
         self.file = directory / "haproxy.cfg"
         self.write()
 
@@ -149,8 +152,8 @@ class Door:
 
     @contextmanager
     def open(self):
-        command = ["haproxy", "-Ws", "-f", self.file]
-        subprocess.run([*command, "-c", "-q"], check=True, timeout=60)
+        command = ["haproxy", "-Ws", "-f", self.file, "-f", self.directory / "users"]
+        subprocess.run([*command, "-c"], check=True, timeout=60)
         command += ["-S", f"{self.directory}/master.sock"]
         with subprocess.Popen(command, stderr=subprocess.DEVNULL) as self.process:
             try:
@@ -185,7 +188,12 @@ class Door:
     def reload(self):
         """As Debian's unit does with our settings."""
         words = re.findall(r"^ExecReload=-?(.*)$", self.settings, re.MULTILINE)
-        environment = {**os.environ, "CONFIG": str(self.file), "EXTRAOPTS": "", "MAINPID": str(self.process.pid)}
+        environment = {
+            **os.environ,
+            "CONFIG": f"{self.file} -f {self.directory}/users",
+            "EXTRAOPTS": "",
+            "MAINPID": str(self.process.pid),
+        }
         for command in filter(None, words):
             own = command.replace(SOCKET, f"{self.directory}/admin.sock").replace(STATE, f"{self.directory}/servers")
             subprocess.run(["sh", "-c", own], env=environment, check=True, timeout=60)
@@ -234,3 +242,41 @@ def known_names():
     finally:
         over.set()
         thread.join()
+
+
+@contextmanager
+def named_program(address, port, name):
+    """Run a web server that answers every request with its name."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200)
+            self.end_headers()
+            self.wfile.write(f"{name}{self.headers['X-Original-URL'] or ''}".encode())
+
+        def log_message(self, *_):
+            pass
+
+    with ThreadingHTTPServer((address, port), Handler) as server:
+        server.handle_error = lambda *_: None
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+def visit(port, host, path="/", *, login="", source="127.0.0.1", headers=(), tls=False, at="127.0.0.1"):
+    """Return the text of the page, or else the status. The path is sent as it is."""
+    with closing(http.client.HTTPConnection(at, port, timeout=60, source_address=(source, 0))) as connection:
+        connection.connect()
+        if tls:
+            connection.sock = ssl._create_unverified_context().wrap_socket(connection.sock, server_hostname=host)  # noqa: S323
+        connection.putrequest("GET", path, skip_host=True)
+        for name, value in (("Host", host), *headers):
+            connection.putheader(name, value)
+        if login:
+            connection.putheader("Authorization", f"Basic {base64.b64encode(login.encode()).decode()}")
+        connection.endheaders()
+        with connection.getresponse() as response:
+            return response.read().decode() if response.status == 200 else response.status

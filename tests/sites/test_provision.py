@@ -23,6 +23,7 @@ SITES = '[sites."photos.home"]\nservice = "photos"\nport = 2342\n'
 DRAIN = "picluster-drain-photos.service"
 OURS = ("haproxy", "picluster-drain")
 SECRETS = {f"root-certificates/{name}": b"for devices\n" for name in ("certificates.html", "home-root.crt")}
+SECRETS["sites/family.users.cfg"] = b"userlist family\n"
 
 
 def planned(facts, sites=SITES, **certificates):
@@ -58,3 +59,10 @@ def test_all_of_it_goes_with_the_last_site_wherever_up_was_cut_off():
         assert {path for path in left.files if any(name in path for name in OURS)} == set(), f"cut off after {count}"
         assert left.files.keys() == without.files.keys()
         assert all(left.units[unit].active != "active" for unit in (DRAIN, "haproxy.service") if unit in left.units)
+
+
+def test_only_root_reads_the_hashes_and_a_first_login_closes_no_connection():
+    before = apply_steps(BOOKWORM, planned(BOOKWORM).steps)
+    with_login = planned(before, f'{SITES}users = "family"\n')
+    assert states(with_login)["haproxy.service"] == "reloaded"
+    assert apply_steps(before, with_login.steps).files["/etc/haproxy/users/family.cfg"].mode == 0o600

@@ -1,4 +1,4 @@
-"""`picluster services password`: changes the password of a service from a recipe, in the secrets and on the Pis."""
+"""`picluster services password`: changes the password of a recipe's service or USER@SITE, in the secrets and on the Pis."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from picluster.core.portable.console import has_keyboard
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory
 from picluster.services.commands.service_options import ServiceWord
+from picluster.sites.commands.site_users import store_site_password
 
 
 class PasswordOptions(ServiceWord):
@@ -21,7 +22,10 @@ def run(options: PasswordOptions) -> int:
     if not (options.yes or has_keyboard()):
         raise PiclusterError("there is no terminal to type a password in. With --yes one is made up")
     path = find_inventory(options.inventory)
-    file = store_password(path, options.service, typed=not options.yes)
+    if "@" in options.service:
+        file = store_site_password(path, options.service, asks=not options.yes)
+    else:
+        file = store_password(path, options.service, typed=not options.yes)
     show_lines(f"✓ {file} has the new password")
     code = 2
     try:

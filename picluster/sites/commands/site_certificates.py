@@ -14,6 +14,7 @@ from picluster.errors import PiclusterError
 from picluster.provision.secrets import open_secrets, place_of
 from picluster.sites.acme.settings import PEER_KEY_SECRET, Domain, credentials_file, is_within, read_credentials
 from picluster.sites.certificates.renewal import Store
+from picluster.sites.commands.site_users import prepare_userlists
 from picluster.sites.settings import Sites
 
 if TYPE_CHECKING:  # its library takes a moment to load
@@ -26,7 +27,7 @@ PRIVATE = 0o600
 def site_names(inventory: Inventory) -> tuple[str, ...]:
     """The sites that answer by HTTPS: by a name with a domain, and not at a port of their own."""
     found = inventory.setting(Sites)
-    return tuple(site.name for site in found.sites if site.listen is None and "." in site.name) if found else ()
+    return tuple(name for name in found.http_names if "." in name) if found else ()
 
 
 def certificates_of(path: Path, inventory: Inventory) -> SiteCertificates:
@@ -48,7 +49,8 @@ def store_of(path: Path, inventory: Inventory) -> Store:
 
 
 def prepare_certificates(path: Path, inventory: Inventory, say: Callable[[str], None]) -> None:
-    """Put into the cluster's secrets what the nodes need for HTTPS. Raises PiclusterError."""
+    """Put into the cluster's secrets what the nodes need for HTTPS and for logins. Raises PiclusterError."""
+    prepare_userlists(path, inventory, say)
     if filed := _filed_sites(path, inventory):
         certificates_of(path, inventory).refresh(filed, say)
     domains, key = _public_domains(inventory), place_of(path) / PEER_KEY_SECRET

@@ -1,5 +1,6 @@
 """One front door: a person adds a site and opens it by its name, while Pis go on standby and lose their power."""
 
+import base64
 import http.client
 import os
 import socket
@@ -27,6 +28,12 @@ files = { "/etc/systemd/system/photos.service" = "photos/unit", "/usr/local/bin/
 MANUAL = (Path(__file__).parents[3] / "docs/guides/sites.md").read_text(encoding="utf-8")
 SITES = MANUAL.split("```toml\n")[1].split("```")[0]
 """The first example of the manual: photos.home, and a machine outside the cluster."""
+LOGIN = """
+[sites."photos.home/admin"]
+service = "photos"
+port = 2342
+users = "family"
+"""
 UNIT = "[Service]\nExecStart=/usr/local/bin/photos\n[Install]\nWantedBy=multi-user.target\n"
 RUN = """#!/usr/bin/python3
 import http.server, socket, time
@@ -69,6 +76,23 @@ def answered(connection, path="/"):
     connection.request("GET", path)
     answer = connection.getresponse()
     return answer.read().decode() if answer.status == 200 else None
+
+
+def log_in(stage, password):
+    with closing(connected(stage)) as connection:
+        credentials = base64.b64encode(f"anna:{password}".encode()).decode()
+        connection.request("GET", "/admin", headers={"Authorization": f"Basic {credentials}"})
+        with connection.getresponse() as response:
+            return response.status
+
+
+def set_password(stage):
+    said = stage.picluster("services", "password", "anna@photos.home/admin", "--yes", most_s=150.0).text
+    password = (stage.desk / "home.secrets/anna@family.password").read_text().strip()
+    assert password not in said
+    assert "$2b$" not in said
+    stage.until(lambda: [log_in(stage, word) for word in ("wrong", password)] == [401, 200], "the password counts")
+    return password
 
 
 def shown(stage, root):
@@ -126,7 +150,7 @@ def visited(stage):
             thread.join()
 
 
-@founded("pi1", "pi2", "pi3", most_s=420.0)
+@founded("pi1", "pi2", "pi3", most_s=480.0)
 def test_a_site_answers_by_name_whichever_pi_leaves(stage):
     inventory = stage.desk / "home.toml"
     # Here the address stays where it is, also while this machine is busy.
@@ -146,6 +170,9 @@ def test_a_site_answers_by_name_whichever_pi_leaves(stage):
     assert shown(stage, root) in stage.names
     first = next(name for name in stage.names if name != holding(stage))
     with visited(stage) as answers:
+        inventory.write_text(inventory.read_text() + LOGIN)
+        old_password = set_password(stage)
+        password = set_password(stage)
         stage.picluster("standby", first)
         stage.until(lambda: first not in {opened(stage) for _ in range(6)}, "nobody is sent to a node on standby")
         stage.picluster("active", first)
@@ -168,3 +195,4 @@ def test_a_site_answers_by_name_whichever_pi_leaves(stage):
     held = holding(stage)
     stage.world.cut(held)
     stage.until(lambda: {opened(stage) for _ in range(9)} == set(stage.names) - {held}, "the others go on")
+    assert [log_in(stage, word) for word in (old_password, password)] == [401, 200]

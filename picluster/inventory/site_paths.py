@@ -1,0 +1,28 @@
+"""The paths in the names of sections such as `[sites."notes.home/admin"]`.
+
+A path stands for all that begin with it, and with `$` at its end only for itself. The empty path is the whole site.
+"""
+
+from __future__ import annotations
+
+import re
+
+EXACT = "$"
+EVERYONE = "everyone"
+"""With this value of `users` or `allow`, a path does without the guard of the site around it."""
+PATH = re.compile(r"(?:/(?!\.\.?(?:[/$]|$))[A-Za-z0-9._~@+-]+)+/?\$?|/\$|")
+
+
+def is_site_path(path: str) -> bool:
+    return PATH.fullmatch(path) is not None
+
+
+def split_site_key(key: str) -> tuple[str, str]:
+    """Return the host name and the path in the name of a section."""
+    name, slash, path = key.partition("/")
+    return name, slash + path
+
+
+def covers_path(outer: str, inner: str) -> bool:
+    """Tell whether every request for the inner path is one for the outer path too."""
+    return inner.startswith(outer)

@@ -1,0 +1,76 @@
+"""The users who may open a site: files in the format of htpasswd, and the lists that HAProxy gets from them.
+
+HAProxy checks a hash with crypt(3), for every request. Messages never quote a hash.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from picluster.errors import PiclusterError
+
+LIST_NAME = re.compile(r"[a-z0-9][a-z0-9._-]{0,99}")
+USER_NAME = re.compile(r"\w[\w.@+-]{0,99}")
+LOCKED = "!"
+"""A user with this in place of a hash cannot log in."""
+BCRYPT = re.compile(r"\$2[aby]\$(0[4-9]|[1-3][0-9])\$[./A-Za-z0-9]{53}")
+MD5_CRYPT = re.compile(r"\$1\$[./A-Za-z0-9]{1,8}\$[./A-Za-z0-9]{22}")
+SHA_CRYPT = re.compile(r"\$[56]\$(?:rounds=([0-9]{4,9})\$)?[./A-Za-z0-9]{1,16}\$(?:[./A-Za-z0-9]{43}){1,2}")
+HIGHEST_COST = 10
+MOST_ROUNDS = 50_000
+"""A thread of HAProxy serves nobody while it computes a hash, and its watchdog ends the process if that takes seconds."""
+
+
+def name_users_file(list_name: str) -> str:
+    """Return the name of the owner's file in the cluster's secrets."""
+    return f"{list_name}.htpasswd"
+
+
+def name_userlist_file(list_name: str) -> str:
+    """Return where in the cluster's secrets `up` keeps the same users in HAProxy's format."""
+    return f"sites/{list_name}.users.cfg"
+
+
+def name_password_file(user: str, list_name: str) -> str:
+    """Return where in the cluster's secrets the owner finds a password that was made up."""
+    return f"{user}@{list_name}.password"
+
+
+def parse_users(text: str, source: str) -> dict[str, str]:
+    """Return the hashes by user. Raises PiclusterError."""
+    hashes = {}
+    for number, line in enumerate(map(str.strip, text.splitlines()), 1):
+        if not line or line.startswith("#"):
+            continue
+        user, colon, password_hash = line.partition(":")
+        if not colon or ":" in password_hash or not USER_NAME.fullmatch(user):
+            raise PiclusterError(f"line {number} of {source} is not USER:HASH, with a name of letters, digits and ._@+-")
+        hashes[user] = password_hash
+    return hashes
+
+
+def format_users(hashes: Mapping[str, str]) -> str:
+    return "".join(f"{user}:{password_hash}\n" for user, password_hash in hashes.items())
+
+
+def find_hash_problem(password_hash: str) -> str:
+    """Say why HAProxy cannot check this hash, or nothing if it can."""
+    too_slow = "it takes too long to compute for every request"
+    if match := BCRYPT.fullmatch(password_hash):
+        return too_slow if int(match[1]) > HIGHEST_COST else ""
+    if match := SHA_CRYPT.fullmatch(password_hash):
+        return too_slow if int(match[1] or 0) > MOST_ROUNDS else ""
+    if password_hash.startswith(("$apr1$", "{SHA}")):
+        return "it is in one of Apache's own formats"
+    return "" if MD5_CRYPT.fullmatch(password_hash) else "it is neither bcrypt nor SHA-crypt"
+
+
+def format_userlist(list_name: str, hashes: Mapping[str, str]) -> str:
+    """Return a section of HAProxy's configuration, with the users whose hashes it can check."""
+    usable = (user for user, password_hash in hashes.items() if not find_hash_problem(password_hash))
+    return f"userlist {list_name}\n" + "".join(f"    user '{user}' password '{hashes[user]}'\n" for user in usable)
+
+
+def format_password_command(user: str, site_key: str) -> str:
+    return f"picluster services password {user}@{site_key}"

@@ -1,0 +1,106 @@
+"""Keeps the users of sites in the cluster's secrets."""
+
+from __future__ import annotations
+
+import base64
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+from picluster.core.console.dialogue import typed
+from picluster.core.model.inventory import Inventory
+from picluster.core.portable.permissions import how_to_close, is_private, make_private_directory
+from picluster.core.system.files import create_file, renew_file
+from picluster.errors import PiclusterError
+from picluster.inventory.files import read_file, read_inventory
+from picluster.inventory.site_users import (
+    LOCKED,
+    USER_NAME,
+    find_hash_problem,
+    format_password_command,
+    format_userlist,
+    format_users,
+    name_password_file,
+    name_userlist_file,
+    name_users_file,
+    parse_users,
+)
+from picluster.provision.secrets import PRIVATE, open_secrets, place_of
+from picluster.sites.settings import Sites
+
+COST = 5
+"""This is the default of `htpasswd -B`. HAProxy computes the hash for every request."""
+LONGEST_PASSWORD_BYTES = 72
+"""bcrypt ignores the rest."""
+
+
+def prepare_userlists(path: Path, inventory: Inventory, say: Callable[[str], None]) -> None:
+    """Write each list of users in HAProxy's format, for the nodes. Raises PiclusterError."""
+    for list_name, site_key in {name: key for key, name in reversed(_find_lists(inventory).items())}.items():
+        file = place_of(path) / name_users_file(list_name)
+        hashes = _read_users(file)
+        if not hashes:
+            command = format_password_command("USER", site_key)
+            is_removed = site_key not in _find_lists(read_inventory(path))  # an upgrade takes the sites of the Pis
+            fix = "The Pis still have that site, so first run: picluster up" if is_removed else f"Run: {command}"
+            raise PiclusterError(f"{site_key} has a login, but there is no user in {file}. {fix}")
+        for user, password_hash in hashes.items():
+            command = format_password_command(user, site_key)
+            if password_hash == LOCKED:
+                say(f"! {user} has no password for {site_key} yet. Run: {command}")
+            elif problem := find_hash_problem(password_hash):
+                raise PiclusterError(f"HAProxy cannot check the hash of {user} in {file}, since {problem}. Run: {command}")
+        _write_secret(place_of(path) / name_userlist_file(list_name), format_userlist(list_name, hashes))
+
+
+def store_site_password(path: Path, login: str, *, asks: bool) -> Path:
+    """Add the user of `USER@SITE`, or change the password. Returns the file with its hash, or with a made-up password."""
+    import bcrypt  # noqa: PLC0415  only this needs it
+
+    lists = _find_lists(read_inventory(path))
+    site_key = next((key for key in lists if login.endswith(f"@{key}")), None)
+    if site_key is None:
+        fix = f"These have one: {', '.join(lists)}" if lists else 'Add users = "family" to its section first'
+        raise PiclusterError(f"{login} is not USER@SITE for a site with a login. {fix}")
+    user = login.removesuffix(f"@{site_key}")
+    if not USER_NAME.fullmatch(user):
+        raise PiclusterError("a user's name has only letters, digits and ._@+-")
+    users_file = open_secrets(path).directory / name_users_file(lists[site_key])
+    hashes = _read_users(users_file)
+    typed_password = typed(f"Password for {login} [Enter: one is made up]: ", secret=True) if asks else ""
+    password = typed_password or base64.b32encode(os.urandom(15)).decode().lower()
+    if not password.isprintable() or len(password.encode()) > LONGEST_PASSWORD_BYTES:
+        raise PiclusterError(f"a password has at most {LONGEST_PASSWORD_BYTES} bytes, and no control characters")
+    password_file = users_file.with_name(name_password_file(user, lists[site_key]))
+    hashes[user] = bcrypt.hashpw(password.encode(), bcrypt.gensalt(COST)).decode()
+    _write_secret(users_file, format_users(hashes))
+    if typed_password:
+        password_file.unlink(missing_ok=True)
+        return users_file
+    _write_secret(password_file, f"{password}\n")
+    return password_file
+
+
+def _find_lists(inventory: Inventory) -> dict[str, str]:
+    """Return the name of the list of users for each site that has a login."""
+    sites = inventory.setting(Sites)
+    return {site.key: site.users for site in sites.sites if site.users} if sites else {}
+
+
+def _read_users(file: Path) -> dict[str, str]:
+    if not file.exists():
+        return {}
+    if not is_private(file):
+        raise PiclusterError(f"others may read {file}. Run: {how_to_close(file)}")
+    return parse_users(read_file(file, "Put it back").text, str(file))
+
+
+def _write_secret(file: Path, text: str) -> None:
+    try:
+        make_private_directory(file.parent)
+        if not file.exists():
+            create_file(file, text, PRIVATE)
+        elif file.read_bytes() != text.encode():
+            renew_file(file, text.encode())
+    except OSError as error:
+        raise PiclusterError(f"{file} cannot be written: {error.strerror}") from error

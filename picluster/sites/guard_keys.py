@@ -1,0 +1,81 @@
+"""Reads the keys `users` and `allow` of sites, and finds the ways around them."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
+from picluster.inventory.site_paths import EVERYONE, covers_path, is_site_path, split_site_key
+from picluster.inventory.site_users import LIST_NAME
+from picluster.inventory.value_reader import Table, quoted
+from picluster.sites.settings import Site
+
+
+def read_path_and_guards(site: Site, section: Table) -> Site:
+    """Complete a site whose name is still that of its section."""
+    name, path = split_site_key(site.name)
+    if not is_site_path(path):
+        fix = f"Write one such as {quoted(f'{name}/admin')}, of letters, digits and /._~@+-, or the name alone"
+        section.findings.add(section.path, f"{quoted(path)} is not a path of a site", fix)
+    users = section.text("users", quoted("family"))
+    if users is not None and not LIST_NAME.fullmatch(users):
+        section.add("users", "this is not the name of a list of users", 'Write a name such as users = "family"')
+    if site.listen is not None and (path or users):
+        section.add("listen", "plain TCP has neither paths nor a login", "Delete listen, or the path and users")
+    return replace(site, name=name, path=path, users=None if users == EVERYONE else users, allow=_read_allow(section))
+
+
+def _read_allow(section: Table) -> tuple[str, ...] | None:
+    entries = section.names("allow", '["192.168.1.0/24"]')
+    if entries is None or entries == (EVERYONE,):
+        return None
+    networks = []
+    for entry in entries:
+        try:
+            networks.append(str(ipaddress.ip_network(entry.replace("%", "?"))))  # HAProxy knows no zones
+        except ValueError:
+            fix = 'Write an address such as "192.168.1.20", or a network by its first address, "192.168.1.0/24"'
+            section.add("allow", f"{quoted(entry)} is neither an IP address nor a network", fix)
+    return tuple(networks)
+
+
+def check_guards(sites: Mapping[str, Site], sections: Mapping[str, Table], inventory: Inventory) -> None:
+    """Note each path that would drop a guard without saying so, and warn of other ways to what a guard protects."""
+    for site in sites.values():
+        section = sections[site.key]
+        same_name = (other for other in sites.values() if other.name == site.name and other is not site)
+        outer_sites = (other for other in same_name if covers_path(other.path, site.path))
+        if outer := max(outer_sites, key=lambda other: len(other.path), default=None):
+            if outer.users and "users" not in section and site.allow != ():
+                fix = f'Write users = "{outer.users}", or users = "{EVERYONE}"'
+                section.add("users", f"missing, and {outer.key} has a login", fix)
+            if outer.allow is not None and "allow" not in section:
+                fix = f'Repeat its list, or write allow = ["{EVERYONE}"]'
+                section.add("allow", f"missing, and {outer.key} limits its visitors' addresses", fix)
+        if site.is_guarded:
+            for problem, fix in _find_bypasses(site, sites, inventory):
+                section.warn("users" if site.users else "allow", problem, fix)
+
+
+def _find_bypasses(site: Site, sites: Mapping[str, Site], inventory: Inventory) -> Iterator[tuple[str, str]]:
+    for service in (service for service in inventory.services if service.name == site.service):
+        if _is_port_open(service, site.port):
+            fix = "Delete the port from ports in its Compose file" if service.app else "Use the program's own login as well"
+            yield f"visitors get past this guard at port {site.port} of {service.name}, which is open to your network", fix
+    for name in dict.fromkeys(other.name for other in sites.values() if other.name != site.name):
+        candidates = (other for other in sites.values() if other.name == name and covers_path(other.path, site.path))
+        twin = max(candidates, key=lambda other: len(other.path), default=None)
+        if twin and not twin.is_guarded and (twin.service, twin.host, twin.port) == (site.service, site.host, site.port):
+            yield f"visitors get past this guard by {twin.key}, which leads to the same port", "Guard that site too"
+
+
+def _is_port_open(service: Service, port: int) -> bool:
+    container = service.container
+    if container is None or port not in container.door_ports:
+        return True
+    inside = next((published.inside for published in service.ports if published.number == port), port)
+    ranges = (ports for ports in container.network.unmanaged_ports if ports.protocol == "tcp" and not ports.is_loopback)
+    return any(ports.inside <= inside < ports.inside + ports.count for ports in ranges)

@@ -1,0 +1,89 @@
+"""HAProxy's rules for the paths of sites, and for their guards: logins and allowed addresses.
+
+A request is routed by its path as it was sent, and forwarded unchanged. But the program behind a site may take `//Admin` or
+`/%61dmin` for `/admin`. So a guard applies to every spelling of its path, and only the literal spelling of a longer path is
+exempt from it. A name with paths refuses a request with `..`, which would lead out of the path that it was routed by.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from picluster.inventory.site_paths import EXACT, covers_path
+from picluster.sites.settings import Site
+
+DECODE = r"""regsub("%(25)+(?=[0-9a-f]{2})",%,gi),url_dec,regsub("\x5c",/,g)"""
+"""These converters undo percent-encoding, also if repeated, and turn backslashes into slashes. A broken one fails."""
+DROP_PARAMETERS = 'regsub(";[^/]*",,g)'
+"""Servlet containers ignore what follows a semicolon in a segment."""
+REFUSE = "http-request deny deny_status 400 if"
+
+
+def list_routing_rules(sites: Sequence[Site]) -> Iterator[str]:
+    """Yield the lines of the frontend that guard these sites, and then those that choose their backends."""
+    for name in dict.fromkeys(site.name for site in sites):
+        paths = [site for site in sites if site.name == name]
+        if any(site.is_guarded for site in sites):
+            yield f"{REFUSE} {_match_name(name)} {{ req.hdr_cnt(host) gt 1 }}"
+        yield from _list_guard_rules(name, paths)
+    for site in sorted(sites, key=lambda site: -len(site.path)):
+        yield f"use_backend {site.backend} if {_match_name(site.name)} {_match_literally(site.path)}".rstrip()
+
+
+def list_tcp_rules(site: Site) -> Iterator[str]:
+    if site.allow is not None:
+        yield from (f"tcp-request connection accept if {{ src {network} }}" for network in site.allow)
+        yield "tcp-request connection reject"
+
+
+def _list_guard_rules(name: str, sites: Sequence[Site]) -> Iterator[str]:
+    if any(site.path for site in sites):
+        yield from _list_spelling_rules(_match_name(name))
+    for site in (site for site in sites if site.is_guarded):
+        conditions = [_match_name(name)]
+        if site.path:
+            yield from (f"acl {site.backend}:path {test}" for test in _list_spelling_tests(site.path))
+            conditions.append(f"{site.backend}:path")
+        # A line of HAProxy has at most 64 words, so each member of a list gets a line.
+        if inner_paths := [other.path for other in sites if other is not site and covers_path(site.path, other.path)]:
+            yield from (f"acl {site.backend}:inner {_format_path_test(path)}" for path in inner_paths)
+            conditions.append(f"!{site.backend}:inner")
+        condition = " ".join(conditions)
+        if site.allow is not None:
+            yield from (f"acl {site.backend}:allowed src {network}" for network in site.allow)
+            yield f"http-request deny if {condition}" + (f" !{site.backend}:allowed" if site.allow else "")
+        if site.users:
+            yield f"http-request auth realm {site.users} if {condition} !{{ http_auth({site.users}) }}"
+
+
+def _list_spelling_rules(has_name: str) -> Iterator[str]:
+    """Yield the rules that put the plain spelling of the path into `txn.path`, or refuse the request if it has none."""
+    yield f"{REFUSE} {has_name} !{{ url -m reg '^(https?://[^/?#]+)?/[^#]*$' }}"
+    yield f"{REFUSE} {has_name} {{ path -m reg '%(25)*00' }}"
+    yield f"{REFUSE} {has_name} !{{ 'path,{DECODE}' -m found }}"
+    yield f"{REFUSE} {has_name} {{ 'path,{DECODE}' -m reg '/[.][.]?(/|;|$)' }}"
+    plain_path = f"path,{DROP_PARAMETERS},{DECODE},{DROP_PARAMETERS},regsub(/+,/,g),lower"
+    yield f"http-request set-var(txn.path) '{plain_path}' if {has_name}"
+    yield f"{REFUSE} {has_name} !{{ var(txn.path) -m found }}"
+    # Some frameworks take the path from these headers.
+    yield f"http-request del-header '^x[-_](original|rewrite)[-_]url$' -m reg if {has_name}"
+
+
+def _list_spelling_tests(path: str) -> Iterator[str]:
+    """Many programs ignore a slash at the end, and a script also answers for the paths below its own."""
+    stem = path.lower().removesuffix(EXACT).rstrip("/")
+    yield f"var(txn.path) -m str {stem or '/'}"
+    if stem:
+        yield f"var(txn.path) -m beg {stem}{'/' if path.endswith((EXACT, '/')) else ''}"
+
+
+def _match_name(name: str) -> str:
+    return f"{{ var(txn.site) -m str {name} }}"
+
+
+def _match_literally(path: str) -> str:
+    return f"{{ {_format_path_test(path)} }}" if path else ""
+
+
+def _format_path_test(path: str) -> str:
+    return f"path -m {'str' if path.endswith(EXACT) else 'beg'} {path.removesuffix(EXACT)}"

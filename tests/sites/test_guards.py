@@ -1,0 +1,99 @@
+"""Logins, allowed addresses and paths, through a real HAProxy."""
+
+import subprocess
+
+import bcrypt
+import pytest
+
+from picluster.inventory.site_users import LOCKED, find_hash_problem, format_userlist
+from tests.sites.door import Door, named_program, nodes, visit
+
+pytestmark = [pytest.mark.slow, pytest.mark.needs("root", "haproxy", "openssl")]
+
+MAIN = 'to = "127.0.0.60:8001"'
+OTHER = 'to = "127.0.0.60:8002"'
+FRIEND = "127.0.0.77"
+ANNA = "anna:sésame: 1"
+MANY_NETWORKS = [*(f"10.{number}.0.0/16" for number in range(80)), "fd00::/8", "127.0.0.76/31"]
+SITES = f"""[sites]
+"login.home" = {{ {MAIN}, users = "family" }}
+"login.home/public/" = {{ {MAIN}, users = "everyone" }}
+"login.home/health$" = {{ {OTHER}, users = "everyone" }}
+"near.home" = {{ {MAIN}, allow = {MANY_NETWORKS} }}
+"both.home" = {{ {MAIN}, allow = ["{FRIEND}"], users = "family" }}
+"locked.home" = {{ {MAIN}, users = "locked" }}
+"open.home" = {{ {MAIN} }}
+"open.home/admin/" = {{ {MAIN}, users = "family" }}
+"open.home/admin/help" = {{ {MAIN}, users = "everyone" }}
+"open.home/api" = {{ {OTHER} }}
+"open.home/Setup.php$" = {{ {MAIN}, allow = [] }}
+"part.home/only" = {{ {OTHER} }}
+"tcp.home" = {{ {MAIN}, listen = 15433, allow = ["{FRIEND}"] }}
+"""
+SPELLINGS = r"""/admin /admin/ /admin/x?y /admin?y //admin/ ///admin// /ADMIN/ /%61dmin/ /%2561dmin/ /admin%2Fx
+/%2fadmin/ /./admin/
+/x/../admin/ /x/%2e%2E/admin/ /x%2f..%2fadmin/ /x/..;/admin/ /;x/admin/ /admin;x/ /;%2fx/admin/ /\admin\ /%5cadmin/ /admin%00
+/admin/%zz /admin#x admin/x http://open.home/admin/ /admin/help/../x /admin/help/.. /admin/HELP /%61dmin/HELP /api/../admin/
+/Setup.php /setup.php /Setup.php/ /Setup.php/x /Setup%2ephp""".split()  # noqa: SIM905
+
+
+def hash_with_openssl(kind):
+    return subprocess.check_output(["openssl", "passwd", f"-{kind}", "-stdin"], input="word", text=True).strip()
+
+
+@pytest.fixture
+def door(tmp_path):
+    bcrypt_hash = bcrypt.hashpw(ANNA.partition(":")[2].encode(), bcrypt.gensalt(4)).decode()
+    door = Door(tmp_path, SITES, {"bind :15433": "bind 127.0.0.1:15433"})
+    door.hashes = {kind: hash_with_openssl(kind) for kind in ("1", "5", "6", "apr1")}
+    door.hashes |= {f"2{kind}": f"$2{kind}" + bcrypt.hashpw(b"word", bcrypt.gensalt(4)).decode()[3:] for kind in "aby"}
+    (tmp_path / "users/family.cfg").write_text(format_userlist("family", {"anna": bcrypt_hash, **door.hashes}))
+    (tmp_path / "users/locked.cfg").write_text(format_userlist("locked", {"anna": LOCKED}))
+    with nodes(), named_program("127.0.0.60", 8001, "main"), named_program("127.0.0.60", 8002, "other"), door.open():
+        yield door
+
+
+def test_each_visitor_gets_what_the_longest_path_allows(door):
+    visitors = ({}, {"login": "anna:wrong"}, {"login": ANNA}, {"source": FRIEND}, {"source": FRIEND, "login": ANNA})
+    with_login = [401, 401, "main", 401, "main"]
+    expected = {
+        ("login.home", "/"): with_login,
+        ("LOGIN.home:80", "/"): with_login,
+        ("login.home", "/public/100%25%20a%2Fb..c?x=/../%"): ["main"] * 5,
+        ("login.home", "/PUBLIC/"): with_login,
+        ("login.home", "/health?full"): ["other"] * 5,
+        ("login.home", "/health/x"): with_login,
+        ("near.home", "/"): [403, 403, 403, "main", "main"],
+        ("both.home", "/"): [403, 403, 403, 401, "main"],
+        ("locked.home", "/"): [401] * 5,
+        ("open.home", "/administration"): ["main"] * 5,
+        ("open.home", "/admin/x"): with_login,
+        ("open.home", "/admin/help"): ["main"] * 5,
+        ("open.home", "http://open.home/api/x"): ["other"] * 5,
+        ("open.home", "/Setup.php"): [403] * 5,
+        ("part.home", "/only"): ["other"] * 5,
+        ("part.home", "/"): [404] * 5,
+    }
+    assert {page: [visit(door.port, *page, **visitor) for visitor in visitors] for page in expected} == expected
+    assert visit(15433, "any", source=FRIEND) == "main"
+    with pytest.raises(ConnectionError):
+        visit(15433, "any")
+
+
+def test_no_other_spelling_gets_past_a_guard(door):
+    assert [path for path in SPELLINGS if visit(door.port, "open.home", path) not in (400, 401, 403)] == []
+    for host in ("login.home.", "login.home:", "login.home, open.home", "open.home, login.home"):
+        assert visit(door.port, host) in (400, 401, 404), host
+    assert visit(door.port, "open.home", "http://login.home/") in (400, 401)
+    assert visit(door.port, "login.home", headers=[("Host", "open.home")]) in (400, 401)
+    assert visit(door.port, "near.home", headers=[("X-Forwarded-For", FRIEND)]) == 403
+    assert visit(door.port, "open.home", headers=[("X-Original-URL", "/admin/")]) == "main"
+
+
+def test_every_accepted_hash_works_and_a_missing_list_opens_nothing(door):
+    assert [user for user, password_hash in door.hashes.items() if find_hash_problem(password_hash)] == ["apr1"]
+    assert [user for user in door.hashes if visit(door.port, "login.home", login=f"{user}:word") != "main"] == ["apr1"]
+    (door.directory / "users/family.cfg").unlink()
+    with pytest.raises(subprocess.CalledProcessError):
+        door.reload()
+    assert visit(door.port, "login.home") == 401
