@@ -15,18 +15,22 @@ from typing import cast
 from picluster.apps.commands.app_sites import AppSites
 from picluster.apps.commands.app_sizes import propose_mirror_size, warn_of_much_data
 from picluster.apps.commands.import_services import imported_before, notes_of, with_imported, words_of
+from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.apps import names_one_of
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import Target, joined
+from picluster.apps.compose.file_servers import find_clashes
 from picluster.apps.compose.mounts import DOCKER, REMOVABLE
 from picluster.apps.compose.project import ComposeProject, Folder, compose_file
-from picluster.apps.compose.proxy_labels import Route
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
 from picluster.apps.compose.stack import Imported, proposed_name
 from picluster.apps.recipes.commands.answers import collect_answers
 from picluster.apps.recipes.commands.usual_keep import choose_keep, describe_keep, find_ssd_nodes
 from picluster.apps.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, members
 from picluster.apps.recipes.recipe import SSD_KEEP_S, ServiceRecipe
+from picluster.apps.routes.fates import describe_fates, qualify_verdict
+from picluster.apps.routes.reading import read_routes
+from picluster.apps.routes.route import Route
 from picluster.core.console.dialogue import show_lines
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
@@ -70,7 +74,13 @@ class Known:
     images: Mapping[str, str] = field(default_factory=dict)
     """These two by service of the file: the images that were built, and the ports."""
     exposed: Mapping[str, Sequence[int]] = field(default_factory=dict)
-    guarded: Callable[[Sequence[Route]], tuple[Route, ...]] = tuple
+    project: str = ""
+    """The name that the routes have for the app."""
+    routes: Sequence[Route] | None = None
+    """The routes of all containers beside it too. With None, its own labels are read."""
+    machine_address: str = ""
+    site_secrets: Mapping[Path, str] = field(default_factory=dict, repr=False)
+    """The files of users that were planned for the apps before it."""
     nodes: Sequence[str] = ()
     ssd_nodes: frozenset[str] = frozenset()
     read_file: Callable[[str, str], str] | None = None
@@ -88,6 +98,7 @@ class Added:
     imported: Imported
     data_bytes: int | None
     notes: Sequence[str]
+    sites: SitePlan
     is_keep_chosen: bool = False
     """Whether `keep` follows from the storage of its nodes, and not from the owner's word."""
 
@@ -100,20 +111,24 @@ def add_app(path: Path, compose: Path, given: Mapping[str, str], *, asks: bool, 
     known = Known() if "keep" in given else Known(ssd_nodes=find_ssd_nodes(load(document.text, str(path)), path))
     added = added_app(project, document.text, path, given, known, asks=asks)
     name, after, services = added.name, added.after, services_named(added.after, added.name)
+    if not dry_run:
+        added.sites.write_secrets()
     old = None if dry_run else replace_file(path, document.encode(added.text))
     if as_json:
         data = [{"from": data.origin, "volume": data.volume, "folder": data.path} for data in apps_of(after)[name].data]
         told = {"inventory": str(path), "app": name, "keys": added.keys, **words_of(added.imported), "data": data}
-        print(json.dumps({**told, "survives": survives(after, name, services)}, indent=2))
+        routes = [fate.as_json() for fate in added.sites.fates]
+        print(json.dumps({**told, "routes": routes, "survives": survives(after, name, services)}, indent=2))
         return 0
     show_lines(
         f"{path}  has the app {name} now (as it was before: {old.name})" if old else f"{path}  would get",
         *(f"    {line}" for line in added.sections.splitlines()),
-        *notes_of(replace(added.imported, left=_warnings_of(added.text, document.text, str(path)))),
+        *notes_of(replace(added.imported, left=find_new_warnings(added.text, document.text, str(path)))),
         *describe_keep(services if added.is_keep_chosen else ()),
+        *describe_fates(added.sites.fates),
         *added.notes,
         *(_next_steps(name, added.data_bytes, has_volume=bool(apps_of(after)[name].volume)) if old else ()),
-        describe_survival(after, name, services),
+        qualify_verdict(describe_survival(after, name, services), added.sites.fates),
     )
     return 0
 
@@ -134,9 +149,10 @@ def added_app(
     target = Target(name, "", is_app=True, part_images=known.images)
     replaced = {} if known.origin else imported_before(inventory, project.converted(Target(name, ""), path))
     main = next((part for part, old in replaced.items() if old.name == name != part_name(name, part)), "")
-    shares = _shares(project.converted(target, path), given, known)
+    without_shares = project.converted(target, path)
+    shares = _shares(without_shares, given, known)
+    shares += [clash.free_place for clash in find_clashes(name, without_shares.exports, apps_of(inventory).values())]
     imported = project.converted(replace(target, main=main, shares=shares), path)
-    imported = replace(imported, routes=known.guarded(imported.routes))
     draft, places = TomlEditor(text), _places_of_data(imported, replaced)
     for service in replaced.values():
         draft.remove_named(("services", service.name))
@@ -160,20 +176,25 @@ def added_app(
         write_section(("apps", name, "services", part), {"image": own}) for part, own in known.images.items()
     )
     whole = with_imported(draft.text, str(path), sections)
-    sites = AppSites(name, imported, given, asks and has_keyboard(), partial(_ports_of_image, imported, known, path))
+    routes = read_routes(imported.labelled) if known.routes is None else known.routes
+    plan = SitePlan(path, whole, routes, known.machine_address, dict(known.site_secrets))
+    sites = AppSites(
+        name, imported, given, asks and has_keyboard(), partial(_ports_of_image, imported, known, path), plan, known.project
+    )
     plain = load(whole, str(path))
-    whole, more_sections = sites.added_to(whole, str(path), is_reached=is_reached(plain, services_named(plain, name)))
-    notes = [*sites.notes, *_share_lines(shares, () if known.origin else _maybe_shared(imported))]
+    sites.add_to_plan(is_reached=is_reached(plain, services_named(plain, name)))
+    notes = [
+        *sites.list_warnings(is_proxy_known=bool(known.origin)),
+        *_share_lines(shares, () if known.origin else _maybe_shared(imported)),
+    ]
     notes += _describe_replaced(replaced) if replaced else () if known.origin else _describe_twin(inventory, imported)
-    if more_sections and not known.origin and "site" not in given:
-        notes += _describe_unseen_proxies(imported.routes)
     notes += warn_of_much_data(data_bytes or 0)
     notes += warn_of_late_saving(name, project, imported, Folder(path.parent), known.read_file)
-    after = load(whole, str(path))
+    after = load(plan.text, str(path))
     copied = _seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*imported.changed, *copied))
     is_keep_chosen = "keep" not in given and not _find_earlier_keep(replaced)
-    return Added(name, whole, after, sections + more_sections, keys, imported, data_bytes, notes, is_keep_chosen)
+    return Added(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, is_keep_chosen)
 
 
 def _find_earlier_keep(replaced: Mapping[str, Service]) -> str:
@@ -181,16 +202,6 @@ def _find_earlier_keep(replaced: Mapping[str, Service]) -> str:
     volumes = (volume for service in replaced.values() for volume in service.volumes if volume.is_copied)
     promises_s = [volume.copy_s or SSD_KEEP_S for volume in volumes]
     return f"{min(promises_s)} s" if promises_s else ""
-
-
-def _describe_unseen_proxies(routes: Sequence[Route]) -> list[str]:
-    """A folder has only the app's labels. The proxy may have put a login before all of its routes."""
-    return [
-        f"! {route.name} will be open to everybody at home, and {route.proxy}'s own settings were not read. "
-        f'If they have a login for it, delete [sites."{route.name}"] before picluster up'
-        for route in routes
-        if not route.guard
-    ]
 
 
 def _seed_notes(services: Sequence[Service], inventory: Path, compose: str) -> list[Mistake]:
@@ -215,7 +226,7 @@ def _ports_of_image(imported: Imported, known: Known, path: Path, part: str) -> 
 
 def _neighbour(inventory: Inventory, imported: Imported) -> str:
     """The address of an app in one of its networks that it has to be beside: the owner's proxy, or one that it names."""
-    is_closed = not imported.routes and not any(keys.ports or keys.host_network for keys in imported.services)
+    is_closed = not read_routes(imported.labelled) and not any(keys.ports or keys.host_network for keys in imported.services)
     for app in apps_of(inventory).values():
         hosts = {alias for network, alias in app.hosts if network in imported.networks}
         parts = services_named(inventory, app.name)
@@ -241,7 +252,7 @@ def _proposed_name(project: ComposeProject, inventory: Inventory) -> str:
     return joined(project.folder.name, "") if name in ROLES and not is_imported else name
 
 
-def _warnings_of(text: str, before: str, source: str) -> tuple[Mistake, ...]:
+def find_new_warnings(text: str, before: str, source: str) -> tuple[Mistake, ...]:
     """Those that the app has brought, also in other sections."""
     known = {replace(warning, line=None) for warning in warnings_of(before, source)}
     return tuple(warning for warning in warnings_of(text, source) if replace(warning, line=None) not in known)

@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
-from picluster.apps.commands.import_services import with_imported
-from picluster.apps.compose.proxy_labels import Route
+from picluster.apps.commands.site_plan import HOME_ASSISTANT_ADVICE, Keys, SitePlan
 from picluster.apps.compose.stack import Imported
-from picluster.apps.recipes.commands.answers import free_address
+from picluster.apps.routes.fates import Fate, Outcome, close_route
+from picluster.apps.routes.reading import read_routes
+from picluster.apps.routes.route import TRAEFIK, ContainerTarget, Route
 from picluster.core.console.dialogue import typed
-from picluster.errors import InventoryError, PiclusterError
-from picluster.inventory import load
+from picluster.errors import PiclusterError
+from picluster.inventory.site_paths import split_site_key
 from picluster.inventory.survival import DATABASES, program_of
-from picluster.inventory.toml.writer import write_section
 from picluster.inventory.value_reader import DOMAIN
 
 NO_WEB = (*DATABASES, "redis", "valkey", "memcached", "rabbitmq", "mosquitto", "eclipse-mosquitto")
-DOOR, NO_SITE = "web", "none"
+NO_SITE = "none"
+HOME_ASSISTANT = ("home-assistant", "homeassistant")
 
 
 @dataclass
@@ -28,38 +29,69 @@ class AppSites:
     asks: bool
     ports_of_image: Callable[[str], Sequence[int]]
     """By the service of the file; none where they are unknown."""
-    notes: list[str] = field(default_factory=list)
+    plan: SitePlan
+    project: str
+    """The name that the routes of the plan have for the app."""
 
-    def added_to(self, text: str, source: str, *, is_reached: bool) -> tuple[str, str]:
-        """The inventory's text with the sites, and their sections. Raises PiclusterError."""
-        sites = ""
-        for route in (self._with_port(route) for route in self._wanted(is_reached=is_reached)):
-            keys: dict[str, object] = {"service": f"{self.app}/{route.part}", "port": route.port, "visitor_address": True}
-            sites += write_section(("sites", route.name), keys | ({"https": True} if route.https else {})) * bool(route.port)
-        first = None
-        for door in _doors(text, source) if sites else ():
-            try:
-                return with_imported(text, source, door + sites), door + sites
-            except InventoryError as error:
-                first = first or error.mistakes[0]
-        self.notes += [f"! It gets no site, since {first.wrong}. {first.mend}"] if first else []
-        return text, ""
-
-    def _wanted(self, *, is_reached: bool) -> Iterator[Route]:
-        routes = {route.name: route for route in self.imported.routes}
-        names = self.given.get("site", "").lower().replace(",", " ").split()
+    def add_to_plan(self, *, is_reached: bool) -> None:
+        """Give each route of the app its fate. Raises PiclusterError for a wrong answer."""
+        routes = self._list_routes()
+        names = self.given.get("site", "").replace(",", " ").split()
         if not names and not routes and not is_reached and self.asks:
             names = typed("It publishes no port. Name of a site for it, such as photos.home [none]: ", secret=False).split()
-        for name in (name for name in names if name != NO_SITE):
+        wanted: list[tuple[Route, Keys]] = []
+        for route in self._choose_routes(routes, names) if names else routes:
+            if route.access.objection:
+                self.plan.fates.append(Fate(route, Outcome.CLOSED, advice=self._advise(route)))
+                continue
+            part, port = self._choose_port(route)
+            if objection := self._find_port_objection(part, port):
+                self.plan.fates.append(close_route(route, objection))
+            else:
+                wanted.append((route, {"service": f"{self.app}/{part}", "port": port}))
+        self.plan.add_sites(wanted)
+
+    def list_warnings(self, *, is_proxy_known: bool) -> Iterator[str]:
+        images = dict(zip(self.imported.names, (service.image for service in self.imported.services), strict=True))
+        for fate in (fate for fate in self.plan.fates if fate.is_new_site):
+            route = fate.route
+            if not is_proxy_known and route.target and "site" not in self.given:
+                is_guarded = route.access.login or route.access.allow is not None
+                state = "has only the guards of its labels" if is_guarded else "will be open to everybody at home"
+                fix = f'If they have a login for it, add users to [sites."{route.key}"] before picluster up'
+                yield f"! {route.key} {state}, and {route.proxy}'s own settings were not read. {fix}"
+            if program_of(images[fate.destination.partition("/")[2]]) in HOME_ASSISTANT:
+                yield f"! {route.key}: {HOME_ASSISTANT_ADVICE}"
+
+    def _list_routes(self) -> list[Route]:
+        """Docker's labels count. A route that only the Compose file has is named, and stays closed."""
+        known_keys = {route.key for route in self.plan.routes}
+        in_file = (route for route in read_routes(self.imported.labelled) if DOMAIN.fullmatch(route.name))
+        return [
+            *(route for route in self.plan.routes if self.project in route.projects),
+            *(route.close("the proxy does not get these labels") for route in in_file if route.key not in known_keys),
+        ]
+
+    def _choose_routes(self, routes: Sequence[Route], answers: Sequence[str]) -> Iterator[Route]:
+        """Naming a route is the owner's consent to open it. A new name gets the paths and guards of the app's first one."""
+        named = [(name.lower(), path) for name, path in map(split_site_key, answers) if name.lower() != NO_SITE]
+        first_name = next((route.name for route in routes if DOMAIN.fullmatch(route.name)), "")
+        for name in dict.fromkeys(name for name, _ in named):
             if not DOMAIN.fullmatch(name):
                 raise PiclusterError(f"{name!r} is no name of a site. Write one such as photos.home")
-            yield routes.get(name) or replace(next(iter(routes.values()), Route("", self._likely_part())), name=name)
-        for route in routes.values() if not names else ():
-            if route.guard:
-                cure = f"If the app has its own login, add it with --set site={route.name}"
-                self.notes.append(f"! {route.name} becomes no site, since {route.guard}. {cure}")
-            else:
-                yield route
+            chosen = [route for route in routes if route.name == name]
+            if not chosen:
+                chosen = [replace(route, name=name) for route in routes if route.name == first_name]
+                copies = [replace(route, name=name) for route in self.plan.routes if route.name == first_name]
+                self.plan.routes = [*self.plan.routes, *copies]
+            for route in chosen or [Route(*pair) for pair in dict.fromkeys(named) if pair[0] == name]:
+                yield replace(route, access=replace(route.access, objection="")) if (name, route.path) in named else route
+        yield from (route.close("--set site does not name it") for route in routes if route.name not in dict(named))
+
+    def _advise(self, route: Route) -> str:
+        if "site" in self.given or not DOMAIN.fullmatch(route.name):
+            return ""
+        return f'If the app has its own login, add the app with --set site={route.key}, or write [sites."{route.key}"] later'
 
     def _likely_part(self) -> str:
         parts = dict(zip(self.imported.names, self.imported.services, strict=True))
@@ -70,37 +102,37 @@ class AppSites:
 
         return min(parts, key=is_unlikely)
 
-    def _with_port(self, route: Route) -> Route:
-        """Traefik takes the lowest port that a container exposes. Without labels, several are a question."""
-        part, _, port = self.given.get("port", "").rpartition(":")
-        if not port and not route.port:
-            ports = self.imported.exposed[route.part] or self.ports_of_image(route.part)
-            is_clear = len(ports) == 1 or (ports and route.proxy == "Traefik" and self.imported.routes)
-            port = str(min(ports)) if is_clear else "80" if 80 in ports else ""
+    def _choose_port(self, route: Route) -> tuple[str, int]:
+        """Return the service of the file, and its port or 0. A container in the network of another is reached there."""
+        target = route.target
+        if isinstance(target, ContainerTarget) and target.container.project in ("", self.project):
+            owners = {container.part: container.network_owner for container in self.imported.labelled}
+            part = owners.get(target.container.part) or target.container.part
+            port = target.port
+        else:
+            part = self._likely_part()
+            port = 0
+        answer = self.given.get("port", "")
+        if not answer and not port and part in self.imported.names:
+            ports = self.imported.exposed[part] or self.ports_of_image(part)
+            takes_lowest = len(ports) == 1 or (target is not None and route.proxy == TRAEFIK)
+            port = min(ports, default=0) if takes_lowest else 80 if 80 in ports else 0
             if not port and self.asks:
-                port = typed(f"Port of {route.part} for {route.name}, in the container: ", secret=False)
-            if not port:
-                self.notes.append(
-                    f"! {route.name} becomes no site, since its port is unknown. Add it with --set port=NUMBER"
-                )
-        if port and not (port.isdecimal() and (part or route.part) in self.imported.names):
+                answer = typed(f"Port of {part} for {route.key}, in the container: ", secret=False)
+        if not answer or (route.path and port):
+            return part, port
+        named_part, _, number = answer.rpartition(":")
+        if not number.isdecimal() or (named_part or part) not in self.imported.names:
             raise PiclusterError(
                 f"--set port: write a number, or SERVICE:NUMBER with one of {', '.join(self.imported.names)}"
             )
-        route = replace(route, part=part or route.part, port=int(port or route.port))
-        published = self.imported.services[self.imported.names.index(route.part)].published
-        if any(outer == route.port != inner and kind == "tcp" for (inner, kind), outer in published.items()) and not port:
-            self.notes.append(
-                f"! {route.name} becomes no site, since another port is published as {route.port}. Change that"
-            )
-            return replace(route, port=0)
-        return route
+        return named_part or part, int(number)
 
-
-def _doors(text: str, source: str) -> Iterator[str]:
-    """What the first site may need besides: nothing, or an address."""
-    yield ""
-    inventory = load(text, source)
-    name = "sites" if inventory.configuration.floating(DOOR) else DOOR
-    if address := free_address(inventory):
-        yield write_section(("addresses", name), {"address": address}) + write_section(("sites",), {"address": name})
+    def _find_port_objection(self, part: str, port: int) -> str:
+        if part not in self.imported.names:
+            return f"the container {part} does not move with the app"
+        if not port:
+            return "its port is unknown. Add it with --set port=NUMBER"
+        published = self.imported.services[self.imported.names.index(part)].published
+        is_taken = any(outer == port != inner and protocol == "tcp" for (inner, protocol), outer in published.items())
+        return f"another port is published as {port}. Change that" if is_taken and "port" not in self.given else ""

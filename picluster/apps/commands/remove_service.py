@@ -20,11 +20,14 @@ from picluster.inventory import load
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_document
+from picluster.inventory.site_paths import split_site_key
+from picluster.inventory.site_users import LIST_NAME, name_password_file, name_userlist_file, name_users_file
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.toml.writer import write_section
 from picluster.inventory.value_reader import spelled_out, suggestion
+from picluster.provision.secrets import place_of
 from picluster.volumes.install.volume_space import COPIES
 
 
@@ -67,11 +70,19 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
     kept = {volume.name for service in after.services for volume in service.volumes}
     volumes = (volume for service in (before.services if before else ()) for volume in service.volumes)
     left = [volume for volume in dict.fromkeys(volumes) if volume.name not in kept]
+    secrets = _find_unused_users(path, content, parse(plain(draft.text), str(path)))
     backups = ", and their backups end" if after.backup and left else ""
     if not as_json:
         show_lines(
             f"{path} loses {', '.join(f'[{spelled_out(section)}]' for section in paths)}",
-            f"The next picluster up stops {', '.join(stopping)}{backups}.",
+            f"The next picluster up stops {', '.join(stopping)}{backups}."
+            if stopping
+            else f"The next picluster up closes {name}.",
+            *(
+                f"{file} is deleted, since no other site has these users."
+                for file in secrets
+                if file.parent == place_of(path)
+            ),
             *(map(_describe_data, left) if before else [f"Its data stays on its nodes, in {COPIES}."]),
         )
     if not dry_run:
@@ -79,6 +90,8 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
             show_message("nothing was done")
             return 0
         old = replace_file(path, document.encode(draft.text))
+        for file in secrets:
+            file.unlink()
         if not as_json:
             show_lines(f"✓ {name} is out of the inventory (as it was before: {old.name})", "Next:", "  picluster up")
             for volume in left:
@@ -89,6 +102,17 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
         data = [{"volume": volume.name, "nodes": list(volume.nodes)} for volume in left]
         print(json.dumps({"sections": list(map(spelled_out, paths)), "services": stopping, "data": data}, indent=2))
     return 0
+
+
+def _find_unused_users(path: Path, before: Mapping[str, Any], after: Mapping[str, Any]) -> list[Path]:
+    """Return the secrets with the users and passwords that only the removed sites have."""
+    names = {str(site["users"]) for site in _sections(before, "sites").values() if "users" in site}
+    names -= {site.get("users") for site in _sections(after, "sites").values()}
+    files: list[Path] = []
+    for name in sorted(filter(LIST_NAME.fullmatch, names)):
+        for pattern in (name_users_file(name), name_userlist_file(name), name_password_file("*", name)):
+            files += place_of(path).glob(pattern)
+    return files
 
 
 def _readable(text: str, source: str, *, is_app: bool) -> Inventory | None:
@@ -123,7 +147,10 @@ def _sections(content: Mapping[str, Any], kind: str) -> dict[str, Any]:
 def _own_sections(content: Mapping[str, Any], name: str, inventory: Inventory | None, source: str) -> list[KeyPath]:
     """Raises PiclusterError if no section has that name."""
     apps, services = _sections(content, "apps"), _sections(content, "services")
+    sites = _sections(content, "sites")
     if name not in apps and name not in services:
+        if keys_of_name := [key for key in sites if split_site_key(key)[0] == name]:
+            return [("sites",)] if len(keys_of_name) == len(sites) else [("sites", key) for key in keys_of_name]
         if inventory and (part := services_named(inventory, name)) and part[0].app in apps:
             raise PiclusterError(f"{name} is a part of {part[0].app}. Delete it in the Compose file, and run picluster up")
         known = [*apps, *services]
@@ -134,7 +161,6 @@ def _own_sections(content: Mapping[str, Any], name: str, inventory: Inventory | 
     else:
         targets = {str(keys.get("service")) for keys in _sections(content, "sites").values()}
         names = {target for target in targets - services.keys() if f"{target}-".startswith(f"{name}-")}
-    sites = _sections(content, "sites")
     paths = [
         own,
         *(("sites", site) for site, keys in sites.items() if str(keys.get("service")).partition("/")[0] in {name, *names}),

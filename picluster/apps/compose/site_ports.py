@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 
 from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.ports import SSH
-from picluster.apps.compose.proxy_labels import Route, routes_of
 from picluster.apps.compose.section import Section
+from picluster.apps.routes.route import ContainerTarget, LabelledContainer
 from picluster.core.model.containers import (
     Port,
 )
@@ -21,14 +20,18 @@ def exposed_ports(section: Section, draft: ServiceDraft) -> tuple[int, ...]:
     return tuple(sorted({*map(int, exposed), *(port for port, protocol in draft.published if protocol == "tcp")}))
 
 
-def read_routes(sections: Mapping[str, Section], services: Mapping[str, ServiceDraft], stack: Stack) -> list[Route]:
-    """Both are by the names in the file. A container in the network of another one is reached at that."""
-    labels = {name: {key: value or "" for key, value in one.pairs("labels").items()} for name, one in sections.items()}
-    routes = routes_of(labels, {name: draft.environment for name, draft in services.items()})
-    routes = [replace(route, part=stack.joined.get(route.part, route.part)) for route in routes]
+def read_labelled_containers(
+    sections: Mapping[str, Section], services: Mapping[str, ServiceDraft], stack: Stack
+) -> tuple[LabelledContainer, ...]:
+    """Return the containers as a proxy sees them. Sections and services are by their names in the file."""
+    containers = []
+    for name, section in sections.items():
+        labels = {key: value or "" for key, value in section.pairs("labels").items()}
+        variables = services[name].environment
+        containers.append(LabelledContainer("", name, name, labels, variables, network_owner=stack.joined.get(name, "")))
     if not stack.target.is_app:
-        _publish(routes, services, stack)
-    return routes
+        _publish_routes(containers, services, stack)
+    return tuple(containers)
 
 
 def door_ports(draft: ServiceDraft, wanted: Sequence[int]) -> Iterator[int]:
@@ -38,16 +41,28 @@ def door_ports(draft: ServiceDraft, wanted: Sequence[int]) -> Iterator[int]:
         yield from (port for port in dict.fromkeys(wanted) if port not in numbers)
 
 
-def _publish(routes: Sequence[Route], services: Mapping[str, ServiceDraft], stack: Stack) -> None:
-    """An import opens the ports that the names need."""
+def _publish_routes(containers: Sequence[LabelledContainer], services: Mapping[str, ServiceDraft], stack: Stack) -> None:
+    """An import opens the ports that the names need, unless that would lead past a guard."""
+    from picluster.apps.routes.reading import read_routes  # noqa: PLC0415  loading an inventory does not need it
+
+    routes = read_routes(containers)
+    restricted_names = {
+        route.name
+        for route in routes
+        if route.path or route.access.objection or route.access.login or route.access.allow is not None
+    }
     for route in routes:
-        draft, place = services[route.part], ("services", route.part, "labels")
-        if route.port and not route.guard and (number := _published(route.port, draft, services)):
-            fix = f'The front door does that, with [sites."{route.name}"], service = "{draft.name}" and port = {number}'
-            stack.notes.change(place, f"{route.proxy} does not forward {route.name} to it", fix)
-        else:
-            fix = "Publish its port, and add a site for it. Sites have no middlewares, and no rules for paths"
-            stack.notes.leave(place, f"no proxy reads its labels for {route.proxy}", fix)
+        place: tuple[str, ...] = ("services",)
+        if isinstance(target := route.target, ContainerTarget):
+            part = target.container.network_owner or target.container.part
+            draft = services[part]
+            place = ("services", part, "labels")
+            if target.port and route.name not in restricted_names and (number := _published(target.port, draft, services)):
+                fix = f'The front door does that, with [sites."{route.name}"], service = "{draft.name}" and port = {number}'
+                stack.notes.change(place, f"{route.proxy} does not forward {route.name} to it", fix)
+                continue
+        fix = f"Write a site for {route.key}, or use picluster services add, which keeps logins and paths"
+        stack.notes.leave(place, f"no proxy reads its labels for {route.proxy}", fix)
 
 
 def _published(inside: int, draft: ServiceDraft, services: Mapping[str, ServiceDraft]) -> int:

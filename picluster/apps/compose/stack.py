@@ -22,10 +22,10 @@ from picluster.apps.compose.network import (
     read_networks,
 )
 from picluster.apps.compose.order import read_conditions
-from picluster.apps.compose.proxy_labels import Route
 from picluster.apps.compose.section import Notes, Section
 from picluster.apps.compose.service import read_service
-from picluster.apps.compose.site_ports import exposed_ports, read_routes
+from picluster.apps.compose.site_ports import exposed_ports, read_labelled_containers
+from picluster.apps.routes.route import LabelledContainer
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quoted
@@ -58,7 +58,7 @@ class Imported:
     hosts: Mapping[tuple[str, str], str]
     """The addresses of the containers, by network and host name."""
     networks: frozenset[str]
-    routes: tuple[Route, ...]
+    labelled: tuple[LabelledContainer, ...]
     exposed: Mapping[str, tuple[int, ...]]
     """By the names in the file, the ports that it names for each container."""
     published_hosts: tuple[tuple[str, str], ...]
@@ -110,7 +110,7 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         add_image_volumes(name, draft, stack)
     join_folders(drafts, stack)
     join_networks(by_name, stack)
-    routes = read_routes(services, by_name, stack)
+    labelled = read_labelled_containers(services, by_name, stack)
     _choose_port_addresses(drafts, target)
     top.finish({})
     notes.raise_if_any()
@@ -129,7 +129,7 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         stack.project,
         host_names(stack),
         frozenset(stack.networks),
-        tuple(routes),
+        labelled,
         {name: exposed_ports(section, by_name[name]) for name, section in services.items()},
         tuple(published_hosts(by_name, stack)),
         tuple(stack.without_socket),

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from picluster.core.model.containers import Port
 from picluster.services.containers.image import exposed_in
 
 LABEL = "com.docker.compose."
@@ -44,6 +45,9 @@ class OldContainer:
     """Its arguments and variables, one on each line."""
     labels: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     working_folder: str = "/"
+    published: tuple[Port, ...] = ()
+    """Its ports for TCP. The number is 0 if Docker chooses it at each start."""
+    host_network: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +108,18 @@ def _container(container: Mapping[str, Any], volumes: Volumes) -> OldContainer:
         "\n".join([*(container.get("Args") or ()), *(settings.get("Env") or ())]),
         settings.get("Labels") or {},
         settings.get("WorkingDir") or "/",
+        tuple(_read_published_ports(container)),
+        container["HostConfig"].get("NetworkMode") == "host",
     )
+
+
+def _read_published_ports(container: Mapping[str, Any]) -> Iterator[Port]:
+    for port, bindings in (container["HostConfig"].get("PortBindings") or {}).items():
+        inside, _, protocol = port.partition("/")
+        for binding in (bindings or ()) if protocol in ("", "tcp") else ():
+            number = binding.get("HostPort", "")
+            address = binding.get("HostIp", "")
+            yield Port(int(number) if number.isdecimal() else 0, int(inside), at="" if address == "0.0.0.0" else address)  # noqa: S104
 
 
 def _read_mount(mount: Mapping[str, Any], container: Mapping[str, Any], volumes: Volumes) -> OldMount:

@@ -2,7 +2,8 @@
 
 import pytest
 
-from picluster.apps.compose.proxy_labels import routes_of
+from picluster.apps.routes.reading import read_routes
+from picluster.apps.routes.route import LabelledContainer
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
 from picluster.services.containers.install import unit_text
@@ -19,8 +20,10 @@ OPEN, GUARDED = [("a.home", 0, False)], "guarded"
 
 
 def outcome(labels, variables=None):
-    routes = routes_of({"web": labels}, {"web": variables or {}})
-    return GUARDED if any(route.guard for route in routes) else [(route.name, route.port, route.https) for route in routes]
+    routes = read_routes([LabelledContainer("", "web", "web", labels, variables or {})])
+    if any(route.access.objection or route.access.login or route.access.allow for route in routes):
+        return GUARDED
+    return [(route.name, route.target.port, route.target.https) for route in routes]
 
 
 @cases(
@@ -32,8 +35,8 @@ def outcome(labels, variables=None):
         "names of version 3": ({f"{A}.rule": "(Host(`a.home`) || Host(`b.home`))"}, [*OPEN, ("b.home", 0, False)]),
         "all paths": ({f"{A}.rule": "Host(`a.home`) && PathPrefix(`/`)"}, OPEN),
         "switched off": (RULE | {"traefik.enable": "False"}, []),
-        "its own dashboard": (RULE | {f"{A}.service": "api@internal"}, []),
-        "a variable without a value": ({f"{A}.rule": "Host(`a.`)"}, []),
+        "its own dashboard": (RULE | {f"{A}.service": "api@internal"}, GUARDED),
+        "a variable without a value": ({f"{A}.rule": "Host(`a.`)"}, GUARDED),
         "a redirect that it defines": (RULE | {f"{A}.middlewares": "x", f"{M}.x.redirectScheme.scheme": "https"}, OPEN),
         "a redirect of another file": (RULE | {f"{A}.middlewares": "https-redirect@file"}, OPEN),
         "a login with that name": (

@@ -4,31 +4,30 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.apps.compose.proxy_labels import HIDDEN_LOGINS, Route, routes_of
-from picluster.apps.moves.estimates import with_guards
+from picluster.apps.moves.old_routes import read_old_routes
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.traefik import read_traefik
-from picluster.core.model.containers import is_within
+from picluster.core.model.containers import Port, is_within
 from picluster.errors import PiclusterError
 from tests.apps.moves.test_plans import container
-from tests.apps.moves.traefik_cases import APP_LABELS, DOCKER, FOLDER, OPEN, WITH_LOGIN, Setup
+from tests.apps.moves.traefik_cases import APP_LABELS, DOCKER, FOLDER, OPEN, WITH_LOGIN, Setup, find_guard
 from tests.support.tables import cases
 
-CADDY = Route("a.home", "web", proxy="Caddy")
-NGINX = Route("a.home", "web", guard=HIDDEN_LOGINS, proxy="nginx-proxy")
+TRAEFIK = replace(container("web"), labels=APP_LABELS)
+CADDY = replace(container("web"), labels={"caddy": "a.home", "caddy.reverse_proxy": "{{upstreams}}"})
+NGINX = container("web", settings="VIRTUAL_HOST=a.home")
+PORTS = (Port(80, 80),)
 CADDY_PROXY = container("proxy", settings="docker-proxy")
 
 
-def guard_of(setup):
-    def read_files(path):
+def guard_of(setup, ports=PORTS):
+    def read_files(_container, path):
         return {name: text.encode() for name, text in setup.files.items() if is_within(name, path)}
 
     proxy = container("proxy", image="traefik:3", settings="\n".join((*setup.arguments, *setup.variables)))
-    proxy = replace(proxy, labels=setup.labels, working_folder=setup.working_folder)
+    proxy = replace(proxy, labels=setup.labels, working_folder=setup.working_folder, published=ports)
     app = replace(container("web"), labels=APP_LABELS | setup.app_labels)
-    routes = routes_of({"web": app.labels}, {"web": {}})
-    [route] = with_guards(routes, [OldProject("all", "", (), (proxy, app))], [read_traefik(proxy, read_files)])
-    return route.guard
+    return find_guard(read_old_routes([OldProject("all", "", (), (proxy, app))], read_files, "192.168.1.9"))
 
 
 @pytest.mark.parametrize("name", OPEN)
@@ -37,8 +36,8 @@ def test_a_route_without_a_login_opens(name):
 
 
 @pytest.mark.parametrize("name", WITH_LOGIN)
-def test_a_route_with_a_login_stays_closed(name):
-    assert ("template" if name == "a template" else "middleware") in guard_of(WITH_LOGIN[name])
+def test_a_route_with_a_login_keeps_it_or_stays_closed(name):
+    assert ("template" if name == "a template" else "login") in guard_of(WITH_LOGIN[name])
 
 
 @cases(
@@ -63,13 +62,13 @@ def test_a_file_that_cannot_be_read_is_not_a_missing_one():
     def read_files(_path):
         raise PiclusterError("the connection was lost")
 
-    assert "the connection was lost" in read_traefik(container("proxy", settings=DOCKER[0]), read_files).guard
+    assert "the connection was lost" in read_traefik(container("proxy", settings=DOCKER[0]), read_files, "").objection
 
 
 @cases(
-    "route, proxies, is_open",
+    "app, proxies, is_open",
     {
-        "Traefik is gone": (Route("a.home", "web"), (), False),
+        "Traefik is gone": (TRAEFIK, (), False),
         "Caddy is gone": (CADDY, (), False),
         "nginx-proxy is gone": (NGINX, (), False),
         "Caddy": (CADDY, (CADDY_PROXY,), True),
@@ -89,6 +88,22 @@ def test_a_file_that_cannot_be_read_is_not_a_missing_one():
         },
     },
 )
-def test_each_kind_of_proxy_has_to_be_seen(route, proxies, is_open):
-    [route] = with_guards([route], [OldProject("proxy", "", (), proxies)], [])
-    assert (route.guard == "") is is_open
+def test_each_kind_of_proxy_has_to_be_seen(app, proxies, is_open):
+    [route] = read_old_routes([OldProject("proxy", "", (), (app, *proxies))], None, "")
+    assert (route.access.objection == "") is is_open
+
+
+@cases(
+    "ports, is_open",
+    {
+        "not published": ((), False),
+        "for the loopback": ((Port(80, 80, at="127.0.0.1"),), False),
+        "for a VPN": ((Port(80, 80, at="100.64.0.1"),), False),
+        "at the machine's address": ((Port(80, 80, at="192.168.1.9"),), True),
+        "the only port": ((Port(8080, 80),), True),
+        "beside a usual port": ((Port(8080, 80), Port(443, 443)), False),
+    },
+)
+def test_an_entry_point_that_not_all_reach_is_a_guard(ports, is_open):
+    setup = Setup((*DOCKER, "--entrypoints.other.address=:443"), app_labels={"traefik.http.routers.a.entrypoints": "web"})
+    assert (guard_of(setup, ports) == "") is is_open

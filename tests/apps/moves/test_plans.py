@@ -2,9 +2,9 @@
 
 import pytest
 
-from picluster.apps.moves.estimates import spread
 from picluster.apps.moves.folders import paired_folders, unfit_data
 from picluster.apps.moves.projects import OldContainer, OldMount, OldProject, projects_in
+from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.files import read_inventory
@@ -84,4 +84,4 @@ def test_a_volume_that_is_bound_to_a_folder_of_the_system_gets_a_warning(tmp_pat
 def test_the_next_app_gets_the_pi_with_the_most_memory_and_room_left(tmp_path):
     wiki = '[apps.wiki]\ncompose = "news"\naddress = "192.168.1.61"\nnodes = ["pi3", "pi1"]\n'
     inventory = read_inventory(Desk(tmp_path).keys(wiki).path)
-    assert spread(inventory, {}) == ["pi2", "pi3"]
+    assert rank_nodes(estimate_loads(inventory, {}))[:2] == ["pi2", "pi3"]

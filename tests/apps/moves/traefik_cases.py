@@ -81,3 +81,10 @@ WITH_LOGIN = {
     ),
 }
 """With each of these, Traefik asks a visitor of http://a.home/admin for a password."""
+
+
+def find_guard(routes):
+    """Say what keeps a visitor without a password from http://a.home/admin, or nothing."""
+    matching = [route for route in routes if route.name == "a.home" and "/admin".startswith(route.path)]
+    access = max(matching, key=lambda route: len(route.path)).access
+    return "a login" if access.login else access.objection

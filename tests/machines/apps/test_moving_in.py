@@ -39,7 +39,9 @@ services:
     networks: [default, proxy]
     labels:
       - traefik.http.routers.plain.rule=Host(`blog.home`)
-      - traefik.http.routers.plain.middlewares=redirect-to-https@file
+      - traefik.http.routers.plain.middlewares=to-https
+      - traefik.http.middlewares.to-https.redirectscheme.scheme=https
+      - traefik.http.routers.secure.tls=true
       - traefik.http.routers.secure.rule=Host(`blog.home`)
       - traefik.http.services.blog.loadbalancer.server.port=80
 networks: {proxy: {external: true}}
@@ -51,7 +53,7 @@ services:
 """
 OTHERS = {
     "proxy/compose.yml": "services: {traefik: {image: traefik, volumes: ['/var/run/docker.sock:/var/run/docker.sock'], "
-    "environment: [TRAEFIK_PROVIDERS_DOCKER=true], "
+    "environment: [TRAEFIK_PROVIDERS_DOCKER=true], network_mode: host, "
     "command: [sleep, '9999'], stop_signal: SIGKILL}}",
     "notes/compose.yml": """
 services:
@@ -183,8 +185,9 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         registry.publish(replace(images.WORDPRESS, settings={"Entrypoint": ["false"]}))  # `latest` moves on
 
         said = " ".join(owner.asks(lines["services"], 0, [(r"\[all\]: $", "")]).split())
-        assert "proxy not needed: its routes become sites" in said
-        assert "git.home becomes no site, since the middleware authelia@docker may be a login" in said
+        assert "proxy stays: some of its routes become no sites" in said
+        assert "blog.home becomes a site for wordpress/wordpress" in said
+        assert "git.home becomes no site, since the middleware authelia may be a login" in said
         assert not (stage.desk / "gitea/postgres/base").exists()
         assert said.count("spares SD cards") == 1
         path.write_text(path.read_text().replace('keep = "60 s"', 'keep = "10 s"'))

@@ -5,24 +5,21 @@ import shlex
 import shutil
 import subprocess
 from contextlib import contextmanager
-from functools import partial
 
 import pytest
 
-from picluster.apps.compose.proxy_labels import routes_of
 from picluster.apps.moves.commands.transfer import Transfer
-from picluster.apps.moves.estimates import with_guards
 from picluster.apps.moves.folders import FolderPair, paired_folders
+from picluster.apps.moves.old_routes import read_old_routes
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_data import OldMachine
-from picluster.apps.moves.traefik import read_traefik
 from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.inventory.files import read_inventory
 from tests.apps.compose.test_apps import Desk
 from tests.apps.moves.test_transfer import Node
-from tests.apps.moves.traefik_cases import APP_LABELS, OPEN, WITH_LOGIN
+from tests.apps.moves.traefik_cases import APP_LABELS, OPEN, WITH_LOGIN, find_guard
 from tests.docker_judge import images
 from tests.docker_judge.docker import docker_machine
 from tests.machines.support.stage import refused
@@ -122,7 +119,7 @@ def start_traefik(docker, setup):
     for number, (path, text) in enumerate(setup.files.items()):
         (docker.home / f"file-{number}").write_text(text, encoding="utf-8")
         options.append(f"--volume=/home/file-{number}:{path}")
-    run("proxy", setup.labels, *options, "probe:1", "traefik", *setup.arguments)
+    run("proxy", setup.labels, "--publish=80:80", *options, "probe:1", "traefik", *setup.arguments)
 
 
 def wait_for_status(docker, status, name):
@@ -142,8 +139,5 @@ def test_a_route_opens_exactly_if_traefik_asks_for_no_password():
             for name, setup in setups.items():
                 start_traefik(docker, setup)
                 wait_for_status(docker, status, name)
-                [project] = host.projects()
-                proxy, app = project.containers
-                traefik = read_traefik(proxy, partial(host.read_files, proxy.id))
-                [route] = with_guards(routes_of({"web": app.labels}, {"web": {}}), [project], [traefik])
-                assert bool(route.guard) is (status == 401), f"{name}: {route.guard}"
+                guard = find_guard(read_old_routes(host.projects(), host.read_files, ""))
+                assert bool(guard) is (status == 401), f"{name}: {guard}"

@@ -10,23 +10,27 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from picluster.apps.commands.add_app import PROXIES, Added, Known, added_app, check_answers
+from picluster.apps.commands.add_app import PROXIES, Added, Known, added_app, check_answers, find_new_warnings
 from picluster.apps.commands.import_services import notes_of
+from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.apps import DOCKER_TOOLS
-from picluster.apps.compose.draft import joined
+from picluster.apps.compose.draft import Target, joined
 from picluster.apps.compose.mounts import SYSTEM
 from picluster.apps.compose.project import OUTSIDE, ComposeProject, compose_file, stacks_in
 from picluster.apps.moves.commands.hosts import host_and_rest, logged_in
 from picluster.apps.moves.commands.old_versions import BUILT
-from picluster.apps.moves.estimates import spread, with_guards
+from picluster.apps.moves.old_routes import choose_machine_address, read_old_routes
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost
 from picluster.apps.moves.system.fetched_folder import FetchedFolder
-from picluster.apps.moves.traefik import TraefikSettings, read_traefik
 from picluster.apps.recipes.commands.usual_keep import describe_keep, find_ssd_nodes
+from picluster.apps.routes.fates import Outcome, describe_fates, qualify_verdict
+from picluster.apps.routes.reading import read_routes
+from picluster.apps.routes.route import Route
 from picluster.core.console.dialogue import show_lines, show_message, typed
 from picluster.core.model.containers import is_within
 from picluster.core.model.readable_sizes import size
+from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.core.system.files import replace_file
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
@@ -41,6 +45,7 @@ MEASURE = r"""for path; do
     *) bytes=$(du -sbH "$path" 2>/dev/null); echo "0${bytes%%[!0-9]*}" ;;
     esac
 done"""
+ADDRESSES = 'set -- $SSH_CONNECTION; echo "$3"; hostname -I 2>/dev/null || :'
 MEMORY = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"
 
 
@@ -60,7 +65,8 @@ class _Survey:
     answers: Mapping[str, str]
     host: DockerHost | None = None
     projects: Sequence[OldProject] = ()
-    traefiks: Sequence[TraefikSettings] = ()
+    routes: Sequence[Route] = ()
+    machine_address: str = ""
     ssd_nodes: frozenset[str] = frozenset()
     memory_mb: dict[str, int] = field(default_factory=dict)
     fetched: dict[str, Path] = field(default_factory=dict)
@@ -68,6 +74,7 @@ class _Survey:
 
     def of(self, sources: Sequence[OldProject | Path]) -> Iterator[_Found]:
         text = self.text
+        secrets: Mapping[Path, str] = {}
         for source in sources:
             name = joined(source.name, "")
             try:
@@ -78,7 +85,15 @@ class _Survey:
                         else self._of(source, name)
                     )
                 project, known = self._read[name]
-                known = replace(known, nodes=spread(load(text, str(self.path)), self.memory_mb), ssd_nodes=self.ssd_nodes)
+                loads = estimate_loads(load(text, str(self.path)), self.memory_mb)
+                known = replace(known, nodes=rank_nodes(loads)[:2], ssd_nodes=self.ssd_nodes)
+                known = replace(
+                    known,
+                    project=source.name,
+                    routes=self.routes,
+                    machine_address=self.machine_address,
+                    site_secrets=secrets,
+                )
                 given = {**self.answers, "name": name} if len(sources) == 1 else {"name": name}
                 check_answers(given)
                 added = added_app(project, text, self.path, given, known, asks=False)
@@ -87,7 +102,22 @@ class _Survey:
                 continue
             weight, note = apps_of(added.after)[name].heaviest or (None, "")
             yield _Found(name, why_not=note) if weight is Weight.DOES_NOT_WORK else _Found(name, added)
-            text = text if weight is Weight.DOES_NOT_WORK else added.text
+            if weight is not Weight.DOES_NOT_WORK:
+                text = added.text
+                secrets = added.sites.secrets
+
+    def plan_sites(self, apps: Sequence[_Found]) -> SitePlan:
+        """Return the inventory with these apps, and with sites for what stays behind. It has one fate for each route."""
+        plans = [app.added.sites for app in apps if app.added]
+        fates = {fate.route.key: fate for plan in plans for fate in plan.fates}
+        plan = SitePlan(self.path, self.text, self.routes, self.machine_address, fates=list(fates.values()))
+        if plans:
+            plan = replace(plan, text=plans[-1].text, secrets=dict(plans[-1].secrets))
+        others = [route for route in self.routes if route.key not in fates]
+        plan.add_staying_routes(
+            [route.close("--set site does not name it") for route in others] if "site" in self.answers else others
+        )
+        return plan
 
     def _of(self, old: OldProject, name: str) -> tuple[ComposeProject, Known]:
         assert self.host is not None
@@ -105,7 +135,6 @@ class _Survey:
             sum(int(answer) for answer in found.values() if answer != "share"),
             {part: f"{BUILT}{joined(name, part)}:built" for part in built if old.container(part)},
             {one.part: one.exposed for one in old.containers},
-            partial(with_guards, projects=self.projects, traefiks=self.traefiks),
             read_file=partial(_read_in_container, self.host, old),
         )
 
@@ -157,17 +186,22 @@ def add_apps(
         sources = _sources(survey, stack, docker_host, selection)
         survey.ssd_nodes = find_ssd_nodes(load(document.text, str(path)), path)
         found = list(survey.of(sources))
-        show_lines(*_table(found), *_loose(survey.projects)) if not as_json else None
+        proposal = survey.plan_sites(found)
+        if not as_json:
+            show_lines(*_table(found, proposal), *_loose(survey.projects), *_describe_sites(proposal, document.text))
         wanted = _chosen([one.name for one in found if one.added], asks=asks)
         chosen = [one for one in survey.of([one for one in sources if joined(one.name, "") in wanted]) if one.added]
+        plan = survey.plan_sites(chosen)
         if chosen and not dry_run:
-            assert chosen[-1].added is not None
-            replace_file(path, document.encode(chosen[-1].added.text))
+            plan.write_secrets()
+            replace_file(path, document.encode(plan.text))
         taken += chosen
     if as_json:
         print(json.dumps([_fields(next((own for own in taken if own.name == one.name), one)) for one in found], indent=2))
     elif taken:
-        show_lines(*_describe_projects(taken, path, docker_host, dry_run=dry_run))
+        if changed_fates := [fate for fate in plan.fates if fate not in proposal.fates]:
+            show_lines(*describe_fates(changed_fates))
+        show_lines(*_describe_projects(taken, plan, docker_host, dry_run=dry_run))
     return 0 if taken or any(one.added for one in found) else 1
 
 
@@ -175,6 +209,7 @@ def _sources(survey: _Survey, stack: ExitStack, docker_host: str | None, selecti
     """Proxies come first, since other apps may have to share their address; then those with the most memory."""
     if not docker_host:
         folders = stacks_in(Path(selection))
+        survey.routes = _read_folder_routes(folders, survey.path)
         return sorted(folders, key=lambda folder: not any(word in folder.name for word in ("proxy", "npm", *PROXIES)))
     name, only = host_and_rest(docker_host)
     host = survey.host = stack.enter_context(logged_in(name, load(survey.text, str(survey.path)), survey.path))
@@ -183,12 +218,9 @@ def _sources(survey: _Survey, stack: ExitStack, docker_host: str | None, selecti
     if not projects:
         names = ", ".join(project.name for project in survey.projects if project.name) or "none"
         raise PiclusterError(f"Docker on {name} has no Compose project{f' {only}' * bool(only)}. It has: {names}")
-    survey.traefiks = [
-        read_traefik(container, partial(host.read_files, container.id))
-        for project in survey.projects
-        for container in project.containers
-        if program_of(container.image) == "traefik"
-    ]
+    addresses = host.output(ADDRESSES, as_login=True).split()
+    survey.machine_address = choose_machine_address(addresses, load(survey.text, str(survey.path)))
+    survey.routes = read_old_routes(survey.projects, host.read_files, survey.machine_address)
     with suppress(PiclusterError):  # a kernel may count none
         used = {
             words[0]: megabytes(words[1].replace("iB", "")) for words in map(str.split, host.output(MEMORY).splitlines())
@@ -202,6 +234,24 @@ def _sources(survey: _Survey, stack: ExitStack, docker_host: str | None, selecti
     return sorted(projects, key=order)
 
 
+def _read_folder_routes(folders: Sequence[Path], path: Path) -> list[Route]:
+    """The labels of all stacks are read together, since one can define the login of another."""
+    containers = []
+    for folder in folders:
+        with suppress(PiclusterError):  # the table names the mistake
+            imported = ComposeProject(compose_file(folder)).converted(Target(joined(folder.name, ""), "", is_app=True), path)
+            containers += [replace(container, project=folder.name) for container in imported.labelled]
+    return read_routes(containers)
+
+
+def _describe_sites(plan: SitePlan, earlier_text: str) -> Iterator[str]:
+    yield from describe_fates(plan.fates)
+    warnings = find_new_warnings(plan.text, earlier_text, str(plan.path))
+    yield from (
+        f"! {warning.key}: {warning.wrong}. {warning.mend}" for warning in warnings if warning.key.startswith("sites.")
+    )
+
+
 def _chosen(names: Sequence[str], *, asks: bool) -> Sequence[str]:
     if not asks or not names:
         return names
@@ -212,13 +262,15 @@ def _chosen(names: Sequence[str], *, asks: bool) -> Sequence[str]:
         show_message(f"{unknown[0]} is none of {', '.join(names)}")
 
 
-def _table(found: Sequence[_Found]) -> Iterator[str]:
+def _table(found: Sequence[_Found], plan: SitePlan) -> Iterator[str]:
+    has_closed_routes = any(fate.outcome is Outcome.CLOSED for fate in plan.fates)
+    proxy_fate = "stays: some of its routes become no sites" if has_closed_routes else "not needed: its routes become sites"
     width = max(len(name) for name in ("found", *(one.name for one in found)))
     yield f"{'found':<{width}}  would become"
     for one in found:
         if (added := one.added) is None:
             tools = [job for program, job in DOCKER_TOOLS.items() if one.why_not.startswith(f"{program} ")]
-            fate = "not needed: its routes become sites" if "sites" in tools else f"stays: {one.why_not}"
+            fate = proxy_fate if "sites" in tools else f"stays: {one.why_not}"
             yield f"{one.name:<{width}}  {fate}"
             continue
         parts = services_named(added.after, one.name)
@@ -235,16 +287,20 @@ def _loose(projects: Sequence[OldProject]) -> Iterator[str]:
         yield f"Without a Compose file, and so left with Docker: {', '.join(names)}"
 
 
-def _describe_projects(taken: Sequence[_Found], path: Path, docker_host: str | None, *, dry_run: bool) -> Iterator[str]:
+def _describe_projects(taken: Sequence[_Found], plan: SitePlan, docker_host: str | None, *, dry_run: bool) -> Iterator[str]:
     apps = [one.added for one in taken if one.added]
     for added in apps:
         yield from ("", *(f"    {line}" for line in added.sections.splitlines()), *notes_of(added.imported), *added.notes)
-    yield from ("", f"{path}  {'would get' if dry_run else 'has'} {', '.join(one.name for one in taken)}")
+    if plan.sections:
+        yield from ("", *(f"    {line}" for line in plan.sections.splitlines()))
+    yield from ("", f"{plan.path}  {'would get' if dry_run else 'has'} {', '.join(one.name for one in taken)}")
     yield from describe_keep(part for app in apps if app.is_keep_chosen for part in services_named(app.after, app.name))
     if not dry_run:
         how = "copies their data while they run, asks, and moves them in" if docker_host else "brings them to the Pis"
         yield from ("Next:", f"  picluster up     {how}")
-    yield from (describe_survival(apps[-1].after, one.name, services_named(apps[-1].after, one.name)) for one in taken)
+    for app in apps:
+        verdict = describe_survival(apps[-1].after, app.name, services_named(apps[-1].after, app.name))
+        yield qualify_verdict(verdict, app.sites.fates)
 
 
 def _fields(found: _Found) -> dict[str, object]:
@@ -252,7 +308,13 @@ def _fields(found: _Found) -> dict[str, object]:
         return {"app": found.name, "why_not": found.why_not}
     parts = services_named(added.after, found.name)
     sites = [site for part in parts for site in part.sites]
-    return {"app": found.name, "keys": added.keys, "sites": sites, "survives": survives(added.after, found.name, parts)}
+    return {
+        "app": found.name,
+        "keys": added.keys,
+        "sites": sites,
+        "routes": [fate.as_json() for fate in added.sites.fates],
+        "survives": survives(added.after, found.name, parts),
+    }
 
 
 def _tidy(survey: _Survey, kept: Sequence[str]) -> None:

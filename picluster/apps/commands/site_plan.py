@@ -1,0 +1,201 @@
+"""Writes routes into the text of an inventory as sites, and notes the fate of each."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from picluster.apps.commands.import_services import with_imported
+from picluster.apps.recipes.commands.answers import free_address
+from picluster.apps.recipes.commands.files import write
+from picluster.apps.routes.fates import Fate, Outcome, close_route
+from picluster.apps.routes.route import AddressTarget, ContainerTarget, Login, Route
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.site_paths import EVERYONE, covers_path, split_site_key
+from picluster.inventory.site_users import format_users, name_users_file
+from picluster.inventory.toml.editor import TomlEditor
+from picluster.inventory.toml.syntax import parse, plain
+from picluster.inventory.toml.writer import write_section
+from picluster.provision.secrets import place_of
+
+DOOR = "web"
+HOME_ASSISTANT_ADVICE = "Home Assistant answers 400 until its trusted_proxies has the Pis. See picluster docs sites"
+Keys = dict[str, Any]
+
+
+@dataclass
+class SitePlan:
+    path: Path
+    text: str
+    """The text of the inventory, with the sites that were planned so far."""
+    routes: Sequence[Route]
+    """All routes of the old proxy, also those that lead elsewhere."""
+    machine_address: str = ""
+    secrets: dict[Path, str] = field(default_factory=dict, repr=False)
+    """The files of users that have to be written with the text."""
+    sections: str = ""
+    fates: list[Fate] = field(default_factory=list)
+
+    def add_sites(self, wanted: Sequence[tuple[Route, Keys]]) -> None:
+        """Plan a site for each route. Its keys say where it leads: `service` and `port`, or `to`."""
+        existing = self._read_sites()
+        by_name: dict[str, list[tuple[Route, Keys]]] = {}
+        for route, keys in wanted:
+            if route.key not in existing or self._is_stand_in(existing[route.key], route, keys):
+                by_name.setdefault(route.name, []).append((route, keys))
+            elif "to" in keys:
+                self.fates.append(Fate(route, Outcome.EXISTS))
+            else:
+                self.fates.append(close_route(route, "the inventory has another site of that name"))
+        for paths in by_name.values():
+            self._add_name(paths, existing)
+
+    def add_staying_routes(self, routes: Sequence[Route]) -> None:
+        """Plan sites with `to` for the routes to what does not move."""
+        existing = self._read_sites()
+        wanted: list[tuple[Route, Keys]] = []
+        for route in routes:
+            to, objection = self._find_address(route)
+            if route.key in existing and existing[route.key].get("allow") != []:
+                self.fates.append(Fate(route, Outcome.EXISTS))
+            elif route.access.objection or not to:
+                self.fates.append(close_route(route, objection))
+            else:
+                wanted.append((route, {"to": to}))
+        self.add_sites(wanted)
+
+    def write_secrets(self) -> None:
+        """Raises PiclusterError."""
+        try:
+            write(place_of(self.path), self.secrets, {})
+        except OSError as error:
+            raise PiclusterError(f"{error.filename} cannot be written: {error.strerror}") from error
+
+    def _find_address(self, route: Route) -> tuple[str, str]:
+        """Return where the Pis reach the route's target, or else why they cannot."""
+        target = route.target
+        if not isinstance(target, ContainerTarget):
+            return target.to if isinstance(target, AddressTarget) else "", ""
+        stays = f"{target.container.name} stays with Docker"
+        if not target.container.is_running:
+            return "", f"{stays}, and is stopped"
+        if not self.machine_address:
+            return "", f"{stays}, at an unknown address"
+        port = f"port {target.port}" if target.port else "its port"
+        return target.find_address(self.machine_address), f"{stays}, and does not publish {port} at a fixed number for all"
+
+    def _read_sites(self) -> dict[str, Keys]:
+        sites = parse(plain(self.text), str(self.path)).get("sites", {})
+        return {key: keys for key, keys in sites.items() if isinstance(keys, dict)}
+
+    def _is_stand_in(self, site: Keys, route: Route, keys: Keys) -> bool:
+        """Tell whether the site only keeps the route's path from another program, or leads to its container under Docker."""
+        if route.path and site.get("allow") == []:
+            return any(site.get(key) != value for key, value in keys.items())
+        is_moving = "service" in keys and "listen" not in site
+        return (
+            is_moving
+            and isinstance(route.target, ContainerTarget)
+            and site.get("to") == route.target.find_address(self.machine_address)
+        )
+
+    def _add_name(self, paths: Sequence[tuple[Route, Keys]], existing: Mapping[str, Keys]) -> None:
+        """The paths of a name come together or not at all, since a shorter one would get the requests for a missing one."""
+        earlier_secrets = dict(self.secrets)
+        sites: dict[str, Keys] = {}
+        for route, keys in paths:
+            https = {"https": True} if route.target and route.target.https else {}
+            sites[route.key] = {**keys, "visitor_address": True, **https, **self._choose_guards(route, existing)}
+        for other in self.routes:
+            outer_keys = [keys for route, keys in paths if _encloses(route.key, other.key)]
+            if outer_keys and other.key not in {*sites, *existing}:
+                sites[other.key] = {**outer_keys[0], "allow": []}
+        if problem := self._write_sites(sites):
+            self.secrets = earlier_secrets
+            self.fates += [close_route(route, problem) for route, _ in paths]
+            return
+        for route, keys in paths:
+            if "to" in keys:
+                advice = HOME_ASSISTANT_ADVICE if keys["to"].endswith(":8123") else ""
+                self.fates.append(Fate(route, Outcome.STAYS, keys["to"], advice))
+            else:
+                self.fates.append(Fate(route, Outcome.MOVES, keys["service"]))
+
+    def _choose_guards(self, route: Route, existing: Mapping[str, Keys]) -> Keys:
+        """A guard that the inventory has, and the old proxy did not, is the owner's, and stays."""
+        guards: Keys = {}
+        by_key = {other.key: other for other in self.routes}
+        for outer_key in sorted((key for key in {*existing, *by_key} if _encloses(key, route.key)), key=len):
+            outer = by_key.get(outer_key)
+            guards |= _select_guards(outer_key, existing)
+            if outer and outer.access.login:
+                guards["users"] = EVERYONE
+            if outer and outer.access.allow is not None:
+                guards["allow"] = [EVERYONE]
+            elif split_site_key(outer_key)[1]:  # that path may be closed
+                guards.setdefault("allow", [EVERYONE])
+        earlier_guards = _select_guards(route.key, existing)
+        if route.access.login and "users" not in earlier_guards:
+            guards["users"] = self._keep_users(route.access.login, existing)
+        if route.access.allow is not None:
+            guards["allow"] = list(map(str, route.access.allow))
+        return guards | earlier_guards
+
+    def _keep_users(self, login: Login, existing: Mapping[str, Keys]) -> str:
+        """Return the name of a list with exactly these users. No other list is changed."""
+        text = format_users(login.hashes)
+        stem = "-".join(re.findall(r"[a-z0-9]+", login.name.lower()))[:60] or "users"
+        taken = {EVERYONE, *(site.get("users") for site in existing.values())}
+        names = itertools.chain([stem], (f"{stem}-{number}" for number in itertools.count(2)))
+        while True:
+            name = next(names)
+            file = place_of(self.path) / name_users_file(name)
+            if not file.exists() and name not in taken:
+                self.secrets.setdefault(file, text)
+            content = file.read_text(encoding="utf-8", errors="replace") if file.exists() else self.secrets.get(file)
+            if content == text and name != EVERYONE:
+                return name
+
+    def _write_sites(self, sites: Mapping[str, Keys]) -> str:
+        """Put the sites into the text, or return why the inventory does not take them."""
+        draft = TomlEditor(self.text)
+        for key in sites:
+            draft.remove_named(("sites", key))
+        sections = "".join(write_section(("sites", key), sites[key]) for key in sorted(sites))
+        problems = []
+        for door in self._propose_doors():
+            try:
+                self.text = with_imported(draft.text, str(self.path), door + sections)
+            except InventoryError as error:
+                problems.append(error.mistakes[0])
+                continue
+            self.sections += door + sections
+            return ""
+        return f"the inventory would have a mistake at {problems[0].key}: {problems[0].wrong}. {problems[0].mend}"
+
+    def _propose_doors(self) -> Iterator[str]:
+        """Yield what the first site may need besides: nothing, or an address."""
+        yield ""
+        inventory = load(self.text, str(self.path))
+        name = "sites" if inventory.configuration.floating(DOOR) else DOOR
+        if not self._read_sites() and (address := free_address(inventory)):
+            yield write_section(("addresses", name), {"address": address}) + write_section(("sites",), {"address": name})
+
+
+def _encloses(outer_key: str, inner_key: str) -> bool:
+    outer_name, outer_path = split_site_key(outer_key)
+    inner_name, inner_path = split_site_key(inner_key)
+    return outer_name == inner_name and outer_path != inner_path and covers_path(outer_path, inner_path)
+
+
+def _select_guards(key: str, sites: Mapping[str, Keys]) -> Keys:
+    """Return the guards of a site of the inventory. A closed path has none to pass on."""
+    site = sites.get(key, {})
+    if "/" in key and site.get("allow") == []:
+        return {}
+    return {name: site[name] for name in ("users", "allow") if site.get(name) not in (None, EVERYONE, [EVERYONE])}

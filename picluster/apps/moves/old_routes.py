@@ -1,0 +1,88 @@
+"""Reads the routes of a machine with Docker, from the labels of all its containers and the settings of its proxies."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.apps.moves.traefik import read_traefik
+from picluster.apps.routes.reading import read_routes
+from picluster.apps.routes.route import LabelledContainer, Route
+from picluster.apps.routes.traefik_settings import Traefik
+from picluster.core.model.inventory import Inventory
+from picluster.inventory.survival import program_of
+
+NO_TRAEFIK = Traefik("Docker has no container of Traefik, whose settings may have a login")
+HARMLESS_FOR_NGINX = re.compile(
+    r".*/docker\.sock|/etc/(?:nginx/(?:certs|dhparam)|localtime|timezone)|/usr/share/nginx/html|/var/log/nginx"
+)
+"""These mounts of nginx-proxy have neither settings nor passwords."""
+
+
+def read_old_routes(
+    projects: Sequence[OldProject], read_files: Callable[[str, str], Mapping[str, bytes]], machine_address: str
+) -> list[Route]:
+    """Return every route of the machine. A route has an objection unless its proxy's settings were read and understood.
+
+    `read_files` is that of `DockerHost`. `machine_address` is its IP address at home, or empty if that is unknown.
+    """
+    containers = [container for project in projects for container in project.containers]
+    traefiks = [
+        read_traefik(container, partial(read_files, container.id), machine_address)
+        for container in containers
+        if program_of(container.image) == "traefik"
+    ]
+    return read_routes(
+        [_convert_container(container, project.name) for project in projects for container in project.containers],
+        traefiks or [NO_TRAEFIK],
+        machine_address=machine_address,
+        caddy_objection=_find_caddy_objection(containers),
+        nginx_objection=_find_nginx_objection(containers),
+    )
+
+
+def choose_machine_address(addresses: Sequence[str], inventory: Inventory) -> str:
+    """Return the first of a machine's IPv4 addresses that is in the network of the Pis, and does not float; or nothing."""
+    floating = [floating.address for floating in inventory.configuration.addresses]
+    known = [*floating, *(node.address for node in inventory.nodes if node.address)]
+    networks = (
+        [inventory.subnet]
+        if inventory.subnet
+        else [ipaddress.ip_network(f"{address}/24", strict=False) for address in known]
+    )
+    for address in (ipaddress.ip_address(word) for word in addresses if re.fullmatch(r"\d+(?:\.\d+){3}", word)):
+        if address not in floating and any(address in network for network in networks):
+            return str(address)
+    return ""
+
+
+def _convert_container(container: OldContainer, project: str) -> LabelledContainer:
+    return LabelledContainer(
+        project,
+        container.part,
+        container.name,
+        container.labels,
+        dict(line.partition("=")[::2] for line in container.settings.splitlines()),
+        container.exposed,
+        container.published,
+        container.host_network,
+        container.is_running,
+    )
+
+
+def _find_caddy_objection(containers: Sequence[OldContainer]) -> str:
+    proxies = [container for container in containers if "docker-proxy" in container.settings.splitlines()]
+    if not proxies:
+        return "Docker has no container of caddy-docker-proxy, whose settings may have a login"
+    if any(re.search("caddyfile[-_]path", proxy.settings, re.IGNORECASE) for proxy in proxies):
+        return "Caddy may have a login for it in its Caddyfile"
+    return ""
+
+
+def _find_nginx_objection(containers: Sequence[OldContainer]) -> str:
+    proxies = [container for container in containers if program_of(container.image) == "nginx-proxy"]
+    is_plain = all(HARMLESS_FOR_NGINX.fullmatch(mount.target) for proxy in proxies for mount in proxy.mounts)
+    return "" if proxies and is_plain else "nginx-proxy may have a login for it in its own files"

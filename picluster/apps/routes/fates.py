@@ -1,0 +1,86 @@
+"""What becomes of a route, with the sentence that the plan has for it."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from picluster.apps.routes.route import Route
+from picluster.inventory.site_users import LOCKED, format_password_command
+
+
+class Outcome(enum.Enum):
+    MOVES = "moves"
+    """It becomes a site for an app that moves in."""
+    STAYS = "stays"
+    """It becomes a site with `to`, for something that stays where it is."""
+    EXISTS = "exists"
+    """It leads to nothing that moves now, and the inventory has a site for it already."""
+    CLOSED = "closed"
+
+
+@dataclass(frozen=True, slots=True)
+class Fate:
+    route: Route
+    """If it is closed, its objection is the reason."""
+    outcome: Outcome
+    destination: str = ""
+    """The `service` or `to` of its site."""
+    advice: str = ""
+
+    @property
+    def is_new_site(self) -> bool:
+        return self.outcome in (Outcome.MOVES, Outcome.STAYS)
+
+    @property
+    def locked_users(self) -> list[str]:
+        """The users who need a new password for its site."""
+        login = self.route.access.login if self.is_new_site else None
+        return [user for user, password_hash in login.hashes.items() if password_hash == LOCKED] if login else []
+
+    def describe(self) -> str:
+        return ". ".join(filter(None, (self._describe_outcome(), self.advice)))
+
+    def _describe_outcome(self) -> str:
+        access = self.route.access
+        if self.outcome is Outcome.CLOSED:
+            return f"{self.route.key} becomes no site, since {access.objection}"
+        if self.outcome is Outcome.EXISTS:
+            return f"{self.route.key} is a site already, and stays as it is"
+        sentence = f"{self.route.key} becomes a site for {self.destination}"
+        if self.outcome is Outcome.STAYS:
+            sentence += ", which stays where it is"
+        if access.login:
+            sentence += ", with its login"
+        if access.allow is not None:
+            sentence += f", only from {' and '.join(map(str, access.allow)) or 'no address'}"
+        if self.outcome is Outcome.STAYS and (access.login or access.allow is not None):
+            sentence += ". That address itself has no guard"
+        if access.lost_effects:
+            sentence += f". Not carried over: {', '.join(access.lost_effects)}"
+        return sentence
+
+    def as_json(self) -> dict[str, str]:
+        return {"route": self.route.key, "fate": self.outcome.value, "text": self.describe()}
+
+
+def close_route(route: Route, objection: str = "") -> Fate:
+    return Fate(route.close(objection), Outcome.CLOSED)
+
+
+def describe_fates(fates: Sequence[Fate]) -> Iterator[str]:
+    if fates:
+        yield "Routes:"
+    for fate in sorted(fates, key=lambda fate: fate.route.key):
+        yield f"{'!' if fate.outcome is Outcome.CLOSED else ' '} {fate.describe()}"
+        for user in fate.locked_users:
+            command = format_password_command(user, fate.route.key)
+            yield f"!   HAProxy cannot use the hash of {user}, who is locked out. After picluster up, run: {command}"
+
+
+def qualify_verdict(verdict: str, fates: Sequence[Fate]) -> str:
+    """Add to the last line about an app those of its routes that will not answer as before."""
+    doubts = [f"{fate.route.key} stays closed" for fate in fates if fate.outcome is Outcome.CLOSED]
+    doubts += [f"{fate.route.key} needs a new password" for fate in fates if fate.locked_users]
+    return f"{verdict.removesuffix('.')}, but {' and '.join(doubts)}." if doubts else verdict

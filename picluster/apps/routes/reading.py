@@ -1,0 +1,35 @@
+"""Reads all routes of the proxies before some containers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from picluster.apps.compose.proxy_labels import read_caddy_routes, read_nginx_routes
+from picluster.apps.routes.route import LabelledContainer, Route, merge_routes
+from picluster.apps.routes.traefik_routing import read_traefik_routes
+from picluster.apps.routes.traefik_settings import Traefik
+from picluster.inventory.value_reader import DOMAIN
+
+
+def read_routes(
+    containers: Sequence[LabelledContainer],
+    traefiks: Sequence[Traefik] = (),
+    *,
+    machine_address: str = "",
+    caddy_objection: str = "",
+    nginx_objection: str = "nginx-proxy may have a login for it in its own files",
+) -> list[Route]:
+    """Return one route for each name and path. With the defaults only labels are known, as for Compose files in a folder.
+
+    For a machine with Docker, `picluster.apps.moves.old_routes.read_old_routes` finds the other arguments.
+    """
+    routes = read_traefik_routes(containers, traefiks or [Traefik()], machine_address)
+    for container in containers:
+        routes += [route.close(caddy_objection) for route in read_caddy_routes(container)]
+        routes += [route.close(nginx_objection) for route in read_nginx_routes(container)]
+    by_key: dict[str, list[Route]] = {}
+    for route in routes:
+        by_key.setdefault(route.key, []).append(
+            route if DOMAIN.fullmatch(route.name) else route.close("that is no host name")
+        )
+    return [merge_routes(ways) for ways in by_key.values()]

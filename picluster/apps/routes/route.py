@@ -1,0 +1,128 @@
+"""The routes of a proxy, and the containers whose labels describe them, as values."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from ipaddress import IPv4Network, IPv6Network
+
+from picluster.core.model.containers import Port
+
+TRAEFIK = "Traefik"
+CADDY = "Caddy"
+NGINX = "nginx-proxy"
+
+
+@dataclass(frozen=True, slots=True)
+class LabelledContainer:
+    """A container as a proxy sees it."""
+
+    project: str
+    part: str
+    """Its service in the Compose file; empty for a container from `docker run`."""
+    name: str
+    labels: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    exposed: tuple[int, ...] = ()
+    published: tuple[Port, ...] = ()
+    host_network: bool = False
+    is_running: bool = True
+    network_owner: str = ""
+    """The service of the Compose file whose network it has joined."""
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerTarget:
+    container: LabelledContainer
+    port: int = 0
+    """The port in the container; 0 if only its image knows it."""
+    https: bool = False
+
+    def find_address(self, machine_address: str) -> str:
+        """Return the address and port at which other machines reach it under Docker, or nothing."""
+        ports = (Port(self.port, self.port),) if self.container.host_network else self.container.published
+        for port in ports:
+            if machine_address and port.number and port.inside == self.port and port.at in ("", machine_address):
+                return f"{machine_address}:{port.number}"
+        return ""
+
+
+@dataclass(frozen=True, slots=True)
+class AddressTarget:
+    to: str
+    """The IP address and port, as the key `to` of a site takes them."""
+    https: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Login:
+    name: str = field(compare=False)
+    hashes: Mapping[str, str] = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """What a proxy does to a request before it forwards it."""
+
+    login: Login | None = None
+    allow: tuple[IPv4Network | IPv6Network, ...] | None = None
+    objection: str = ""
+    """Why no site can stand in for it."""
+    lost_effects: tuple[str, ...] = ()
+    """What a site will not do, although it keeps no visitor out."""
+    redirects_to_https: bool = False
+
+    def combine(self, other: Access) -> Access:
+        """Return the access that lets in only those whom both let in."""
+        allow = other.allow if self.allow is None else self.allow
+        if self.allow is not None and other.allow is not None:
+            pairs = ((first, second) for first in self.allow for second in other.allow if first.overlaps(second))
+            allow = tuple(dict.fromkeys(max(pair, key=lambda network: network.prefixlen) for pair in pairs))
+        has_two_logins = self.login and other.login and self.login != other.login
+        return Access(
+            self.login or other.login,
+            allow,
+            self.objection or other.objection or ("it has two different logins" if has_two_logins else ""),
+            tuple(dict.fromkeys((*self.lost_effects, *other.lost_effects))),
+            self.redirects_to_https or other.redirects_to_https,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """What a proxy does with the requests for a name and path, but for those of a route with a longer path."""
+
+    name: str
+    """A host name. A router without one, such as one for TCP, is described in words here, and has an objection."""
+    path: str = ""
+    target: ContainerTarget | AddressTarget | None = None
+    access: Access = field(default_factory=Access)
+    proxy: str = TRAEFIK
+    projects: frozenset[str] = frozenset()
+    """The Compose projects that it may lead to."""
+
+    @property
+    def key(self) -> str:
+        """The name of its section in an inventory."""
+        return self.name + self.path
+
+    def close(self, objection: str) -> Route:
+        """Return the route with this objection, unless it has one already."""
+        return replace(self, access=self.access.combine(Access(objection=objection)))
+
+
+def merge_routes(routes: Sequence[Route]) -> Route:
+    """Return one route for several ways to the same name and path. It has the guards of all."""
+    access = Access()
+    for route in routes:
+        access = access.combine(route.access)
+    if any((route.access.login, route.access.allow) != (access.login, access.allow) for route in routes):
+        access = access.combine(Access(lost_effects=("the way in that had fewer guards",)))
+    merged = replace(routes[0], access=access, projects=frozenset().union(*(route.projects for route in routes)))
+    return merged.close("it leads to several places") if len({route.target for route in routes}) > 1 else merged
+
+
+def parse_port(text: str) -> int:
+    """Return 0 if the text is no port."""
+    return int(text) if re.fullmatch(r"\d{1,5}", text.strip(), re.ASCII) and int(text) < 65_536 else 0

@@ -1,0 +1,113 @@
+"""Reads what Traefik's middlewares do to a request."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from picluster.apps.routes.route import Access, Login
+from picluster.apps.routes.traefik_settings import (
+    Options,
+    Traefik,
+    find_unknown_option,
+    has_option,
+    qualify_name,
+    split_list,
+)
+from picluster.errors import PiclusterError
+from picluster.inventory.site_users import LOCKED, SHA_CRYPT, find_hash_problem, parse_users
+
+REDIRECT_NAME = re.compile(r"redirect[-_]?(?:to[-_]?)?(?:https|ssl|scheme)|(?:https|ssl)[-_]?(?:redirect|only)|to[-_]?https")
+"""These are the usual names of a redirect, where its definition cannot be seen."""
+HARMLESS_HEADER_OPTION = re.compile(
+    r"(?:customresponseheaders|accesscontrol|sts|contentsecuritypolicy|sslproxyheaders).*|customrequestheaders\.x-forwarded-proto"
+    r"|forcestsheader|framedeny|customframeoptionsvalue|contenttypenosniff|browserxssfilter|custombrowserxssvalue|sslredirect"
+    r"|(?:referrer|permissions|feature)policy|addvaryheader|hostsproxyheaders"
+)
+"""A program may trust any other header of a request, which visitors could then write themselves."""
+
+
+@dataclass
+class Middlewares:
+    traefik: Traefik
+    definitions: Mapping[str, Sequence[Options]]
+    """By names such as `login@docker`. Several containers or files can define one name."""
+    _results: dict[str, Access] = field(default_factory=dict)
+
+    def read_list(self, names: str, provider: str) -> Access:
+        """Return what these middlewares do together, as a router of that provider names them."""
+        access = Access()
+        for name in (qualify_name(name, provider) for name in split_list(names)):
+            if name not in self._results:
+                self._results[name] = Access(objection=f"the middleware {name} is a chain to itself")
+                self._results[name] = self._read_middleware(name)
+            access = access.combine(self._results[name])
+        return access
+
+    def _read_middleware(self, full_name: str) -> Access:
+        name, _, provider = full_name.partition("@")
+        title = f"the middleware {full_name.removesuffix('@docker')}"
+        definitions = self.definitions.get(full_name)
+        if not definitions:
+            if REDIRECT_NAME.fullmatch(name.lower()) and not self.traefik.is_known:
+                return Access(redirects_to_https=True)
+            return Access(objection=f"{title} may be a login, and its definition was not found")
+        kinds = {key.partition(".")[0] for key in definitions[0]}
+        if len(kinds) > 1 or any(other != definitions[0] for other in definitions):
+            return Access(objection=f"{title} has several definitions")
+        kind = kinds.pop()
+        options = {key.partition(".")[2]: value for key, value in definitions[0].items()}
+        try:
+            return self._read_kind(name, provider, kind, options)
+        except PiclusterError as error:
+            return Access(objection=f"{title} ({kind}) may keep visitors out, and {error}")
+
+    def _read_kind(self, name: str, provider: str, kind: str, options: Options) -> Access:
+        """Raises PiclusterError with the reason why a site cannot do the same."""
+        match kind:
+            case "chain":
+                _require_known(options, "middlewares")
+                return self.read_list(options.get("middlewares", ""), provider)
+            case "basicauth":
+                return self._read_login(name, options)
+            case "ipallowlist" | "ipwhitelist":
+                return _read_networks(options)
+            case "redirectscheme" if options.get("scheme") == "https":
+                return Access(redirects_to_https=True)
+            case "headers":
+                _require_known(options, *filter(HARMLESS_HEADER_OPTION.fullmatch, options))
+            case "compress" | "buffering" | "retry":
+                pass
+            case _:
+                raise PiclusterError("sites have nothing like it")
+        return Access(lost_effects=(f"the middleware {name} ({kind})",))
+
+    def _read_login(self, name: str, options: Options) -> Access:
+        _require_known(options, "users", "usersfile", "realm", "removeheader")
+        lines = [self.traefik.read_text(options["usersfile"])] if options.get("usersfile") else []
+        hashes = parse_users("\n".join([*lines, *split_list(options.get("users", ""))]), "its users")
+        if not hashes:
+            raise PiclusterError("it has no users")
+        for user, password_hash in hashes.items():
+            if find_hash_problem(password_hash) or SHA_CRYPT.fullmatch(password_hash):  # Traefik accepts no SHA-crypt
+                hashes[user] = LOCKED
+        lost_effects = ("hiding the login from the program",) if has_option(options, "removeheader") else ()
+        return Access(Login(name, hashes), lost_effects=lost_effects)
+
+
+def _read_networks(options: Options) -> Access:
+    _require_known(options, "sourcerange", "rejectstatuscode")
+    entries = split_list(options.get("sourcerange", ""))
+    if not entries or not all(re.fullmatch(r"[0-9a-fA-F.:]+(?:/[0-9]+)?", entry) for entry in entries):
+        raise PiclusterError("its addresses are not understood")
+    try:
+        return Access(allow=tuple(dict.fromkeys(ipaddress.ip_network(entry, strict=False) for entry in entries)))
+    except ValueError:
+        raise PiclusterError("its addresses are not understood") from None
+
+
+def _require_known(options: Options, *known: str) -> None:
+    if unknown := find_unknown_option(options, *known):
+        raise PiclusterError(f"sites lack its option {unknown}")

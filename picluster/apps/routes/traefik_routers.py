@@ -1,0 +1,205 @@
+"""Collects Traefik's routers from labels and files, each with its middlewares and its service looked up.
+
+The reference is doc.traefik.io/traefik/reference/routing-configuration.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from picluster.apps.routes.route import Access, ContainerTarget, LabelledContainer, Route, merge_routes
+from picluster.apps.routes.traefik_middlewares import Middlewares
+from picluster.apps.routes.traefik_rules import Match, parse_rule
+from picluster.apps.routes.traefik_services import PORT, find_target, list_lost_options
+from picluster.apps.routes.traefik_settings import (
+    Options,
+    Settings,
+    Traefik,
+    find_unknown_option,
+    group_options,
+    has_option,
+    is_true,
+    parse_labels,
+    qualify_name,
+    split_list,
+)
+from picluster.errors import PiclusterError
+
+ROUTER_OPTIONS = ("rule", "rulesyntax", "priority", "entrypoints", "middlewares", "service", "tls", "observability")
+KNOWN_LABEL = re.compile(r"enable|docker\.\w+|tls\..+|(?:http|tcp|udp)\.(?:routers|services|middlewares)\..+", re.IGNORECASE)
+DEFAULT_RULE = "Host(`{{ normalize .Name }}`)"
+OWN_PAGE = "it is a page of Traefik itself"
+
+
+@dataclass(frozen=True, slots=True)
+class Router:
+    route: Route
+    """What it does with a request. The name of this route describes the router."""
+    protocol: str = "http"
+    matches: tuple[Match, ...] = ()
+    priority: int = 0
+    entry_points: tuple[str, ...] = ()
+    has_tls: bool = False
+    is_active: bool = True
+    """Traefik ignores the routers of a stopped container."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Source:
+    """The labels of a container, or a file."""
+
+    settings: Settings
+    container: LabelledContainer | None = None
+
+    @property
+    def provider(self) -> str:
+        return "docker" if self.container else "file"
+
+    @property
+    def projects(self) -> frozenset[str]:
+        return frozenset([self.container.project] if self.container else [])
+
+    def find(self, kind: str) -> dict[str, dict[str, str]]:
+        """Return its routers, services or middlewares for HTTP. A container without a service gets one."""
+        groups = group_options(self.settings, "http", kind)
+        if kind == "services" and self.container and not groups:
+            return {_normalize(_name_service(self.container)): {}}
+        return groups
+
+
+class RouterReader:
+    def __init__(self, traefik: Traefik, containers: Sequence[LabelledContainer], machine_address: str) -> None:
+        self._traefik = traefik
+        self._containers = containers
+        self._machine_address = machine_address
+        self._sources = [
+            _Source(parse_labels(container.labels), container) for container in containers if self._is_enabled(container)
+        ]
+        self._sources += map(_Source, traefik.route_files)
+        self._routers = self._collect("routers")
+        self._services = self._collect("services")
+        middlewares = {name: [options for _, options in pairs] for name, pairs in self._collect("middlewares").items()}
+        self.middlewares = Middlewares(traefik, middlewares)
+
+    def list_routers(self) -> Iterator[Router]:
+        for source in self._sources:
+            other_routers = list(_list_tcp_and_udp_routers(source))
+            routers = source.find("routers")
+            if source.container and not routers and not other_routers:
+                if "defaultrule" in self._traefik.docker_options:
+                    routers = {source.container.name: {}}
+                elif objection := _find_label_objection(source):
+                    yield Router(Route(f"the route to {source.container.name}", projects=source.projects).close(objection))
+            yield from (self._read_router(name, options, source) for name, options in routers.items())
+            yield from other_routers
+
+    def _is_enabled(self, container: LabelledContainer) -> bool:
+        if not self._traefik.reads_labels:
+            return False
+        default = self._traefik.docker_options.get("exposedbydefault", "true")
+        return is_true(next((value for key, value in container.labels.items() if key.lower() == "traefik.enable"), default))
+
+    def _collect(self, kind: str) -> dict[str, list[tuple[_Source, Options]]]:
+        definitions: dict[str, list[tuple[_Source, Options]]] = {}
+        for source in self._sources:
+            for name, options in source.find(kind).items():
+                definitions.setdefault(f"{name}@{source.provider}", []).append((source, options))
+        return definitions
+
+    def _read_router(self, name: str, options: Options, source: _Source) -> Router:
+        rule = options.get("rule", "")
+        if not rule and source.container and self._traefik.is_known:
+            rule = _fill_template(self._traefik.docker_options.get("defaultrule", DEFAULT_RULE), source.container)
+        allows_lists = options["rulesyntax"] == "v2" if "rulesyntax" in options else self._traefik.allows_lists
+        route = self._read_service(options.get("service", ""), source)
+        access = self.middlewares.read_list(options.get("middlewares", ""), source.provider).combine(route.access)
+        route = replace(route, name=f"the router {name}", access=access).close(self._find_objection(name, options, source))
+        try:
+            priority = int(options.get("priority", "0")) or len(rule.encode())
+        except ValueError:
+            priority = 2**63
+            route = route.close("its priority is no number")
+        return Router(
+            route,
+            matches=tuple(parse_rule(rule, allows_lists=allows_lists)),
+            priority=priority,
+            entry_points=tuple(split_list(options.get("entrypoints", "").lower())),
+            has_tls=has_option(options, "tls"),
+            is_active=source.container is None or source.container.is_running,
+        )
+
+    def _find_objection(self, name: str, options: Options, source: _Source) -> str:
+        if unknown := find_unknown_option(options, *ROUTER_OPTIONS):
+            return f"sites lack the option {unknown} of the router {name}"
+        if any(other != options for _, other in self._routers.get(f"{name}@{source.provider}", ())):
+            return f"the router {name} has several definitions"
+        tls_options = options.get("tls.options", "default")
+        defined = {f"{key}@file" for file in self._traefik.route_files for key in group_options(file, "tls", "options")}
+        if tls_options != "default" and qualify_name(tls_options, source.provider) not in defined:
+            return f"the TLS options {tls_options} may ask for a certificate"
+        if source.container and self._traefik.docker_options.get("constraints"):
+            return "Traefik has constraints on the containers that it serves"
+        return _find_label_objection(source)
+
+    def _read_service(self, name: str, source: _Source) -> Route:
+        if name.endswith("@internal"):
+            return Route("").close(OWN_PAGE)
+        if not name and source.container and len(services := source.find("services")) == 1:
+            [name] = services
+        routes = []
+        for owner, options in self._services.get(qualify_name(name, source.provider), ()):
+            access = self.middlewares.read_list(options.get("middlewares", ""), owner.provider)
+            route = Route("", access=access.combine(Access(lost_effects=list_lost_options(options))))
+            route = route.close(_find_label_objection(owner))
+            try:
+                target = find_target(options, owner.container, self._containers, self._machine_address)
+            except PiclusterError as error:
+                routes.append(replace(route, projects=owner.projects).close(str(error)))
+                continue
+            projects = [target.container.project] if isinstance(target, ContainerTarget) else []
+            routes.append(replace(route, target=target, projects=frozenset(projects)))
+        objection = f"its service {name} was not found" if name else "it does not name its service"
+        return merge_routes(routes) if routes else Route("", projects=source.projects).close(objection)
+
+
+def _list_tcp_and_udp_routers(source: _Source) -> Iterator[Router]:
+    for protocol in ("tcp", "udp"):
+        services = group_options(source.settings, protocol, "services")
+        ports = " or ".join(options[PORT] for options in services.values() if PORT in options)
+        objection = f"only routes for HTTP become sites. Publish {f'port {ports}' if ports else 'its port'} instead"
+        if source.container is None:
+            objection = "only routes for HTTP become sites. A site with listen can forward plain TCP"
+        for name, options in group_options(source.settings, protocol, "routers").items():
+            title = f"the {protocol.upper()} router {name} of {source.container.name if source.container else 'a file'}"
+            entry_points = tuple(split_list(options.get("entrypoints", "").lower()))
+            route = Route(title, projects=source.projects).close(objection)
+            yield Router(route, protocol, entry_points=entry_points, has_tls=has_option(options, "tls"))
+
+
+def _find_label_objection(source: _Source) -> str:
+    """Traefik ignores a container with a misspelled label. It also ignores those of version 1, but they may mean a guard."""
+    for label in map(".".join, source.settings if source.container else ()):
+        if label.lower().startswith(("http", "tcp", "udp", "frontend")) and not KNOWN_LABEL.fullmatch(label):
+            return f"the label traefik.{label} is not understood"
+    for name, options in source.find("routers").items() if source.container else ():
+        if unknown := find_unknown_option(options, *ROUTER_OPTIONS):
+            return f"sites lack the option {unknown} of the router {name}"
+    return ""
+
+
+def _fill_template(rule: str, container: LabelledContainer) -> str:
+    """Fill in Traefik's default rule. An expression that is not understood becomes a wildcard."""
+    values = {".Name": _name_service(container), ".ContainerName": container.name}
+    values |= {f"normalize {expression}": _normalize(value) for expression, value in values.items()}
+    values |= {'index .Labels "com.docker.compose.service"': container.part}
+    return re.sub(r"\{\{(.*?)\}\}", lambda match: values.get(match[1].strip(), "*"), rule)
+
+
+def _name_service(container: LabelledContainer) -> str:
+    return f"{container.part}_{container.project}" if container.project else container.name
+
+
+def _normalize(name: str) -> str:
+    return "-".join(re.findall(r"[^\W_]+", name))

@@ -1,0 +1,117 @@
+"""Works out which of Traefik's routers gets the requests for each name and path.
+
+Each entry point has one table of routers for plain HTTP and one for HTTPS, in which the highest priority wins. A site
+answers both alike. So a route has the guards of every router that may win in any table, and needs one that surely wins in a
+table that everybody at home reaches.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from picluster.apps.routes.route import Access, LabelledContainer, Route, merge_routes
+from picluster.apps.routes.traefik_routers import OWN_PAGE, Router, RouterReader
+from picluster.apps.routes.traefik_rules import ANY_HOST, Match
+from picluster.apps.routes.traefik_settings import EntryPoint, Traefik, find_unknown_option, has_option
+
+ENTRY_POINT_OPTIONS = (
+    *("address", "asdefault", "transport", "forwardedheaders", "observability", "reuseport", "allowacmebypass", "udp"),
+    *("http2", "http3", "http.middlewares", "http.tls", "http.redirections", "http.maxheaderbytes"),
+)
+PLAIN_ENTRY_POINT = re.compile(r"web|http|insecure")
+"""Where Traefik's settings are unknown, only an entry point with such a name is taken to be without TLS."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Table:
+    routers: tuple[Router, ...]
+    has_tls: bool | None
+    """Whether its requests come by HTTPS; None if that is unknown."""
+    obstacle: str
+    """Why not everybody at home gets an answer from it."""
+
+
+def read_traefik_routes(
+    containers: Sequence[LabelledContainer], traefiks: Sequence[Traefik], machine_address: str
+) -> list[Route]:
+    routers: list[Router] = []
+    tables: list[_Table] = []
+    for traefik in traefiks:
+        reader = RouterReader(traefik, containers, machine_address)
+        its_routers = list(reader.list_routers())
+        routers += its_routers
+        tables += _build_tables(traefik, its_routers, reader)
+    matches = [match for router in routers for match in router.matches]
+    routes = []
+    for name in dict.fromkeys(match.host for match in matches if ANY_HOST not in match.host):
+        for path in sorted({match.path for match in matches if match.covers(name, match.path)}):
+            routes.append(replace(_find_route(name, path, tables, routers), name=name, path=path))
+    for router in routers:
+        is_nameless = not router.matches or any(ANY_HOST in match.host for match in router.matches)
+        if is_nameless and (router.has_tls or not router.route.access.redirects_to_https):
+            routes.append(router.route.close("its rule is for any name, and a site has one"))
+    objection = next((traefik.objection for traefik in traefiks if traefik.objection), "")
+    return [route.close(objection) for route in routes]
+
+
+def _build_tables(traefik: Traefik, routers: Sequence[Router], reader: RouterReader) -> Iterator[_Table]:
+    named = sorted({name for router in routers if router.protocol == "http" for name in router.entry_points})
+    entry_points = traefik.entry_points or tuple(map(EntryPoint, named or [""]))
+    defaults = [entry.name for entry in entry_points if has_option(entry.options, "asdefault")]
+    defaults = defaults or [entry.name for entry in entry_points if entry.name != "traefik"]
+    for entry in entry_points:
+        access = reader.middlewares.read_list(entry.options.get("http.middlewares", ""), "internal")
+        if unknown := find_unknown_option(entry.options, *ENTRY_POINT_OPTIONS):
+            access = access.combine(Access(objection=f"sites lack the option {unknown} of the entry point {entry.name}"))
+        access = access.combine(Access(redirects_to_https=has_option(entry.options, "http.redirections")))
+        members = [
+            replace(router, route=replace(router.route, access=access.combine(router.route.access)))
+            for router in routers
+            if entry.name in (router.entry_points or defaults)
+            and (entry.is_public or router.route.access.objection != OWN_PAGE)
+        ]
+        obstacle = "" if entry.is_public else f"its entry point {entry.name} is not open to all at Traefik's usual ports"
+        has_tls = has_option(entry.options, "http.tls")
+        yield _Table(tuple(router for router in members if router.has_tls or has_tls), True, obstacle)
+        if not has_tls:
+            members = [router for router in members if not router.has_tls]
+            if any(router.protocol == "tcp" for router in members):
+                obstacle = f"a TCP router takes the connections of its entry point {entry.name}"
+            is_plain = traefik.is_known or PLAIN_ENTRY_POINT.fullmatch(entry.name)
+            yield _Table(tuple(members), False if is_plain else None, obstacle)
+
+
+def _find_route(name: str, path: str, tables: Sequence[_Table], routers: Sequence[Router]) -> Route:
+    ways: list[Route] = []
+    obstacles = []
+    is_redirected = False
+    has_plain_way = False
+    for table in tables:
+        contenders = _find_contenders(name, path, table.routers)
+        if not contenders:
+            continue
+        if table.has_tls is False and any(router.route.access.redirects_to_https for router, _ in contenders):
+            is_redirected = True
+            continue
+        ways += [router.route for router, _ in contenders]
+        has_plain_way |= table.has_tls is not True
+        doubt = min(match.doubt for _, match in contenders)
+        obstacles.append(f"its rule has {doubt}, which sites lack" if doubt else table.obstacle)
+    if not ways:
+        route = merge_routes([router.route for router, _ in _find_contenders(name, path, routers)])
+        return route.close("it only redirects to HTTPS" if is_redirected else "Traefik has none of its entry points")
+    route = merge_routes(ways).close(obstacles[0] if all(obstacles) else "")
+    if route.access.redirects_to_https or not has_plain_way:
+        route = replace(route, access=route.access.combine(Access(lost_effects=("answering only by HTTPS",))))
+    return route
+
+
+def _find_contenders(name: str, path: str, routers: Sequence[Router]) -> list[tuple[Router, Match]]:
+    """Return the routers that may get some of these requests, the highest priority first."""
+    matching = [(router, match) for router in routers for match in router.matches if match.covers(name, path)]
+    matching.sort(key=lambda pair: -pair[0].priority)
+    certain = [router for router, match in matching if not match.doubt]
+    winner = next((router for router in certain if router.is_active), certain[0] if certain else None)
+    return [(router, match) for router, match in matching if winner is None or router.priority >= winner.priority]

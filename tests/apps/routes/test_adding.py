@@ -1,0 +1,135 @@
+"""`services add` writes the sites for a home's routes, and `services remove` takes them out. Scripts play Docker."""
+
+import json
+import os
+import tomllib
+
+import pytest
+
+from picluster.cli.main import main
+from picluster.inventory.files import read_for_nodes
+from tests.apps.commands.test_apps import WEB
+from tests.apps.compose.folder import HOME
+from tests.apps.compose.test_apps import Desk
+from tests.apps.routes.homes import APACHE_HASH, HASH, format_labels, inspected
+
+pytestmark = pytest.mark.slow
+
+DOCKER = """#!/bin/sh
+case $1 in
+ps) echo 1 ;;
+container) cat containers.json ;;
+cp) [ "$3" = proxy:/routes.yml ] && exec tar -c routes.yml; echo no such file >&2; exit 1 ;;
+esac
+"""
+NAS = """http:
+  routers: {nas: {rule: "Host(`nas.home`)", service: nas, middlewares: [old]}}
+  services: {nas: {loadBalancer: {servers: [url: "https://192.168.1.20:5001"]}}}
+  middlewares: {old: {basicAuth: {users: ["bert:%s"]}}}
+"""
+
+
+def route(name, rule, middlewares="", service=""):
+    service = service or name
+    keys = {"rule": rule, "service": service, **({"middlewares": middlewares} if middlewares else {})}
+    return format_labels("traefik.http", {f"routers.{name}": keys, f"services.{service}.loadbalancer.server.port": 80})
+
+
+LABELS = {
+    "notes": route("notes", "Host(`notes.home`)", "login")
+    | route("admin", "Host(`notes.home`) && PathPrefix(`/admin`)", "sso", "notes"),
+    "api": route("api", "Host(`notes.home`) && PathPrefix(`/api`)")
+    | {"traefik.http.middlewares.login.basicAuth.users": f"anna:{HASH}"},
+    "prom": route("prom", "Host(`prom.home`)", "login"),
+}
+
+
+@pytest.fixture
+def desk(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
+    monkeypatch.setenv("SSH_CONNECTION", "192.168.1.2 1 192.168.1.9 22")
+    desk = Desk(tmp_path).write({"home.toml": HOME + WEB, "routes.yml": NAS % APACHE_HASH})
+    desk.write({"bin/docker": DOCKER, "bin/sudo": "#!/bin/sh\nexit 1"})
+    for program in (tmp_path / "bin").iterdir():
+        program.chmod(0o755)
+    containers = [
+        inspected("proxy", image="traefik", arguments=["--providers.docker", "--providers.file.filename=/routes.yml"]),
+        inspected("sensor", route("sensor", "Host(`sensor.home`)"), ports={80: ":8081"}),
+        inspected("hidden", route("hidden", "Host(`hidden.home`)"), ports={80: "127.0.0.1:8082"}),
+    ]
+    for name, labels in LABELS.items():
+        web = {"image": "a", "labels": labels, "ports": ["9090:80"] if name == "prom" else []}
+        desk.write({f"old/{name}/compose.yml": json.dumps({"services": {"web": web}}).replace("$", "$$")})
+        files = {"project.working_dir": f"{tmp_path}/old/{name}", "project.config_files": "compose.yml"}
+        compose = format_labels("com.docker.compose", {"project": name, "service": "web", **files})
+        containers.append(inspected(name, labels | compose, ports={80: ":9090"} if name == "prom" else {}))
+    return desk.write({"containers.json": json.dumps(containers)})
+
+
+def run(*words):
+    assert main(["services", *words, "--yes"]) == 0
+
+
+def read_sites(desk):
+    sites = tomllib.loads(desk.path.read_text()).get("sites", {})
+    return {key: (site.get("service") or site["to"], site.get("users"), site.get("allow")) for key, site in sites.items()}
+
+
+MOVED = {
+    "notes.home": ("notes/web", "login", None),
+    "notes.home/admin": ("notes/web", None, []),
+    "notes.home/api": ("api/web", "everyone", None),
+    "prom.home": ("prom/web", "login", None),
+}
+STAYING = {"nas.home": ("192.168.1.20:5001", "old", None), "sensor.home": ("192.168.1.9:8081", None, None)}
+
+
+def test_each_route_gets_one_fate_and_goes_with_its_app(desk, capsys):
+    secrets = desk.folder / "home.secrets"
+    run("add", "--from=localhost", "--dry-run")
+    assert (read_sites(desk), secrets.exists()) == ({}, False)
+    said = capsys.readouterr().out
+    assert [key for key in (*MOVED, *STAYING, "hidden.home") if said.count(f" {key} becomes ") != 1] == []
+    assert "hidden stays with Docker, and does not publish port 80" in said
+    assert "picluster services password bert@nas.home" in said
+    assert said.count("past this guard") == said.count("past this guard at port 9090") == 1
+    assert ", but notes.home/admin stays closed." in said
+    run("add", "--from=localhost")
+    assert read_sites(desk) == MOVED | STAYING
+    users = {file.stem: (file.read_text(), file.stat().st_mode & 0o777) for file in secrets.glob("*.htpasswd")}
+    assert users == {"login": (f"anna:{HASH}\n", 0o600), "old": ("bert:!\n", 0o600)}
+    assert HASH[7:] not in said + str(read_for_nodes(desk.path)[1])
+    run("remove", "notes")
+    assert (secrets / "login.htpasswd").exists()
+    for name in ("prom", "api", *STAYING):
+        run("remove", name)
+    assert (read_sites(desk), list(secrets.glob("*.htpasswd"))) == ({}, [])
+
+
+@pytest.mark.parametrize("order", ["notes api prom", "prom api notes"])
+def test_apps_that_move_one_by_one_end_with_the_same_sites(desk, order):
+    for name in order.split():
+        run("add", f"--from=localhost:{name}")
+    assert read_sites(desk) == MOVED | STAYING
+
+
+def test_a_site_that_follows_its_app_keeps_the_owners_guard(desk):
+    run("add", "--from=localhost:notes")
+    assert read_sites(desk)["notes.home/api"] == ("notes/web", None, [])
+    desk.path.write_text(desk.path.read_text().replace(':9090"', ':9090"\nallow = ["192.168.1.5"]'))
+    run("add", "--from=localhost:prom")
+    assert read_sites(desk)["prom.home"] == ("prom/web", "login", ["192.168.1.5"])
+
+
+def test_stacks_in_a_folder_share_a_login_and_no_other_list_is_changed(desk):
+    desk.write({"home.secrets/login.htpasswd": "cleo:!\n"})
+    run("add", "./old")
+    assert repr(sorted(read_sites(desk).items())) == repr(sorted(MOVED.items())).replace("login", "login-2")
+    assert (desk.folder / "home.secrets/login.htpasswd").read_text() == "cleo:!\n"
+
+
+def test_another_name_gets_the_same_guards(desk):
+    run("add", "--from=localhost:notes", "--set=site=new.home")
+    closed = ("notes/web", None, [])
+    assert read_sites(desk) == {"new.home": MOVED["notes.home"], "new.home/admin": closed, "new.home/api": closed}

@@ -1,0 +1,88 @@
+"""The keys for guards and paths, and the lists of users in the cluster's secrets."""
+
+import bcrypt
+import pytest
+
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.files import read_inventory
+from picluster.inventory.loader import warnings_of
+from picluster.inventory.site_users import parse_users
+from picluster.sites.commands.site_users import prepare_userlists, store_site_password
+from tests.apps.routes.homes import APACHE_HASH, HASH
+from tests.sites.test_provision import CLUSTER, SITES
+from tests.support.tables import cases
+
+TO = 'to = "192.168.1.20:80"\n'
+SITE = f'{CLUSTER}[sites."a.home"]\n{TO}'
+LOGIN = 'users = "family"\n'
+
+
+@cases(
+    "keys, problem",
+    {
+        "a path drops the login": (f'{LOGIN}[sites."a.home/x"]\n{TO}', "a.home has a login"),
+        "a path drops the addresses": (f'allow = ["::1"]\n[sites."a.home/x"]\n{TO}', "a.home limits"),
+        "a login for TCP": (f"{LOGIN}listen = 5432", "neither paths nor a login"),
+        **{f"users {name}": (f'users = "{name}"', "not the name of a list") for name in ("", "../x", "a b", "me:word")},
+        **{
+            f"allow {entry}": (f'allow = ["{entry}"]', "nor a network") for entry in ("", "nas", "10.0.0.1/8", "fe80::1%a b")
+        },
+        **{
+            path: (f'[sites."a.home{path}"]\n{TO}', "not a path")
+            for path in ("/", "/a b", "//a", "/a/..", "/%61", "/a$b", "/*")
+        },
+    },
+)
+def test_a_doubtful_guard_is_a_mistake(keys, problem):
+    with pytest.raises(InventoryError, match=problem):
+        load(SITE + keys, "home.toml")
+
+
+def test_a_way_past_a_guard_is_named():
+    assert warnings_of(SITE + LOGIN, "home.toml") == []
+    assert "past this guard at port 2342 of photos" in str(warnings_of(CLUSTER + SITES + LOGIN, "home.toml"))
+    assert "past this guard by b.home" in str(warnings_of(f'{SITE}{LOGIN}[sites."b.home"]\n{TO}', "home.toml"))
+
+
+@pytest.fixture
+def path(tmp_path):
+    (tmp_path / "home.toml").write_text(SITE + LOGIN)
+    (tmp_path / "home.secrets").mkdir(mode=0o700)
+    for name in ("cluster.key", "controller", "family.htpasswd"):
+        (tmp_path / "home.secrets" / name).touch(mode=0o600)
+    return tmp_path / "home.toml"
+
+
+@cases(
+    "text, problem",
+    {
+        "nobody": ("", "Run: picluster services password USER@a.home"),
+        "Apache's format": (f"anna:{APACHE_HASH}", "Apache's own formats. Run: picluster services password anna@a.home"),
+        "a high cost": (f"anna:{HASH.replace('$04$', '$14$')}", "takes too long"),
+        "plain text": ("anna:$esame", "neither bcrypt"),
+        "no user": (HASH, "line 1 of"),
+        "a quote": (f"an'na:{HASH}", "line 1 of"),
+    },
+)
+def test_up_refuses_users_who_could_not_log_in(path, text, problem):
+    (path.with_suffix(".secrets") / "family.htpasswd").write_text(text)
+    with pytest.raises(PiclusterError, match=problem) as caught:
+        prepare_userlists(path, read_inventory(path), print)
+    assert "$" not in str(caught.value).replace(str(path.parent), "")
+
+
+def test_a_new_password_changes_one_user(path):
+    file = path.with_suffix(".secrets") / "family.htpasswd"
+    file.write_text(f"anna@example.org:{APACHE_HASH}\r\nbert:{HASH}\r\ncleo:!\r\n")
+    password = store_site_password(path, "anna@example.org@a.home", asks=False).read_bytes().strip()
+    hashes = parse_users(file.read_text(), "")
+    assert bcrypt.checkpw(password, hashes["anna@example.org"].encode())
+    assert hashes["bert"] == HASH
+    messages = []
+    prepare_userlists(path, read_inventory(path), messages.append)
+    assert messages == ["! cleo has no password for a.home yet. Run: picluster services password cleo@a.home"]
+    assert [secret for secret in file.parent.rglob("*") if secret.stat().st_mode & 0o077] == []
+    file.chmod(0o644)
+    with pytest.raises(PiclusterError, match="others may read"):
+        prepare_userlists(path, read_inventory(path), print)
