@@ -69,8 +69,14 @@ def read_service_files(
     files: dict[str, Source] = {}
     private: dict[str, bytes] = {}
     for app in apps_of(inventory).values():
-        files |= {name: _source(text.encode(), 0o755 * (name in app.executables)) for name, text in app.files.items()}
-        private |= {name: for_linux(text.encode()) if WINDOWS else text.encode() for name, text in app.secrets.items()}
+        files |= {
+            name: _source(text.encode(errors="surrogateescape"), 0o755 * (name in app.executables))
+            for name, text in app.files.items()
+        }
+        private |= {
+            name: for_linux(text.encode(errors="surrogateescape")) if WINDOWS else text.encode(errors="surrogateescape")
+            for name, text in app.secrets.items()
+        }
     for service in inventory.services:
         for _, name in service.files:
             files |= {} if name in files else read(service, "files", name, lambda source: _file(path.parent / source))
