@@ -41,9 +41,7 @@ class UnitStep(StrEnum):
     WATCH_HEALTH = "watch-health"
     DRAIN = "drain"
     AWAIT_HANDOVER = "await-handover"
-    ENABLE_FORWARDING = "enable-forwarding"
     ALLOW_VPN_NETWORKS = "allow-vpn-networks"
-    ROUTE_VPN_DEVICES = "route-vpn-devices"
 
 
 def format_step(step: UnitStep, *arguments: str | int) -> str:

@@ -10,7 +10,6 @@ from dataclasses import replace
 
 from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.services import Service
-from picluster.core.unit_steps import UnitStep, format_step
 from picluster.inventory.value_reader import Table
 from picluster.sites.settings import HTTP_PORTS, Sites
 from picluster.sites.vpn.forwarding import limit_files
@@ -23,9 +22,10 @@ TEMPLATE = "/etc/wireguard/device.template"
 UNIT_TEXT = f"""\
 [Service]
 ExecStartPre=/usr/sbin/nft -f {RULES}
-ExecStartPre={format_step(UnitStep.ENABLE_FORWARDING)}
+ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'
 ExecReload=/usr/sbin/nft -f {RULES}
-ExecReload={format_step(UnitStep.ROUTE_VPN_DEVICES)} %i
+# wg-quick adds routes to devices only when it starts.
+ExecReload=/bin/sh -c 'wg show %i allowed-ips | grep -o "[0-9.]*/32" | xargs -r -n 1 ip route replace dev %i to'
 ExecStopPost=-/usr/sbin/nft delete table ip picluster_vpn
 """
 RULES_TEXT = """\
