@@ -49,7 +49,7 @@ class Imported:
     changed: tuple[Mistake, ...]
     """What works differently."""
     own: tuple[str, ...]
-    """ServiceDraft that need no place in an inventory."""
+    """Keys that need no place in an inventory."""
     executables: Mapping[str, int]
     """The modes of those files that are programs."""
     names: tuple[str, ...]

@@ -87,7 +87,8 @@ def installed_but(names: Collection[str], nodes: Iterable[Holdings], inventory: 
         edited |= {("services", service.name) for service in own} | {("addresses", service.address or "") for service in own}
         edited |= {("volumes", volume.name) for service in own for volume in service.volumes}
         for sites in (sites for sites in one.settings if isinstance(sites, Sites)):
-            edited |= {("sites", site.name) for site in sites.sites if ("services", site.service) in edited}
+            host_names = {site.name for site in sites.sites if ("services", site.service) in edited}
+            edited |= {("sites", site.key) for site in sites.sites if site.name in host_names}  # a path may be a guard
             edited.add(("addresses", sites.address))
     return replace(installed, edited=frozenset(edited))
 

@@ -24,3 +24,12 @@ def test_edits_of_other_apps_wait(tmp_path):
 
     assert after_up("news") == {"reader:3": ("http://news.home/",), "w:1": ()}
     assert after_up("wiki") == {"reader:2": (), "postgres:17": (), "w:2": ("http://wiki.home/",)}
+
+
+def test_a_site_never_comes_without_its_guarded_paths(tmp_path):
+    desk = Desk(tmp_path).keys(OTHERS).write({"wiki/compose.yml": "services: {wiki: {image: 'w:1', ports: ['81:81']}}"})
+    text = read_for_nodes(desk.path)[1].decode()
+    desk.keys(f'{OTHERS}[sites."wiki.home"]\nservice = "wiki"\n[sites."wiki.home/admin"]\nto = "10.0.0.1:1"\nallow = []\n')
+    inventory, content = read_for_nodes(desk.path)
+    installed = installed_but(["wiki"], [Holdings(read_installed(text), text=text)], inventory, content)
+    assert b"wiki.home/admin" in installed.merged(inventory, content)[1]
