@@ -335,6 +335,7 @@ MOVED = {
     "services.maintenance": "agent.hosting.maintenance",
     "services.manual_orders": "agent.hosting.manual_orders",
     "services.moves": "apps.moves",
+    "services.moves.estimates": "apps.moves.old_routes",
     "services.recipes": "apps.recipes",
     "services.rules.endings": "services.rules.crash_loops",
     "services.rules.obstacles": "services.rules.start_blockers",
