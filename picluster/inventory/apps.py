@@ -64,7 +64,7 @@ class AppSource:
     """The texts of those `files` of its services that are not beside the inventory."""
     executables: tuple[str, ...]
     secrets: Mapping[str, str] = field(hash=False, repr=False)
-    """The texts of the `secrets` of its services."""
+    """The texts of the `secrets` of its services. Here and in `files`, bytes that are not UTF-8 are surrogates (PEP 383)."""
     volume: str = ""
     """The name of the volume that its keys `size` and `keep` are for; empty if it has none."""
     main: str = ""

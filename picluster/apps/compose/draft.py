@@ -45,6 +45,9 @@ class Files(Protocol):
     def text(self, path: str) -> str | None:
         """None where it is missing, too long, or no text."""
 
+    def read_bytes(self, path: str) -> bytes | None:
+        """Return None if the file is missing, too long, or may not be read."""
+
 
 @dataclass(frozen=True, slots=True)
 class Target:
@@ -287,7 +290,10 @@ class Stack:
             return there
         inside = "/".join(part for part in path.split("/") if part not in ("", ".", "..", "~"))
         copy = f"{self.target.name}/{inside}"
-        if (text := self.files.text(path)) is not None:
+        text = self.files.text(path)
+        if text is None and self.target.is_app and (content := self.files.read_bytes(path)):
+            text = content.decode(errors="surrogateescape")
+        if text is not None:
             self.copies[copy] = text
             if self.files.is_executable(path):
                 self.executables[copy] = 0o700 if self.files.is_private(path) else 0o755

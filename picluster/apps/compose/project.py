@@ -53,15 +53,28 @@ class Folder:
         return bool(self.place(path).stat().st_mode & stat.S_IXUSR) or (os.name == "nt" and path.endswith(".sh"))
 
     def text(self, path: str) -> str | None:
-        found = self.place(path)
+        content = self._read_small_file(path)
+        if content is None:
+            return None
         try:
-            if not found.is_file() or found.stat().st_size > SMALL_BYTES:
-                return None
-            text = decode(found.read_bytes(), str(found)).text
+            text = decode(content, path).text
+        except ValueError:
+            return None
+        self.note(self.place(path))
+        return text
+
+    def read_bytes(self, path: str) -> bytes | None:
+        content = self._read_small_file(path)
+        if content is not None:
+            self.note(self.place(path))
+        return content
+
+    def _read_small_file(self, path: str) -> bytes | None:
+        file = self.place(path)
+        try:
+            return file.read_bytes() if file.is_file() and file.stat().st_size <= SMALL_BYTES else None
         except (OSError, ValueError):
             return None
-        self.note(found)
-        return text
 
     def note(self, file: Path) -> None:
         self.used[str(file.parent.resolve() / file.name)] = None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import stat
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
@@ -229,15 +230,35 @@ def _config(stack: Stack, name: str, shared: Shared, mode: int) -> str:
 def _secret(section: Section, stack: Stack, name: str, shared: Shared) -> str:
     """Its name in the directory of secrets."""
     place = joined(stack.target.name, name)
-    text = stack.files.text(shared.file) if shared.file else shared.content
+    text = _read_shared_file(shared.file, stack) if shared.file else shared.content
     if text:
         stack.private[place] = text
-    else:
+        return place
+    if not shared.file or stack.files.is_file(shared.file) is None:
         problem = f"there is no {shared.file or name}"
-        section.notes.leave(
-            section.at("secrets"), problem, f"Write the secret into the file {place}, with the cluster's secrets"
-        )
+    elif (content := stack.files.read_bytes(shared.file)) is None:
+        problem = f"{shared.file} is not a file of at most 64 kB that you may read"
+    else:
+        problem = f"{shared.file} is {'not text' if content else 'empty'}"
+    section.notes.leave(
+        section.at("secrets"), problem, f"Write the secret into the file {place}, with the cluster's secrets"
+    )
     return place
+
+
+def _read_shared_file(path: str, stack: Stack) -> str | None:
+    """For an app, the bytes of a binary file are kept as surrogates (PEP 383). An import copies only text."""
+    if not _is_binary(path, stack):
+        return stack.files.text(path)
+    return (stack.files.read_bytes(path) or b"").decode(errors="surrogateescape") if stack.target.is_app else None
+
+
+def _is_binary(path: str, stack: Stack) -> bool:
+    """A random key may begin like UTF-16, so only a byte order mark makes a file with zero bytes text."""
+    content = stack.files.read_bytes(path)
+    if content is None:
+        return False
+    return stack.files.text(path) is None or (b"\0" in content and not content.startswith((BOM_UTF16_LE, BOM_UTF16_BE)))
 
 
 def _read_devices(section: Section, draft: ServiceDraft) -> None:

@@ -39,6 +39,10 @@ class Folder:
     def text(self, path):
         return self.files.get(path.removeprefix("./"))
 
+    def read_bytes(self, path):
+        text = self.text(path)
+        return None if text is None else text.encode()
+
 
 def converted(text, files=None, target=None):
     folder = Folder(**(files or {}))
