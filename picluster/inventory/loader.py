@@ -81,6 +81,7 @@ def read_text(text: str, source: str) -> Reading:
     [expand] = [part.expand for part in parts("inventory", Section) if part.expand]
     expansion = expand(Table(Findings(source, plain(text), all_keys()), content), content)
     findings = Findings(source, plain(text), all_keys(), expansion.origins)
+    _refuse_closed_tables(findings, plain(text), {path[0] for path in expansion.origins})
     return Reading(_read(Table(findings, expansion.content), expansion.settings), text, findings, expansion)
 
 
@@ -92,6 +93,14 @@ def _read_without_apps(text: str, source: str, _features: tuple[str, ...]) -> Re
         return None
     findings = Findings(source, plain(text), all_keys())
     return Reading(_read(Table(findings, content), ()), text, findings, None)
+
+
+def _refuse_closed_tables(findings: Findings, text: str, kinds: set[str]) -> None:
+    """TOML lets no section add to a table in braces, so nodes could not read the sections of the apps."""
+    for statement in statements(text):
+        kind, *names = statement.path
+        if kind in kinds and not names and not text[statement.begin : statement.end].lstrip().startswith("["):
+            findings.add(statement.path, "apps cannot add to a table in braces", f"Write sections such as [{kind}.NAME]")
 
 
 def _remove_apps(text: str) -> str:

@@ -8,8 +8,11 @@ import yaml
 
 from picluster.apps.compose.service import LEFT, WITHOUT_NEED
 from picluster.errors import InventoryError
+from picluster.inventory import load
+from picluster.inventory.files import read_for_nodes
 from tests.apps.compose.folder import converted, inventory_of
 from tests.apps.compose.generated_apps import VALUES
+from tests.apps.compose.test_apps import Desk
 
 SEED = 20_261_220
 FILES = 150
@@ -151,6 +154,20 @@ def test_any_file_becomes_an_inventory_or_is_refused():
             read += 1
             assert problems(imported) <= CONFLICTS, text
     assert read > FILES / 10
+
+
+def test_nodes_read_any_app_that_the_controller_accepts(tmp_path):
+    desk = Desk(tmp_path)
+    accepted = 0
+    for number in range(FILES):
+        text = compose_file(random.Random(SEED + number))
+        try:
+            inventory, for_nodes = read_for_nodes(desk.write({"news/compose.yml": text}).path)
+        except InventoryError:
+            continue
+        accepted += 1
+        assert load(for_nodes.decode(), "node.toml").services == inventory.services, text
+    assert accepted > FILES / 10
 
 
 def problems(imported):

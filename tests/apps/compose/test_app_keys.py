@@ -158,3 +158,11 @@ def test_advice_for_a_key_of_an_app_names_only_keys_that_apps_have(desk, key):
     for mistake in mistakes:
         assert set(re.findall(r"(\w+) = ", mistake.mend.partition("{")[0])) <= set(all_keys()["apps.*"]), str(mistake)
         assert mistake.key.startswith("apps.news"), str(mistake)
+
+
+def test_a_table_to_which_nodes_could_not_add_the_sections_of_an_app_is_refused(desk):
+    text = desk.path.read_text()
+    assert desk.write({"home.toml": f'{text}[addresses]\nweb = {{ address = "192.168.1.9" }}'}).services()
+    assert (
+        "a table in braces" in desk.write({"home.toml": f'addresses = {{ web.address = "192.168.1.9" }}\n{text}'}).mistake()
+    )
