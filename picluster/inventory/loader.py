@@ -99,7 +99,7 @@ def _refuse_closed_tables(findings: Findings, text: str, kinds: set[str]) -> Non
     """TOML lets no section add to a table in braces, so nodes could not read the sections of the apps."""
     for statement in statements(text):
         kind, *names = statement.path
-        if kind in kinds and not names and not text[statement.begin : statement.end].lstrip().startswith("["):
+        if kind in kinds and not names and statement.header is not None:
             findings.add(statement.path, "apps cannot add to a table in braces", f"Write sections such as [{kind}.NAME]")
 
 

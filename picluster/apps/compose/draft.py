@@ -185,7 +185,8 @@ class ServiceDraft:
 
     def build_spec(self, address: str) -> ServiceSpec:
         """`address` is the name of the floating address that the service follows."""
-        hosts = (*self.network.hosts, *(Host(*peer) for peer in self.peers.items()))
+        peers = (Host(*peer) for peer in self.peers.items())
+        hosts = (*self.network.hosts, *(peer for peer in peers if ":" not in peer.name))  # Podman would refuse those
         container = replace(
             self.container,
             environment=tuple(self.environment.items()),

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from itertools import combinations, product
 
-from picluster.apps.compose.draft import ServiceDraft, Stack
+from picluster.apps.compose.draft import ServiceDraft, Stack, project_name
 from picluster.apps.compose.section import Section
 from picluster.core.model.containers import (
     Host,
@@ -101,7 +101,7 @@ def host_names(stack: Stack) -> dict[tuple[str, str], str]:
 def list_docker_names(stack: Stack) -> dict[tuple[str, str], str]:
     """Return the same as `host_names` for the names that Compose gives its containers, such as `notes-app-1`."""
     return {
-        (network, f"{stack.project}-{name}-1"): address
+        (network, f"{project_name(stack.project)}-{name}-1"): address
         for name, address in stack.containers.items()
         for network in sorted(stack.joins[name])
     }

@@ -18,7 +18,8 @@ HOOKS = "/usr/local/share/picluster-hooks"
 HOOK = f"{HOOKS}/names.json"
 NAMES, UPSTREAM, INTERNAL = "picluster.names", "picluster.upstream", "picluster.internal"
 """Annotations of the container. Podman 5 fills its /etc/hosts and resolv.conf only after the hooks."""
-HOST = re.compile(r"\w[\w.-]*:[0-9.]+", re.ASCII)
+HOST = re.compile(r"\w[\w-]{0,62}(?:\.[\w-]{1,63})*\.?:[0-9.]+", re.ASCII)
+"""dnsmasq does not start with a longer label, so such a name is only in /etc/hosts."""
 
 
 def has_name_server(service: Service) -> bool:

@@ -13,6 +13,7 @@ from picluster.inventory.files import read_for_nodes, read_inventory
 from picluster.inventory.survival import survival_lines
 from picluster.services.containers.image_facts import with_facts
 from picluster.services.containers.install import unit_text
+from picluster.services.containers.name_server import NAMES, add_name_server
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import Desk
 from tests.docker_judge import docker, expected, story
@@ -196,3 +197,10 @@ def test_the_hash_of_a_proxy_login_is_not_in_the_inventory_of_nodes(tmp_path, la
     inventory, text = read_for_nodes(desk_with(tmp_path, f"labels: ['{label}=me:HASH']").path)
     assert b"HASH" not in text
     assert len(inventory.services[0].container.secret_options) == 1
+
+
+@pytest.mark.parametrize(("project", "names"), [("My:News", ["web", "mynews-web-1"]), ("a" * 60, ["web"])])
+def test_the_name_server_gets_only_names_that_it_can_serve(tmp_path, project, names):
+    desk = Desk(tmp_path).write({"news/compose.yml": f"name: {project}\nservices: {{web: {{image: a}}}}"})
+    records = dict(add_name_server(desk.services()["news-web"].container).annotations)[NAMES]
+    assert [record.partition(":")[0] for record in records.split()] == names
