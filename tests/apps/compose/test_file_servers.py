@@ -2,6 +2,7 @@
 
 import pytest
 
+from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
 from picluster.inventory.survival import survival_lines
 from tests.apps.compose.test_apps import Desk
@@ -36,3 +37,27 @@ def test_different_exports_keep_their_place_with_a_warning_whose_cure_works(tmp_
 def test_one_export_has_one_place(tmp_path, options):
     desk = write_apps(tmp_path, options)
     assert (list_places(desk), desk.warnings()) == (["/mnt/data", "/mnt/data"], "")
+
+
+def test_add_gives_the_second_export_a_place_of_its_own(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    desk = write_apps(tmp_path, NEWS.replace("news", "photos")).keys("")
+    assert (
+        main(
+            [
+                "services",
+                "add",
+                "photos",
+                "--yes",
+                "--set",
+                "address=192.168.1.61",
+                "--set",
+                "nodes=pi1,pi2",
+                "--set",
+                "keep=10 s",
+            ]
+        )
+        == 0
+    )
+    assert "Mount 192.168.1.5:/photos at /mnt/picluster/photos/data" in capsys.readouterr().out
+    assert list_places(desk) == ["/mnt/data", "/mnt/picluster/photos/data"]
