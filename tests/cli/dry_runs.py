@@ -48,9 +48,10 @@ ON_RUNNING_PIS = [
 AFTER_AN_EDIT = [("up", "--yes", "album"), ("up", "album --yes", "album"), ("upgrade", "--yes", "pi3")]
 AFTER_A_LOSS = [("services accept", "album --yes", "It lacks all later changes"), ("recover", "--yes", "album")]
 RUNNING = [*AT_THE_DESK, *WITH_A_CARD, *ON_NEW_PIS, *ON_RUNNING_PIS, *AFTER_AN_EDIT, *AFTER_A_LOSS]
+NOT_COMPARED = {".cache", "known_hosts", "known_hosts.old"}
 
 
 def read_files(folder):
     """Return the content of all files below the folder, except for downloads and the host keys that a login has seen."""
-    paths = (path for path in folder.rglob("*") if not {".cache", "known_hosts"} & {*path.relative_to(folder).parts})
+    paths = (path for path in folder.rglob("*") if not NOT_COMPARED & {*path.relative_to(folder).parts})
     return {str(path.relative_to(folder)): path.is_file() and path.read_bytes() for path in paths}
