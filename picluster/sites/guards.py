@@ -39,6 +39,10 @@ def list_tcp_rules(site: Site) -> Iterator[str]:
 def _list_guard_rules(name: str, sites: Sequence[Site]) -> Iterator[str]:
     if any(site.path for site in sites):
         yield from _list_spelling_rules(_match_name(name))
+    if len({(site.service, site.host, site.port) for site in sites}) > 1:
+        # A path that leads to another program hides that part of the site around it.
+        for path in (site.path for site in sites if site.path):
+            yield f"{REFUSE} {_match_name(name)} {{ {_format_path_test(path, 'var(txn.path)')} }} !{_match_literally(path)}"
     for site in (site for site in sites if site.is_guarded):
         conditions = [_match_name(name)]
         if site.path:
@@ -62,7 +66,7 @@ def _list_spelling_rules(has_name: str) -> Iterator[str]:
     yield f"{REFUSE} {has_name} {{ path -m reg '%(25)*00' }}"
     yield f"{REFUSE} {has_name} !{{ 'path,{DECODE}' -m found }}"
     yield f"{REFUSE} {has_name} {{ 'path,{DECODE}' -m reg '/[.][.]?(/|;|$)' }}"
-    plain_path = f"path,{DROP_PARAMETERS},{DECODE},{DROP_PARAMETERS},regsub(/+,/,g),lower"
+    plain_path = f"path,{DROP_PARAMETERS},{DECODE},{DROP_PARAMETERS},regsub(/+,/,g)"
     yield f"http-request set-var(txn.path) '{plain_path}' if {has_name}"
     yield f"{REFUSE} {has_name} !{{ var(txn.path) -m found }}"
     # Some frameworks take the path from these headers.
@@ -71,10 +75,10 @@ def _list_spelling_rules(has_name: str) -> Iterator[str]:
 
 def _list_spelling_tests(path: str) -> Iterator[str]:
     """Many programs ignore a slash at the end, and a script also answers for the paths below its own."""
-    stem = path.lower().removesuffix(EXACT).rstrip("/")
-    yield f"var(txn.path) -m str {stem or '/'}"
+    stem = path.removesuffix(EXACT).rstrip("/")
+    yield f"var(txn.path) -i -m str {stem or '/'}"
     if stem:
-        yield f"var(txn.path) -m beg {stem}{'/' if path.endswith((EXACT, '/')) else ''}"
+        yield f"var(txn.path) -i -m beg {stem}{'/' if path.endswith((EXACT, '/')) else ''}"
 
 
 def _match_name(name: str) -> str:
@@ -85,5 +89,5 @@ def _match_literally(path: str) -> str:
     return f"{{ {_format_path_test(path)} }}" if path else ""
 
 
-def _format_path_test(path: str) -> str:
-    return f"path -m {'str' if path.endswith(EXACT) else 'beg'} {path.removesuffix(EXACT)}"
+def _format_path_test(path: str, sample: str = "path") -> str:
+    return f"{sample} -m {'str' if path.endswith(EXACT) else 'beg'} {path.removesuffix(EXACT)}"

@@ -27,6 +27,9 @@ SITES = f"""[sites]
 "open.home/admin/help" = {{ {MAIN}, users = "everyone" }}
 "open.home/api" = {{ {OTHER} }}
 "open.home/Setup.php$" = {{ {MAIN}, allow = [] }}
+"one.home" = {{ {MAIN} }}
+"one.home/admin/" = {{ {MAIN}, users = "family" }}
+"one.home/Setup.php$" = {{ {MAIN}, allow = [] }}
 "part.home/only" = {{ {OTHER} }}
 "tcp.home" = {{ {MAIN}, listen = 15433, allow = ["{FRIEND}"] }}
 """
@@ -72,6 +75,9 @@ def test_each_visitor_gets_what_the_longest_path_allows(door):
         ("open.home", "http://open.home/api/x"): ["other"] * 5,
         ("open.home", "/Setup.php"): [403] * 5,
         ("part.home", "/only"): ["other"] * 5,
+        ("part.home", "/only/../x"): [400] * 5,
+        ("open.home", "//api"): [400] * 5,
+        ("open.home", "/Apiary"): ["main"] * 5,
         ("part.home", "/"): [404] * 5,
     }
     assert {page: [visit(door.port, *page, **visitor) for visitor in visitors] for page in expected} == expected
@@ -81,7 +87,8 @@ def test_each_visitor_gets_what_the_longest_path_allows(door):
 
 
 def test_no_other_spelling_gets_past_a_guard(door):
-    assert [path for path in SPELLINGS if visit(door.port, "open.home", path) not in (400, 401, 403)] == []
+    for host in ("open.home", "one.home"):
+        assert [path for path in SPELLINGS if visit(door.port, host, path) not in (400, 401, 403)] == []
     for host in ("login.home.", "login.home:", "login.home, open.home", "open.home, login.home"):
         assert visit(door.port, host) in (400, 401, 404), host
     assert visit(door.port, "open.home", "http://login.home/") in (400, 401)
