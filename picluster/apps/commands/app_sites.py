@@ -67,10 +67,10 @@ class AppSites:
         """Docker's labels count. A route that only the Compose file has is named, and stays closed."""
         known_keys = {route.key for route in self.plan.routes}
         in_file = (route for route in read_routes(self.imported.labelled) if DOMAIN.fullmatch(route.name))
-        return [
-            *(route for route in self.plan.routes if self.project in route.projects),
-            *(route.close("the proxy does not get these labels") for route in in_file if route.key not in known_keys),
-        ]
+        unseen = [route.close("the proxy does not get these labels") for route in in_file if route.key not in known_keys]
+        seen = [route for route in self.plan.routes if self.project in route.projects]
+        self.plan.routes = [*self.plan.routes, *unseen]
+        return [*seen, *unseen]
 
     def _choose_routes(self, routes: Sequence[Route], answers: Sequence[str]) -> Iterator[Route]:
         """Naming a route is the owner's consent to open it. A new name gets the paths and guards of the app's first one."""

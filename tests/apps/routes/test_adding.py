@@ -133,3 +133,10 @@ def test_another_name_gets_the_same_guards(desk):
     run("add", "--from=localhost:notes", "--set=site=new.home")
     closed = ("notes/web", None, [])
     assert read_sites(desk) == {"new.home": MOVED["notes.home"], "new.home/admin": closed, "new.home/api": closed}
+
+
+def test_a_path_that_only_the_compose_file_has_is_closed(desk):
+    labels = route("later", "Host(`prom.home`) && PathPrefix(`/later`)", service="prom")
+    desk.write({"old/prom/compose.override.yml": json.dumps({"services": {"web": {"labels": labels}}})})
+    run("add", "--from=localhost:prom")
+    assert read_sites(desk)["prom.home/later"] == ("prom/web", None, [])
