@@ -9,14 +9,18 @@ from picluster.services.containers.podman_command import spell_options, write_op
 
 
 def export_container(container: Container) -> dict[str, Plain]:
-    """Return the container as `picluster inventory --export` shows it."""
+    """Return the container as `picluster inventory --export` shows it.
+
+    `options` stays what it was with 0.5.0. The words for the host names that apps have got since are in `name_options`.
+    """
+    unversioned = write_options(Container("", network=container.spelling.unversioned))
     fields = {
         "image": container.image,
         "command": container.command,
         "host_network": container.host_network,
         "environment": container.environment,
         "mounts": container.mounts,
-        "options": spell_options(container),
+        "options": [word for word in spell_options(container) if word not in unversioned],
         "ready": container.ready,
         "oneshot": container.oneshot,
         "health": container.health,
@@ -24,6 +28,7 @@ def export_container(container: Container) -> dict[str, Plain]:
         "shares": container.shares,
         "door_ports": container.door_ports,
         "door": container.door,
+        "name_options": unversioned,
     }
     return {name: plain(value) for name, value in fields.items()}
 
@@ -33,8 +38,6 @@ def collect_version_settings(service: Service) -> object:
     container = service.container
     if container is None:
         return []
-    unversioned = write_options(Container("", network=container.spelling.unversioned))
     fields = export_container(container)
-    fields["options"] = [word for word in spell_options(container) if word not in unversioned]
-    settings = [(name, value) for name, value in fields.items() if value and name != "image"]
+    settings = [(name, value) for name, value in fields.items() if value and name not in ("image", "name_options")]
     return settings and (settings, plain(service.ports), service.devices)

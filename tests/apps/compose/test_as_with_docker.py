@@ -13,6 +13,7 @@ from picluster.inventory.files import read_for_nodes, read_inventory
 from picluster.inventory.survival import survival_lines
 from picluster.services.containers.image_facts import with_facts
 from picluster.services.containers.install import unit_text
+from picluster.services.containers.json_form import export_container
 from picluster.services.containers.name_server import NAMES, add_name_server
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import Desk
@@ -204,3 +205,10 @@ def test_the_name_server_gets_only_names_that_it_can_serve(tmp_path, project, na
     desk = Desk(tmp_path).write({"news/compose.yml": f"name: {project}\nservices: {{web: {{image: a}}}}"})
     records = dict(add_name_server(desk.services()["news-web"].container).annotations)[NAMES]
     assert [record.partition(":")[0] for record in records.split()] == names
+
+
+def test_the_export_has_the_added_names_apart_from_the_options(tmp_path):
+    container = desk_with(tmp_path, "mem_limit: 1g").services()["news-web"].container
+    exported = export_container(container)
+    assert exported["options"] == ["--memory=1g"]
+    assert f"--add-host=news-web-1:{container.network.address}" in exported["name_options"]
