@@ -7,7 +7,7 @@ from pathlib import Path
 from picluster.core.system.time_zones import time_zones
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.files import read_document
-from picluster.inventory.regions import misplaced
+from picluster.inventory.regions import find_unknown_places
 
 
 def require_places(path: Path) -> None:
@@ -18,4 +18,4 @@ def require_places(path: Path) -> None:
 
 def doubtful_places(path: Path) -> list[Mistake]:
     """The same as warnings, for clusters that already run with such an inventory."""
-    return misplaced(read_document(path).text, str(path), time_zones())
+    return find_unknown_places(read_document(path).text, str(path), time_zones())
