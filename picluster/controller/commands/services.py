@@ -24,7 +24,9 @@ COMMAND = CommandGroup(
     Subcommand(
         "import", "copy the services of a Compose file into the inventory, once", "picluster.apps.commands.import_services"
     ),
-    Subcommand("remove", "take a service out of the inventory; its data stays", "picluster.apps.commands.remove_service"),
+    Subcommand(
+        "remove", "take a service or site out of the inventory; its data stays", "picluster.apps.commands.remove_service"
+    ),
     Subcommand(
         "update", "look for newer images and tags; `picluster up` installs them", "picluster.services.commands.update_images"
     ),
@@ -33,7 +35,7 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "password",
-        "change the password of a service from a recipe, also on the Pis",
+        "change the password of a service from a recipe, or of USER@SITE, also on the Pis",
         "picluster.controller.commands.service_password",
         "It asks for the new one; with --yes one is made up.",
     ),

@@ -99,12 +99,10 @@ def _translate(declaration: Declaration) -> dict[str, Any]:
 
 
 def describe_value(declaration: Declaration) -> str:
-    """Return the placeholder that the help shows for the value."""
-    if declaration.metavar:
-        return declaration.metavar
-    if declaration.choices:
+    """Return the placeholder that the help shows for the value. A positional word always shows its choices."""
+    if declaration.choices and not (declaration.names and declaration.metavar):
         return f"{{{','.join(declaration.choices)}}}"
-    return declaration.names[-1].lstrip("-").replace("-", "_").upper()
+    return declaration.metavar or declaration.names[-1].lstrip("-").replace("-", "_").upper()
 
 
 def _choose_nargs(declaration: Declaration) -> str | None:
