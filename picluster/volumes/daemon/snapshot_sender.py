@@ -375,8 +375,8 @@ class Sender:
             if self._prompt_rounds.note_change(now_ns, regular_ns) or is_updated:
                 self._prompt_round()
         space = files.space(self._volume)
-        unwritten_bytes = min(files.unwritten_bytes(self._volume), space.free_bytes)
-        space = replace(space, used_bytes=space.used_bytes + unwritten_bytes, free_bytes=space.free_bytes - unwritten_bytes)
+        uncounted_bytes = min(files.uncounted_bytes(self._volume), space.free_bytes)
+        space = replace(space, used_bytes=space.used_bytes + uncounted_bytes, free_bytes=space.free_bytes - uncounted_bytes)
         if self._copies and self._room.needs_room(now_ns, space):
             self._make_room(is_urgent=space.percent >= URGENT_PERCENT)
         elif now_ns > max(self._latest_ns, self._flushed_ns) + UNWRITTEN_S * NS_PER_S:

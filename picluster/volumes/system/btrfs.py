@@ -44,6 +44,7 @@ from picluster.volumes.space.system.image import apply_size, measure_space
 from picluster.volumes.space.system.preallocation import release_preallocated
 from picluster.volumes.system.btrfs_kernel import (
     delete_subvolume,
+    read_uncommitted_bytes,
     read_unwritten,
     send_snapshot,
     sync_file_system,
@@ -312,10 +313,10 @@ class VolumeFiles:
             return False
         return True if unwritten is not None and unwritten.is_exact and not volume.disk_on(self._node) else None
 
-    def unwritten_bytes(self, volume: Volume) -> int:
-        """Return how much space the writes in the page cache will take, which `df` does not count yet."""
+    def uncounted_bytes(self, volume: Volume) -> int:
+        """Return how much space the writes since the last commit take. `df` does not count them, even after `fsync`."""
         unwritten = read_unwritten(self._top(volume))
-        return unwritten.size_bytes if unwritten else 0
+        return (unwritten.size_bytes if unwritten else 0) + read_uncommitted_bytes(self._top(volume))
 
     def flush(self, volume: Volume) -> None:
         """Write all changes to the card, and have the kernel free the space of deleted snapshots."""

@@ -138,5 +138,14 @@ def read_unwritten(top: Path) -> Unwritten | None:
     return None
 
 
+def read_uncommitted_bytes(top: Path) -> int:
+    """Return the size of the extents that are on the card, but not yet in the extent tree; 0 if the kernel does not tell."""
+    folder = find_allocation_folder(top)
+    for kind in ("data", "mixed"):
+        with suppress(FileNotFoundError):
+            return int(read_small(f"{folder}/{kind}/bytes_reserved"))
+    return 0
+
+
 def _read_subvolume(subvolume: Path) -> tuple[int, ...]:
     return SUBVOLUME_INFO.unpack(call_ioctl(subvolume, GET_SUBVOL_INFO, bytes(SUBVOLUME_INFO.size), "read"))

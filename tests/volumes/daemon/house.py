@@ -79,7 +79,7 @@ class Disk:
     def guess_change(self, volume, name):
         return self.has_more_than(volume, name)
 
-    def unwritten_bytes(self, _volume):
+    def uncounted_bytes(self, _volume):
         return 0
 
     def have_same_version(self, _volume, name, other):

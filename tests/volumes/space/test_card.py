@@ -63,6 +63,21 @@ def test_data_in_the_page_cache_is_not_taken_for_free_space(tmp_path, last):
     assert card.lines == []
 
 
+@pytest.mark.parametrize("size_mb", [0, 400])
+@pytest.mark.parametrize("way", ["", "conv=fsync", "oflag=direct", "oflag=dsync"])
+def test_the_watch_on_room_sees_every_write_before_its_commit(tmp_path, last, way, size_mb):
+    card = Card(tmp_path, last, "3G", size_mb).open(1)
+    card.commit()
+
+    def measure():
+        return card.files.space(card.volume).used_bytes + card.files.uncounted_bytes(card.volume)
+
+    before = measure()
+    for clip in range(4):
+        run("dd", "if=/dev/urandom", f"of={card.folder}/clip{clip}", "bs=1M", "count=5", *way.split())
+    assert measure() - before > 20 * MB
+
+
 def test_three_apps_fill_the_card_at_once(tmp_path, last):
     card = Card(tmp_path, last, "3G").open(1)
     folders = [card.folder, card.add_volume("films"), card.add_volume("clips")]
