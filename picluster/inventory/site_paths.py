@@ -6,10 +6,13 @@ A path stands for all that begin with it, and with `$` at its end only for itsel
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 EXACT = "$"
 EVERYONE = "everyone"
 """With this value of `users` or `allow`, a path does without the guard of the site around it."""
+RESERVED = "reserved"
+"""With this value of `allow`, a path is closed until `picluster services add` brings the program for it."""
 PATH = re.compile(r"(?:/(?!\.\.?(?:[/$]|$))[A-Za-z0-9._~@+-]+)+/?\$?|/\$|")
 
 
@@ -26,3 +29,10 @@ def split_site_key(key: str) -> tuple[str, str]:
 def covers_path(outer: str, inner: str) -> bool:
     """Tell whether every request for the inner path is one for the outer path too."""
     return inner.startswith(outer)
+
+
+def find_outer_key(key: str, keys: Iterable[str]) -> str:
+    """Return which of the keys would get the requests for this key without it, or nothing."""
+    name = split_site_key(key)[0]
+    outer_keys = (other for other in keys if other != key and split_site_key(other)[0] == name and key.startswith(other))
+    return max(outer_keys, key=len, default="")

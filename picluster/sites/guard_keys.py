@@ -8,10 +8,12 @@ from dataclasses import replace
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
-from picluster.inventory.site_paths import EVERYONE, covers_path, is_site_path, split_site_key
+from picluster.inventory.site_paths import EVERYONE, RESERVED, covers_path, find_outer_key, is_site_path, split_site_key
 from picluster.inventory.site_users import LIST_NAME
 from picluster.inventory.value_reader import Table, quoted
 from picluster.sites.settings import Site
+
+ALLOW_EXAMPLE = '["192.168.1.0/24"]'
 
 
 def read_path_and_guards(site: Site, section: Table) -> Site:
@@ -29,9 +31,11 @@ def read_path_and_guards(site: Site, section: Table) -> Site:
 
 
 def _read_allow(section: Table) -> tuple[str, ...] | None:
-    entries = section.names("allow", '["192.168.1.0/24"]')
+    entries = section.names("allow", ALLOW_EXAMPLE)
     if entries is None or entries == (EVERYONE,):
         return None
+    if entries == (RESERVED,):
+        return ()
     networks = []
     for entry in entries:
         try:
@@ -44,11 +48,10 @@ def _read_allow(section: Table) -> tuple[str, ...] | None:
 
 def check_guards(sites: Mapping[str, Site], sections: Mapping[str, Table], inventory: Inventory) -> None:
     """Note each path that would drop a guard without saying so, and warn of other ways to what a guard protects."""
+    keys_in_use = [key for key in sites if sections[key].names("allow", ALLOW_EXAMPLE) != (RESERVED,)]
     for site in sites.values():
         section = sections[site.key]
-        same_name = (other for other in sites.values() if other.name == site.name and other is not site)
-        outer_sites = (other for other in same_name if covers_path(other.path, site.path))
-        if outer := max(outer_sites, key=lambda other: len(other.path), default=None):
+        if outer := sites.get(find_outer_key(site.key, keys_in_use)):
             if outer.users and "users" not in section and site.allow != ():
                 fix = f'Write users = "{outer.users}", or users = "{EVERYONE}"'
                 section.add("users", f"missing, and {outer.key} has a login", fix)

@@ -50,6 +50,16 @@ class AppSites:
             else:
                 wanted.append((route, {"service": f"{self.app}/{part}", "port": port}))
         self.plan.add_sites(wanted)
+        self._note_stranded_sites()
+
+    def _note_stranded_sites(self) -> None:
+        """A site of the owner that leads to a port of the app under Docker stops answering with the move."""
+        for part, service in zip(self.imported.names, self.imported.services, strict=True):
+            for (inside, protocol), number in service.published.items():
+                for key in self.plan.find_sites_to(number) if protocol == "tcp" else ():
+                    advice = f'Replace its key to by service = "{self.app}/{part}" and port = {inside}'
+                    self.plan.fates = [fate for fate in self.plan.fates if fate.route.key != key]
+                    self.plan.fates.append(Fate(Route(*split_site_key(key)), Outcome.STRANDED, advice=advice))
 
     def list_warnings(self, *, is_proxy_known: bool) -> Iterator[str]:
         images = dict(zip(self.imported.names, (service.image for service in self.imported.services), strict=True))

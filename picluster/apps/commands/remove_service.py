@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -20,8 +20,8 @@ from picluster.inventory import load
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_document
-from picluster.inventory.site_paths import split_site_key
-from picluster.inventory.site_users import LIST_NAME, name_password_file, name_userlist_file, name_users_file
+from picluster.inventory.site_paths import RESERVED, find_outer_key, split_site_key
+from picluster.inventory.site_users import name_users_file
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.toml.syntax import parse, plain
@@ -66,11 +66,13 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
         draft.remove_item(("backup", "without"), service)
     if name in _sections(content, "apps") and before and (address := _shared_address(before, name, content["apps"][name])):
         draft.text += f"\n{address}"
+    closed_paths = _close_left_paths(_sections(content, "sites"), paths)
+    draft.text += "".join(f"\n{write_section(('sites', key), keys)}" for key, keys in closed_paths.items())
     after = _checked(draft.text, str(path), name)
     kept = {volume.name for service in after.services for volume in service.volumes}
     volumes = (volume for service in (before.services if before else ()) for volume in service.volumes)
     left = [volume for volume in dict.fromkeys(volumes) if volume.name not in kept]
-    secrets = _find_unused_users(path, content, parse(plain(draft.text), str(path)))
+    secrets = _find_unused_users(path, _sections(content, "sites"), paths)
     backups = ", and their backups end" if after.backup and left else ""
     if not as_json:
         show_lines(
@@ -78,11 +80,8 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
             f"The next picluster up stops {', '.join(stopping)}{backups}."
             if stopping
             else f"The next picluster up closes {name}.",
-            *(
-                f"{file} is deleted, since no other site has these users."
-                for file in secrets
-                if file.parent == place_of(path)
-            ),
+            *(f"{key} stays closed, so that the site around it does not get its requests." for key in closed_paths),
+            *(f"No site needs {file} any more. You can delete it after picluster up." for file in secrets),
             *(map(_describe_data, left) if before else [f"Its data stays on its nodes, in {COPIES}."]),
         )
     if not dry_run:
@@ -90,8 +89,6 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
             show_message("nothing was done")
             return 0
         old = replace_file(path, document.encode(draft.text))
-        for file in secrets:
-            file.unlink()
         if not as_json:
             show_lines(f"✓ {name} is out of the inventory (as it was before: {old.name})", "Next:", "  picluster up")
             for volume in left:
@@ -104,15 +101,23 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
     return 0
 
 
-def _find_unused_users(path: Path, before: Mapping[str, Any], after: Mapping[str, Any]) -> list[Path]:
-    """Return the secrets with the users and passwords that only the removed sites have."""
-    names = {str(site["users"]) for site in _sections(before, "sites").values() if "users" in site}
-    names -= {site.get("users") for site in _sections(after, "sites").values()}
-    files: list[Path] = []
-    for name in sorted(filter(LIST_NAME.fullmatch, names)):
-        for pattern in (name_users_file(name), name_userlist_file(name), name_password_file("*", name)):
-            files += place_of(path).glob(pattern)
-    return files
+def _close_left_paths(sites: Mapping[str, Any], removed: Collection[KeyPath]) -> dict[str, dict[str, Any]]:
+    """Return a closed site for each removed path whose requests would otherwise go to a site that stays."""
+    staying = [key for key in sites if ("sites", key) not in removed]
+    closed = {}
+    for key, site in sites.items():
+        if key not in staying and (outer_key := find_outer_key(key, staying)):
+            target = {name: value for name, value in sites[outer_key].items() if name in ("service", "port", "to")}
+            closed[key] = {**target, "allow": [] if site.get("allow") == [] else [RESERVED]}
+    return closed
+
+
+def _find_unused_users(path: Path, sites: Mapping[str, Any], removed: Collection[KeyPath]) -> list[Path]:
+    """Return the files of users that only the removed sites have. The Pis need them until the next `up`."""
+    names = {str(site["users"]) for site in sites.values() if "users" in site}
+    if ("sites",) not in removed:
+        names -= {str(site.get("users")) for key, site in sites.items() if ("sites", key) not in removed}
+    return [file for name in sorted(names) if (file := place_of(path) / name_users_file(name)).exists()]
 
 
 def _readable(text: str, source: str, *, is_app: bool) -> Inventory | None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
 
@@ -13,10 +14,10 @@ from picluster.apps.commands.import_services import with_imported
 from picluster.apps.recipes.commands.answers import free_address
 from picluster.apps.recipes.commands.files import write
 from picluster.apps.routes.fates import Fate, Outcome, close_route
-from picluster.apps.routes.route import AddressTarget, ContainerTarget, Login, Route
+from picluster.apps.routes.route import Access, AddressTarget, ContainerTarget, Login, Route
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
-from picluster.inventory.site_paths import EVERYONE, covers_path, split_site_key
+from picluster.inventory.site_paths import EVERYONE, RESERVED, find_outer_key
 from picluster.inventory.site_users import format_users, name_users_file
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse, plain
@@ -25,6 +26,7 @@ from picluster.provision.secrets import place_of
 
 DOOR = "web"
 HOME_ASSISTANT_ADVICE = "Home Assistant answers 400 until its trusted_proxies has the Pis. See picluster docs sites"
+UNGUARDED = (("users", EVERYONE), ("allow", [EVERYONE]))
 Keys = dict[str, Any]
 
 
@@ -47,7 +49,11 @@ class SitePlan:
         by_name: dict[str, list[tuple[Route, Keys]]] = {}
         for route, keys in wanted:
             if route.key not in existing or self._is_stand_in(existing[route.key], route, keys):
-                by_name.setdefault(route.name, []).append((route, keys))
+                guarded = self._add_owners_guards(route, existing)
+                if guarded.access.objection:
+                    self.fates.append(close_route(guarded))
+                else:
+                    by_name.setdefault(route.name, []).append((guarded, keys))
             elif "to" in keys:
                 self.fates.append(Fate(route, Outcome.EXISTS))
             else:
@@ -61,13 +67,17 @@ class SitePlan:
         wanted: list[tuple[Route, Keys]] = []
         for route in routes:
             to, objection = self._find_address(route)
-            if route.key in existing and existing[route.key].get("allow") != []:
+            if route.key in existing and not _is_reserved(existing[route.key]):
                 self.fates.append(Fate(route, Outcome.EXISTS))
             elif route.access.objection or not to:
                 self.fates.append(close_route(route, objection))
             else:
                 wanted.append((route, {"to": to}))
         self.add_sites(wanted)
+
+    def find_sites_to(self, port: int) -> list[str]:
+        """Return the sites that lead to this port of the old machine."""
+        return [key for key, site in self._read_sites().items() if site.get("to") == f"{self.machine_address}:{port}"]
 
     def write_secrets(self) -> None:
         """Raises PiclusterError."""
@@ -95,8 +105,8 @@ class SitePlan:
 
     def _is_stand_in(self, site: Keys, route: Route, keys: Keys) -> bool:
         """Tell whether the site only keeps the route's path from another program, or leads to its container under Docker."""
-        if route.path and site.get("allow") == []:
-            return any(site.get(key) != value for key, value in keys.items())
+        if _is_reserved(site):
+            return True
         is_moving = "service" in keys and "listen" not in site
         return (
             is_moving
@@ -110,11 +120,11 @@ class SitePlan:
         sites: dict[str, Keys] = {}
         for route, keys in paths:
             https = {"https": True} if route.target and route.target.https else {}
-            sites[route.key] = {**keys, "visitor_address": True, **https, **self._choose_guards(route, existing)}
+            sites[route.key] = {**keys, "visitor_address": True, **https, **self._format_guards(route, existing)}
         for other in self.routes:
-            outer_keys = [keys for route, keys in paths if _encloses(route.key, other.key)]
+            outer_keys = [keys for route, keys in paths if find_outer_key(other.key, [route.key])]
             if outer_keys and other.key not in {*sites, *existing}:
-                sites[other.key] = {**outer_keys[0], "allow": []}
+                sites[other.key] = {**outer_keys[0], "allow": [RESERVED]}
         if problem := self._write_sites(sites):
             self.secrets = earlier_secrets
             self.fates += [close_route(route, problem) for route, _ in paths]
@@ -126,25 +136,32 @@ class SitePlan:
             else:
                 self.fates.append(Fate(route, Outcome.MOVES, keys["service"]))
 
-    def _choose_guards(self, route: Route, existing: Mapping[str, Keys]) -> Keys:
-        """A guard that the inventory has, and the old proxy did not, is the owner's, and stays."""
-        guards: Keys = {}
-        by_key = {other.key: other for other in self.routes}
-        for outer_key in sorted((key for key in {*existing, *by_key} if _encloses(key, route.key)), key=len):
-            outer = by_key.get(outer_key)
-            guards |= _select_guards(outer_key, existing)
-            if outer and outer.access.login:
-                guards["users"] = EVERYONE
-            if outer and outer.access.allow is not None:
-                guards["allow"] = [EVERYONE]
-            elif split_site_key(outer_key)[1]:  # that path may be closed
-                guards.setdefault("allow", [EVERYONE])
-        earlier_guards = _select_guards(route.key, existing)
-        if route.access.login and "users" not in earlier_guards:
-            guards["users"] = self._keep_users(route.access.login, existing)
+    def _add_owners_guards(self, route: Route, existing: Mapping[str, Keys]) -> Route:
+        """Add the guards of the site that the route replaces, or else those that the owner gave the site around it."""
+        sites = {key: site for key, site in existing.items() if not _is_reserved(site)}
+        if route.key in sites:
+            owners = _read_access(sites[route.key])
+            access = replace(route.access, login=owners.login or route.access.login)
+            return replace(route, access=access.combine(owners))
+        outer_key = find_outer_key(route.key, sites)
+        written = _read_access(sites.get(outer_key, {}))
+        former = next((other.access for other in self.routes if other.key == outer_key), Access())
+        owners = Access(None if former.login else written.login, None if written.allow == former.allow else written.allow)
+        return replace(route, access=route.access.combine(owners))
+
+    def _format_guards(self, route: Route, existing: Mapping[str, Keys]) -> Keys:
+        """A path has to say so if it does without a guard of a route around it."""
+        outer = [other.access for other in self.routes if find_outer_key(route.key, [other.key])]
+        guards: Keys = {key: value for key, value in existing.get(route.key, {}).items() if (key, value) in UNGUARDED}
+        if login := route.access.login:
+            guards["users"] = self._keep_users(login, existing) if login.hashes else login.name
+        elif any(access.login for access in outer):
+            guards["users"] = EVERYONE
         if route.access.allow is not None:
-            guards["allow"] = list(map(str, route.access.allow))
-        return guards | earlier_guards
+            guards["allow"] = route.access.format_allow()
+        elif any(access.allow is not None for access in outer):
+            guards["allow"] = [EVERYONE]
+        return guards
 
     def _keep_users(self, login: Login, existing: Mapping[str, Keys]) -> str:
         """Return the name of a list with exactly these users. No other list is changed."""
@@ -187,15 +204,14 @@ class SitePlan:
             yield write_section(("addresses", name), {"address": address}) + write_section(("sites",), {"address": name})
 
 
-def _encloses(outer_key: str, inner_key: str) -> bool:
-    outer_name, outer_path = split_site_key(outer_key)
-    inner_name, inner_path = split_site_key(inner_key)
-    return outer_name == inner_name and outer_path != inner_path and covers_path(outer_path, inner_path)
+def _is_reserved(site: Keys) -> bool:
+    return site.get("allow") == [RESERVED]
 
 
-def _select_guards(key: str, sites: Mapping[str, Keys]) -> Keys:
-    """Return the guards of a site of the inventory. A closed path has none to pass on."""
-    site = sites.get(key, {})
-    if "/" in key and site.get("allow") == []:
-        return {}
-    return {name: site[name] for name in ("users", "allow") if site.get(name) not in (None, EVERYONE, [EVERYONE])}
+def _read_access(site: Keys) -> Access:
+    """Return the guards of a site of the inventory. Its login has only the name of its list."""
+    users = site.get("users", EVERYONE)
+    allow = site.get("allow", [EVERYONE])
+    return Access(
+        None if users == EVERYONE else Login(users, {}), None if allow == [EVERYONE] else tuple(map(ip_network, allow))
+    )

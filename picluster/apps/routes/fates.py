@@ -17,6 +17,8 @@ class Outcome(enum.Enum):
     """It becomes a site with `to`, for something that stays where it is."""
     EXISTS = "exists"
     """It leads to nothing that moves now, and the inventory has a site for it already."""
+    STRANDED = "stranded"
+    """The owner's site leads to a port of the old machine, which its app leaves."""
     CLOSED = "closed"
 
 
@@ -46,15 +48,17 @@ class Fate:
         access = self.route.access
         if self.outcome is Outcome.CLOSED:
             return f"{self.route.key} becomes no site, since {access.objection}"
+        if self.outcome is Outcome.STRANDED:
+            return f"{self.route.key} leads to the old machine, and stops answering with the move"
         if self.outcome is Outcome.EXISTS:
             return f"{self.route.key} is a site already, and stays as it is"
         sentence = f"{self.route.key} becomes a site for {self.destination}"
         if self.outcome is Outcome.STAYS:
             sentence += ", which stays where it is"
         if access.login:
-            sentence += ", with its login"
+            sentence += ", with its login" if access.login.hashes else f", with your list of users {access.login.name}"
         if access.allow is not None:
-            sentence += f", only from {' and '.join(map(str, access.allow)) or 'no address'}"
+            sentence += f", only from {' and '.join(access.format_allow()) or 'no address'}"
         if self.outcome is Outcome.STAYS and (access.login or access.allow is not None):
             sentence += ". That address itself has no guard"
         if access.lost_effects:
@@ -73,7 +77,7 @@ def describe_fates(fates: Sequence[Fate]) -> Iterator[str]:
     if fates:
         yield "Routes:"
     for fate in sorted(fates, key=lambda fate: fate.route.key):
-        yield f"{'!' if fate.outcome is Outcome.CLOSED else ' '} {fate.describe()}"
+        yield f"{'!' if fate.outcome in (Outcome.CLOSED, Outcome.STRANDED) else ' '} {fate.describe()}"
         for user in fate.locked_users:
             command = format_password_command(user, fate.route.key)
             yield f"!   HAProxy cannot use the hash of {user}, who is locked out. After picluster up, run: {command}"
@@ -82,5 +86,6 @@ def describe_fates(fates: Sequence[Fate]) -> Iterator[str]:
 def qualify_verdict(verdict: str, fates: Sequence[Fate]) -> str:
     """Add to the last line about an app those of its routes that will not answer as before."""
     doubts = [f"{fate.route.key} stays closed" for fate in fates if fate.outcome is Outcome.CLOSED]
+    doubts += [f"{fate.route.key} leads to the old machine" for fate in fates if fate.outcome is Outcome.STRANDED]
     doubts += [f"{fate.route.key} needs a new password" for fate in fates if fate.locked_users]
     return f"{verdict.removesuffix('.')}, but {' and '.join(doubts)}." if doubts else verdict

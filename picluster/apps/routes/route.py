@@ -59,6 +59,7 @@ class AddressTarget:
 class Login:
     name: str = field(compare=False)
     hashes: Mapping[str, str] = field(repr=False)
+    """By user. There are none if the name is that of a list in the cluster's secrets."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +73,9 @@ class Access:
     lost_effects: tuple[str, ...] = ()
     """What a site will not do, although it keeps no visitor out."""
     redirects_to_https: bool = False
+
+    def format_allow(self) -> list[str]:
+        return [str(network.network_address if network.num_addresses == 1 else network) for network in self.allow or ()]
 
     def combine(self, other: Access) -> Access:
         """Return the access that lets in only those whom both let in."""

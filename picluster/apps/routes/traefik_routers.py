@@ -30,7 +30,6 @@ from picluster.errors import PiclusterError
 ROUTER_OPTIONS = ("rule", "rulesyntax", "priority", "entrypoints", "middlewares", "service", "tls", "observability")
 KNOWN_LABEL = re.compile(r"enable|docker\.\w+|tls\..+|(?:http|tcp|udp)\.(?:routers|services|middlewares)\..+", re.IGNORECASE)
 DEFAULT_RULE = "Host(`{{ normalize .Name }}`)"
-OWN_PAGE = "it is a page of Traefik itself"
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +41,8 @@ class Router:
     priority: int = 0
     entry_points: tuple[str, ...] = ()
     has_tls: bool = False
+    is_internal: bool = False
+    """Whether Traefik answers itself, as for its dashboard."""
     is_active: bool = True
     """Traefik ignores the routers of a stopped container."""
 
@@ -127,6 +128,7 @@ class RouterReader:
             priority=priority,
             entry_points=tuple(split_list(options.get("entrypoints", "").lower())),
             has_tls=has_option(options, "tls"),
+            is_internal=options.get("service", "").endswith("@internal"),
             is_active=source.container is None or source.container.is_running,
         )
 
@@ -145,7 +147,7 @@ class RouterReader:
 
     def _read_service(self, name: str, source: _Source) -> Route:
         if name.endswith("@internal"):
-            return Route("").close(OWN_PAGE)
+            return Route("").close("it is a page of Traefik itself")
         if not name and source.container and len(services := source.find("services")) == 1:
             [name] = services
         routes = []

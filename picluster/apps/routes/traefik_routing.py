@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from picluster.apps.routes.route import Access, LabelledContainer, Route, merge_routes
-from picluster.apps.routes.traefik_routers import OWN_PAGE, Router, RouterReader
+from picluster.apps.routes.traefik_routers import Router, RouterReader
 from picluster.apps.routes.traefik_rules import ANY_HOST, Match
 from picluster.apps.routes.traefik_settings import EntryPoint, Traefik, find_unknown_option, has_option
 
@@ -69,8 +69,7 @@ def _build_tables(traefik: Traefik, routers: Sequence[Router], reader: RouterRea
         members = [
             replace(router, route=replace(router.route, access=access.combine(router.route.access)))
             for router in routers
-            if entry.name in (router.entry_points or defaults)
-            and (entry.is_public or router.route.access.objection != OWN_PAGE)
+            if entry.name in (router.entry_points or defaults) and (entry.is_public or not router.is_internal)
         ]
         obstacle = "" if entry.is_public else f"its entry point {entry.name} is not open to all at Traefik's usual ports"
         has_tls = has_option(entry.options, "http.tls")

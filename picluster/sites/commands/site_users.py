@@ -41,9 +41,7 @@ def prepare_userlists(path: Path, inventory: Inventory, say: Callable[[str], Non
         hashes = _read_users(file)
         if not hashes:
             command = format_password_command("USER", site_key)
-            is_removed = site_key not in _find_lists(read_inventory(path))  # an upgrade takes the sites of the Pis
-            fix = "The Pis still have that site, so first run: picluster up" if is_removed else f"Run: {command}"
-            raise PiclusterError(f"{site_key} has a login, but there is no user in {file}. {fix}")
+            raise PiclusterError(f"{site_key} has a login, but there is no user in {file}. Run: {command}")
         for user, password_hash in hashes.items():
             command = format_password_command(user, site_key)
             if password_hash == LOCKED:

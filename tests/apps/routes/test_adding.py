@@ -3,15 +3,19 @@
 import json
 import os
 import tomllib
+from ipaddress import ip_network
 
 import pytest
 
+from picluster.apps.commands.site_plan import SitePlan
+from picluster.apps.routes.route import Access, ContainerTarget, LabelledContainer, Route
 from picluster.cli.main import main
 from picluster.inventory.files import read_for_nodes
 from tests.apps.commands.test_apps import WEB
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import Desk
 from tests.apps.routes.homes import APACHE_HASH, HASH, format_labels, inspected
+from tests.sites.test_provision import CLUSTER
 
 pytestmark = pytest.mark.slow
 
@@ -78,7 +82,7 @@ def read_sites(desk):
 
 MOVED = {
     "notes.home": ("notes/web", "login", None),
-    "notes.home/admin": ("notes/web", None, []),
+    "notes.home/admin": ("notes/web", None, ["reserved"]),
     "notes.home/api": ("api/web", "everyone", None),
     "prom.home": ("prom/web", "login", None),
 }
@@ -101,10 +105,11 @@ def test_each_route_gets_one_fate_and_goes_with_its_app(desk, capsys):
     assert users == {"login": (f"anna:{HASH}\n", 0o600), "old": ("bert:!\n", 0o600)}
     assert HASH[7:] not in said + str(read_for_nodes(desk.path)[1])
     run("remove", "notes")
-    assert (secrets / "login.htpasswd").exists()
+    assert "No site needs" not in capsys.readouterr().out
     for name in ("prom", "api", *STAYING):
         run("remove", name)
-    assert (read_sites(desk), list(secrets.glob("*.htpasswd"))) == ({}, [])
+    assert read_sites(desk) == {}
+    assert capsys.readouterr().out.count("No site needs") == len(list(secrets.glob("*.htpasswd"))) == 2
 
 
 @pytest.mark.parametrize("order", ["notes api prom", "prom api notes"])
@@ -116,7 +121,7 @@ def test_apps_that_move_one_by_one_end_with_the_same_sites(desk, order):
 
 def test_a_site_that_follows_its_app_keeps_the_owners_guard(desk):
     run("add", "--from=localhost:notes")
-    assert read_sites(desk)["notes.home/api"] == ("notes/web", None, [])
+    assert read_sites(desk)["notes.home/api"] == ("notes/web", None, ["reserved"])
     desk.path.write_text(desk.path.read_text().replace(':9090"', ':9090"\nallow = ["192.168.1.5"]'))
     run("add", "--from=localhost:prom")
     assert read_sites(desk)["prom.home"] == ("prom/web", "login", ["192.168.1.5"])
@@ -131,7 +136,7 @@ def test_stacks_in_a_folder_share_a_login_and_no_other_list_is_changed(desk):
 
 def test_another_name_gets_the_same_guards(desk):
     run("add", "--from=localhost:notes", "--set=site=new.home")
-    closed = ("notes/web", None, [])
+    closed = ("notes/web", None, ["reserved"])
     assert read_sites(desk) == {"new.home": MOVED["notes.home"], "new.home/admin": closed, "new.home/api": closed}
 
 
@@ -139,4 +144,41 @@ def test_a_path_that_only_the_compose_file_has_is_closed(desk):
     labels = route("later", "Host(`prom.home`) && PathPrefix(`/later`)", service="prom")
     desk.write({"old/prom/compose.override.yml": json.dumps({"services": {"web": {"labels": labels}}})})
     run("add", "--from=localhost:prom")
-    assert read_sites(desk)["prom.home/later"] == ("prom/web", None, [])
+    assert read_sites(desk)["prom.home/later"] == ("prom/web", None, ["reserved"])
+
+
+@pytest.mark.parametrize(("owners_path", "path"), [("", ""), ("/a", "/a"), ("", "/a"), ("/a", "/a/b")])
+@pytest.mark.parametrize(
+    ("owners", "routes", "expected"),
+    [
+        ([], None, []),
+        (["10.0.0.0/24"], "10.0.0.20", ["10.0.0.20"]),
+        (["10.0.0.20"], "10.0.0.0/16", ["10.0.0.20"]),
+        (["10.0.0.20"], "10.1.0.0/16", []),
+    ],
+)
+def test_a_new_site_lets_in_only_whom_the_owner_and_the_route_do(tmp_path, owners_path, path, owners, routes, expected):
+    target = ContainerTarget(LabelledContainer("", "", "web", host_network=True), 81)
+    moving = Route("a.home", path, target, Access(allow=(ip_network(routes),) if routes else None))
+    site = f'[sites."a.home{owners_path}"]\nto = "192.168.1.9:81"\nusers = "family"\nallow = {owners}\n'
+    plan = SitePlan(tmp_path / "home.toml", CLUSTER + site, [moving], "192.168.1.9")
+    plan.add_sites([(moving, {"service": "photos", "port": 81})])
+    written = tomllib.loads(plan.text)["sites"][moving.key]
+    assert (written["service"], written["users"], written["allow"]) == ("photos", "family", expected)
+    assert plan.fates[0].describe().endswith(f"users family, only from {''.join(expected) or 'no address'}")
+
+
+def test_the_path_of_a_removed_app_is_closed_until_the_app_returns(desk):
+    run("add", "--from=localhost")
+    run("remove", "api")
+    assert read_sites(desk)["notes.home/api"] == ("notes/web", None, ["reserved"])
+    run("add", "--from=localhost:api")
+    assert read_sites(desk) == MOVED | STAYING
+
+
+def test_the_owners_site_for_a_port_that_moves_away_is_named(desk, capsys):
+    desk.write({"home.toml": f'{HOME}{WEB}[sites."prom.home/own"]\nto = "192.168.1.9:9090"\nusers = "family"\n'})
+    run("add", "--from=localhost:prom")
+    said = capsys.readouterr().out
+    assert 'service = "prom/web" and port = 80' in said
+    assert said.endswith(", but prom.home/own leads to the old machine.\n")

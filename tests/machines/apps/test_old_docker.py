@@ -119,7 +119,7 @@ def start_traefik(docker, setup):
     for number, (path, text) in enumerate(setup.files.items()):
         (docker.home / f"file-{number}").write_text(text, encoding="utf-8")
         options.append(f"--volume=/home/file-{number}:{path}")
-    run("proxy", setup.labels, "--publish=80:80", *options, "probe:1", "traefik", *setup.arguments)
+    run("proxy", setup.labels, "--publish=80:80", *options, "traefik:3", "traefik", *setup.arguments)
 
 
 def wait_for_status(docker, status, name):
@@ -135,6 +135,7 @@ def test_a_route_opens_exactly_if_traefik_asks_for_no_password():
     with old_machine() as (docker, host):
         words = ["--yes", "--quiet", f"--prefix={docker.home}/traefik", "--channel=conda-forge", "traefik>=3.7"]
         subprocess.run(["micromamba", "create", *words], check=True)
+        docker.run("docker tag probe:1 traefik:3")
         for status, setups in ((200, OPEN), (401, WITH_LOGIN)):
             for name, setup in setups.items():
                 start_traefik(docker, setup)
