@@ -151,6 +151,8 @@ class ServiceDraft:
     """Docker's names of the networks in which it knows the other containers."""
     peers: dict[str, str] = field(default_factory=dict)
     """The addresses of these containers, by host name."""
+    implied_peers: set[str] = field(default_factory=set)
+    """The names of those that become `Network.implied_hosts`."""
     after: tuple[str, ...] = ()
     check: Check | None = None
     restart: str = ""
@@ -185,13 +187,14 @@ class ServiceDraft:
 
     def build_spec(self, address: str) -> ServiceSpec:
         """`address` is the name of the floating address that the service follows."""
-        peers = (Host(*peer) for peer in self.peers.items())
-        hosts = (*self.network.hosts, *(peer for peer in peers if ":" not in peer.name))  # Podman would refuse those
+        peers = [Host(name, at) for name, at in self.peers.items() if not set(name) & set(": ")]  # no host has such a name
+        hosts = (*self.network.hosts, *(peer for peer in peers if peer.name not in self.implied_peers))
+        implied_hosts = tuple(peer for peer in peers if peer.name in self.implied_peers)
         container = replace(
             self.container,
             environment=tuple(self.environment.items()),
             shares=tuple(self.shares),
-            network=replace(self.network, hosts=hosts),
+            network=replace(self.network, hosts=hosts, implied_hosts=implied_hosts),
             spelling=replace(self.spelling, extra_hosts=len(self.network.hosts)),
         )
         return ServiceSpec(

@@ -49,7 +49,6 @@ def add_volumes_from(section: Section, draft: ServiceDraft, services: Mapping[st
         taken = {*draft.files, *draft.secrets, *(mount.target for mount in draft.mounts)}
         mounts = [mount for mount in other.mounts if mount.target not in taken]
         draft.mounts += [replace(mount, read_only=True) if how == "ro" else mount for mount in mounts]
-        draft.devices += [mount.path for mount in mounts if mount.path in other.devices]
         draft.shares += [path for path in other.shares if path not in draft.shares]
         draft.packages += [package for package in other.packages if package not in draft.packages]
         draft.files |= {path: source for path, source in other.files.items() if path not in taken}

@@ -44,11 +44,6 @@ DATA_IN_SYSTEM = re.compile(
 MAY_HAVE_DATA = re.compile(r"/(?:usr|tmp|run/media|var/(?:log|tmp))(?:/|$)")
 REMOVABLE = re.compile(r"/(?:mnt|media|nas|net|nfs|smb|run/media)(?:/|$)")
 """Where people mount shares and disks."""
-HARDWARE = re.compile(
-    r"/dev/(?:(?:tty(?:USB|ACM|AMA|S)|serial|video|hidraw|i2c-|spidev|gpiochip|apex_|lirc|sr|usb/lp|dri/\D+)[\d.]+"
-    r"|(?:serial|v4l|input)/by-[a-z]+/.+)"
-)
-"""Single devices that a node may lack. Under `volumes` they tie a service to its nodes, as under `devices`."""
 VOLUME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 MOST_VOLUMES = 200
 DOCKER = "/var/lib/docker/volumes"
@@ -238,8 +233,6 @@ def _absolute(draft: ServiceDraft, stack: Stack, path: KeyPath, words: tuple[str
     source, target, read_only, how = words
     notes = stack.notes
     node_mount = MountSpec("", source, target, read_only)
-    if HARDWARE.fullmatch(source) and is_path(source):
-        draft.devices.append(source)
     if source in SOCKETS:
         fix = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE}`'
         notes.leave(path, Difference.NO_SOCKET.what, fix)

@@ -18,7 +18,6 @@ from itertools import combinations, product
 from picluster.apps.compose.draft import ServiceDraft, Stack, project_name
 from picluster.apps.compose.section import Section
 from picluster.core.model.containers import (
-    Host,
     Network,
     NetworkMode,
 )
@@ -157,13 +156,15 @@ def add_hosts(name: str, section: Section, draft: ServiceDraft, stack: Stack) ->
     add_peers(draft, stack.target.neighbours)
     texts = " ".join((*draft.environment.values(), *draft.passwords.values(), *draft.container.command))
     add_docker_names(draft, list_docker_names(stack), texts)
+    if not stack.target.is_app:
+        draft.implied_peers.clear()  # the owner edits the sections of an import
     for link in section.texts("links"):
         other, _, alias = link.partition(":")
         if other in stack.containers:
             draft.peers[alias or other] = stack.containers[other]
     if stack.is_solitary:
-        hosts = tuple(Host(*peer) for peer in draft.peers.items())
-        draft.spelling = replace(draft.spelling, unversioned=Network(address=draft.network.address, hosts=hosts))
+        draft.implied_peers.update(draft.peers)
+        draft.network = replace(draft.network, is_address_implied=True)
 
 
 def add_peers(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str]) -> None:
@@ -175,10 +176,8 @@ def add_peers(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str]) -> 
 
 def add_docker_names(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str], texts: str = "") -> None:
     """Add hosts as `add_peers` does. Only those that occur in `texts` count for the container's version."""
-    unversioned = list(draft.spelling.unversioned.hosts)
     for (network, host), address in addresses.items():
         if network in draft.networks and host not in draft.peers:
             draft.peers[host] = address
             if host not in texts:
-                unversioned.append(Host(host, address))
-    draft.spelling = replace(draft.spelling, unversioned=Network(hosts=tuple(unversioned)))
+                draft.implied_peers.add(host)

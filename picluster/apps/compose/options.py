@@ -26,7 +26,10 @@ OTHER_CONTAINER = re.compile(r"(?:service|container):.*")
 
 
 def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
-    draft.spelling = replace(draft.spelling, tmpfs_volumes=len(draft.container.tmpfs))
+    labels = _read_pairs(section, "labels")
+    annotations = _read_pairs(section, "annotations")
+    bare_labels = tuple(name for name, value in (labels | annotations).items() if value is None)
+    draft.spelling = replace(draft.spelling, bare_labels=bare_labels, tmpfs_volumes=len(draft.container.tmpfs))
     draft.container = replace(
         draft.container,
         user=_read_text(section, "user"),
@@ -36,8 +39,8 @@ def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         has_init=section.flag("init"),
         has_terminal=section.flag("tty"),
         keeps_input_open=section.flag("stdin_open"),
-        labels=_read_pairs(section, "labels"),
-        annotations=_read_pairs(section, "annotations"),
+        labels=_fill_pairs(labels),
+        annotations=_fill_pairs(annotations),
         tmpfs=(*draft.container.tmpfs, *map(parse_tmpfs, _read_texts(section, "tmpfs"))),
         is_read_only=section.flag("read_only"),
         shared_memory_mb=_read_shared_memory(section),
@@ -45,7 +48,7 @@ def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         added_capabilities=_read_names(section, "cap_add"),
         dropped_capabilities=_read_names(section, "cap_drop"),
         security_options=tuple(_read_security(section)),
-        sysctls=_read_pairs(section, "sysctls"),
+        sysctls=_fill_pairs(_read_pairs(section, "sysctls")),
         namespaces=Namespaces(
             ipc=_read_namespace(section, "ipc"),
             uts=_read_namespace(section, "uts"),
@@ -104,9 +107,12 @@ def _read_names(section: Section, key: str) -> tuple[str, ...]:
     return tuple(name for text in _read_texts(section, key) for name in text.split(","))
 
 
-def _read_pairs(section: Section, key: str) -> tuple[tuple[str, str], ...]:
-    pairs = ((name, value or "") for name, value in section.pairs(key).items())
-    return tuple((name, value) for name, value in pairs if _check_one_line(section, key, name + value))
+def _read_pairs(section: Section, key: str) -> dict[str, str | None]:
+    return {name: value for name, value in section.pairs(key).items() if _check_one_line(section, key, name + (value or ""))}
+
+
+def _fill_pairs(pairs: dict[str, str | None]) -> tuple[tuple[str, str], ...]:
+    return tuple((name, value or "") for name, value in pairs.items())
 
 
 def _read_namespace(section: Section, key: str) -> str:

@@ -195,6 +195,10 @@ class Network:
     mac_address: str = ""
     hostname: str = ""
     hosts: tuple[Host, ...] = ()
+    implied_hosts: tuple[Host, ...] = ()
+    """More hosts, which Docker gives unasked. They do not count for a version, since picluster 0.5.0 lacked them."""
+    is_address_implied: bool = False
+    """Whether it has a fixed address only for their sake."""
     dns_servers: tuple[str, ...] = ()
     dns_search: tuple[str, ...] = ()
     dns_options: tuple[str, ...] = ()
@@ -202,6 +206,10 @@ class Network:
     """Whether the container may reach only the containers among its `hosts`."""
     unmanaged_ports: tuple[PortRange, ...] = ()
     """Ports besides those of the service, such as ports on the loopback. No check and no site uses them."""
+
+    @property
+    def all_hosts(self) -> tuple[Host, ...]:
+        return (*self.hosts, *self.implied_hosts)
 
     @property
     def is_default_bridge(self) -> bool:
@@ -274,8 +282,8 @@ class Spelling:
     """How many tmpfs come from `volumes`."""
     secret_labels: tuple[int, ...] = ()
     """The positions that the last `secret_options` had among the labels and annotations."""
-    unversioned: Network = Network()
-    """The address and hosts that picluster 0.5.0 did not give the container. They do not make it a new version."""
+    bare_labels: tuple[str, ...] = ()
+    """The labels and annotations that have no equals sign."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -314,6 +322,8 @@ class Container:
     shared_memory_mb: int | None = None
     devices: tuple[Device, ...] = ()
     """The container also gets the devices of its service, under their own names."""
+    implied_devices: tuple[str, ...] = ()
+    """Those devices of its service that only its mounts name. They do not count for a version a second time."""
 
     network: Network = Network()
     door_ports: tuple[int, ...] = ()

@@ -5,22 +5,18 @@ from __future__ import annotations
 from picluster.core.model.containers import Container
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.model.services import Service
-from picluster.services.containers.podman_command import spell_options, write_options
+from picluster.services.containers.podman_command import spell_options
 
 
 def export_container(container: Container) -> dict[str, Plain]:
-    """Return the container as `picluster inventory --export` shows it.
-
-    `options` stays what it was with 0.5.0. The words for the host names that apps have got since are in `name_options`.
-    """
-    unversioned = write_options(Container("", network=container.spelling.unversioned))
+    """Return the container as `picluster inventory --export` shows it."""
     fields = {
         "image": container.image,
         "command": container.command,
         "host_network": container.host_network,
         "environment": container.environment,
         "mounts": container.mounts,
-        "options": [word for word in spell_options(container) if word not in unversioned],
+        "options": spell_options(container),
         "ready": container.ready,
         "oneshot": container.oneshot,
         "health": container.health,
@@ -28,7 +24,7 @@ def export_container(container: Container) -> dict[str, Plain]:
         "shares": container.shares,
         "door_ports": container.door_ports,
         "door": container.door,
-        "name_options": unversioned,
+        "implied_hosts": container.network.implied_hosts,
     }
     return {name: plain(value) for name, value in fields.items()}
 
@@ -39,5 +35,6 @@ def collect_version_settings(service: Service) -> object:
     if container is None:
         return []
     fields = export_container(container)
-    settings = [(name, value) for name, value in fields.items() if value and name not in ("image", "name_options")]
-    return settings and (settings, plain(service.ports), service.devices)
+    settings = [(name, value) for name, value in fields.items() if value and name not in ("image", "implied_hosts")]
+    devices = tuple(path for path in service.devices if path not in container.implied_devices)
+    return settings and (settings, plain(service.ports), devices)

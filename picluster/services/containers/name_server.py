@@ -32,7 +32,7 @@ def has_name_server(service: Service) -> bool:
 def add_name_server(container: Container) -> Container:
     """Return the container as a client of its name server, which forwards to the servers that the container had."""
     network = container.network
-    records = (f"{host.name}:{host.address}" for host in network.hosts)
+    records = (f"{host.name}:{host.address}" for host in network.all_hosts)
     settings = {NAMES: " ".join(filter(HOST.fullmatch, records)), UPSTREAM: " ".join(network.dns_servers)}
     annotations = [(name, value) for name, value in settings.items() if value]
     return replace(

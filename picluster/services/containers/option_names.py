@@ -46,3 +46,6 @@ ALIASES = {
     "--net": "--network",
     "--dns-opt": "--dns-option",
 }
+IMPLIED_HOSTS = "--annotation=picluster.implied-hosts="
+IMPLIED_ADDRESS = "--annotation=picluster.implied-address="
+"""The inventory of a node has these two fields as annotations, since picluster 0.5.0 would refuse a new key."""

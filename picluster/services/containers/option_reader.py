@@ -20,16 +20,18 @@ from picluster.core.model.containers import (
     Container,
     Device,
     Host,
+    Network,
     NetworkMode,
     PodmanOption,
     PortRange,
+    Spelling,
     Tmpfs,
     Ulimit,
     UnmanagedMount,
 )
 from picluster.services.containers import limits
 from picluster.services.containers.name_server import INTERNAL
-from picluster.services.containers.option_names import ALIASES, KNOWN, SWITCHES
+from picluster.services.containers.option_names import ALIASES, IMPLIED_ADDRESS, IMPLIED_HOSTS, KNOWN, SWITCHES
 
 PORTS = re.compile(
     r"(?:(?:(?:\[(?P<ipv6>[0-9a-fA-F.]*:[0-9a-fA-F:.]*)\]|(?P<ipv4>[0-9.]+)):)?(?P<outer>[0-9-]*):)?"
@@ -50,6 +52,10 @@ def read_options(container: Container, words: Sequence[str]) -> Container:
         except ValueError:
             container = _extend_field(container, "unknown_options", [option])
     return container
+
+
+def read_spelling(words: Sequence[str]) -> Spelling:
+    return Spelling(tuple(word for word in words if not word.startswith((IMPLIED_HOSTS, IMPLIED_ADDRESS))))
 
 
 def _split_options(words: Sequence[str]) -> Iterator[PodmanOption]:
@@ -89,6 +95,8 @@ def _apply_option(container: Container, option: PodmanOption) -> Container:
         return _set_field(container, "network.mode", NetworkMode.NONE)
     if option.name == "--annotation" and value.partition("=")[0] == INTERNAL:
         return _set_field(container, "network.is_internal", value=True)
+    if str(option).startswith((IMPLIED_HOSTS, IMPLIED_ADDRESS)):
+        return replace(container, network=_read_implied(container.network, str(option)))
     if option.name.startswith("--health") and option.name[2:] in KNOWN:
         return _extend_field(container, "podman_health", [option])
     if option.name in SINGLE_VALUES:
@@ -99,6 +107,12 @@ def _apply_option(container: Container, option: PodmanOption) -> Container:
         items = value.split(",") if option.name in COMMA_SEPARATED else [value]
         return _extend_field(container, field, [parse(item) for item in items])
     raise ValueError("it is unknown")
+
+
+def _read_implied(network: Network, word: str) -> Network:
+    if word.startswith(IMPLIED_ADDRESS):
+        return replace(network, address=word.removeprefix(IMPLIED_ADDRESS), is_address_implied=True)
+    return replace(network, implied_hosts=tuple(map(_parse_host, word.removeprefix(IMPLIED_HOSTS).split())))
 
 
 def _set_field(container: Container, field: str, value: Any) -> Container:

@@ -24,6 +24,7 @@ from picluster.services.containers.conflicts import resolve_conflicts
 from picluster.services.containers.docker_defaults import add_docker_defaults
 from picluster.services.containers.limits import LIMIT_OPTIONS
 from picluster.services.containers.name_server import HOOKS, INTERNAL, add_name_server, has_name_server
+from picluster.services.containers.option_names import IMPLIED_ADDRESS, IMPLIED_HOSTS
 
 PODMAN = "/usr/bin/podman"
 IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
@@ -48,7 +49,7 @@ def build_podman_command(
 
 
 def write_options(container: Container) -> tuple[str, ...]:
-    """Return the words for all fields that have no key of their own in the inventory. `read_options` is the inverse.
+    """Return the words for the chosen settings that have no key in the inventory. `read_options` is the inverse.
 
     The digests of versions depend on the order and the spelling, so these must stay as they are.
     """
@@ -56,7 +57,11 @@ def write_options(container: Container) -> tuple[str, ...]:
     spelling = container.spelling
     hosts = [f"--add-host={host.name}:{host.address}" for host in network.hosts]
     tmpfs = [f"--tmpfs={_join_parts(mount.target, ','.join(mount.flags))}" for mount in container.tmpfs]
-    labels = [*_write_pairs("--label", container.labels), *_write_pairs("--annotation", container.annotations)]
+    labels = [
+        f"{option}={name}" if name in spelling.bare_labels and not value else f"{option}={name}={value}"
+        for option, pairs in (("--label", container.labels), ("--annotation", container.annotations))
+        for name, value in pairs
+    ]
     first_secret_label = len(container.secret_options) - len(spelling.secret_labels)
     for position, word in zip(spelling.secret_labels, container.secret_options[first_secret_label:], strict=True):
         labels.insert(position, word)
@@ -109,6 +114,14 @@ def spell_options(container: Container) -> tuple[str, ...]:
     return container.spelling.options or write_options(container)
 
 
+def write_implied_options(network: Network) -> Iterator[str]:
+    """Yield the words by which an inventory keeps the fields that `write_options` leaves out."""
+    if network.is_address_implied:
+        yield IMPLIED_ADDRESS + network.address
+    if network.implied_hosts:
+        yield IMPLIED_HOSTS + " ".join(f"{host.name}:{host.address}" for host in network.implied_hosts)
+
+
 def _add_defaults(service: Service, container: Container) -> Container:
     """Return the container as Podman runs it. Its limits are left out, since its unit enforces them."""
     if has_name_server(service):
@@ -120,7 +133,11 @@ def _add_defaults(service: Service, container: Container) -> Container:
         # With a new MAC address at each start, the others would use the old one until their ARP entry expires.
         octets = ":".join(f"{int(number):02x}" for number in network.address.split("."))
         network = replace(network, mac_address=f"02:70:{octets}")
-    devices = (*(Device(path, path) for path in service.devices), *container.devices)
+    devices = (
+        *(Device(path, path) for path in service.devices if path not in container.implied_devices),
+        *container.devices,
+    )
+    network = replace(network, hosts=network.all_hosts, implied_hosts=(), is_address_implied=False)
     return replace(container, network=network, devices=devices, limits=Limits(), spelling=Spelling())
 
 
@@ -185,7 +202,8 @@ def _write_network(network: Network) -> Iterator[str]:
     yield from _write_each("--network", network.podman_networks)
     if network.is_internal:
         yield f"--annotation={INTERNAL}=yes"
-    yield from _write_value("--ip", network.address)
+    if not network.is_address_implied:
+        yield from _write_value("--ip", network.address)
 
 
 def _write_ports(ports: PortRange) -> str:

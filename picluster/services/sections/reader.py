@@ -13,7 +13,7 @@ from picluster.inventory.service_spec import MountSpec, ServiceSpec
 from picluster.inventory.system import read_packages
 from picluster.inventory.value_reader import Table, quoted
 from picluster.services.containers.inventory import is_argument
-from picluster.services.containers.option_reader import read_options
+from picluster.services.containers.option_reader import read_options, read_spelling
 
 CONTAINER_KEYS = (
     "command",
@@ -134,7 +134,7 @@ def _read_container(section: Table, base: Container | None) -> Container | None:
 
 def _add_spelling(base: Container | None, options: tuple[str, ...]) -> Spelling:
     if base is None:
-        return Spelling(options)
+        return read_spelling(options)
     from picluster.services.containers.podman_command import spell_options  # noqa: PLC0415  nodes translate no apps
 
     return replace(base.spelling, options=(*spell_options(base), *options)) if options else base.spelling

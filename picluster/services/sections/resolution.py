@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -20,6 +21,11 @@ READ_HEALTH = (
 )
 """Checks run without privileges, so they cannot enter a container. Its unit `$0` does that, and notes the result in a file.
 A new check reaches a node before the unit that runs it, and stays if that update is undone. It passes meanwhile."""
+HARDWARE = re.compile(
+    r"/dev/(?:(?:tty(?:USB|ACM|AMA|S)|serial|video|hidraw|i2c-|spidev|gpiochip|apex_|lirc|sr|usb/lp|dri/\D+)[\d.]+"
+    r"|(?:serial|v4l|input)/by-[a-z]+/.+)"
+)
+"""Single devices that a node may lack. Under `volumes` they tie a service to its nodes, as under `devices`."""
 DNS_PORT = 53
 DNS_PRIORITY = 90
 
@@ -28,11 +34,13 @@ def resolve_service(spec: ServiceSpec, volumes: Mapping[str, Volume], held_addre
     """`held_address` is the IPv4 address that moves with the service, if any. Mounts of unknown volumes are left out."""
     door_ports = [Port(_choose_door_port(spec.name, inside), inside, at=held_address) for inside in spec.door_ports]
     ports = (*(replace(port, at=held_address) if spec.has_ports_at_address else port for port in spec.ports), *door_ports)
+    implied_devices = _find_mounted_devices(spec)
     container = spec.container and replace(
         spec.container,
         image=full_reference(spec.container.image),
         mounts=tuple(_resolve_mounts(spec, volumes)),
         door_ports=tuple(port.number for port in door_ports),
+        implied_devices=implied_devices,
         like_docker=bool(spec.app),
     )
     usual_priority = DNS_PRIORITY if any(port.number == DNS_PORT for port in ports) else 0
@@ -50,7 +58,7 @@ def resolve_service(spec: ServiceSpec, volumes: Mapping[str, Volume], held_addre
         after=tuple(dict.fromkeys((*spec.after, container.network_of)))
         if container and container.network_of
         else spec.after,
-        devices=spec.devices,
+        devices=(*spec.devices, *implied_devices),
         check=spec.check and _resolve_check(spec, spec.check, ports),
         memory_mb=spec.memory_mb,
         start_s=spec.start_s,
@@ -65,6 +73,11 @@ def resolve_service(spec: ServiceSpec, volumes: Mapping[str, Volume], held_addre
         is_held=spec.is_held,
         priority=usual_priority if spec.priority is None else spec.priority,
     )
+
+
+def _find_mounted_devices(spec: ServiceSpec) -> tuple[str, ...]:
+    paths = dict.fromkeys(mount.path for mount in spec.mounts if spec.container and not mount.volume)
+    return tuple(path for path in paths if HARDWARE.fullmatch(path) and path not in spec.devices)
 
 
 def _choose_door_port(service: str, inside: int) -> int:

@@ -6,7 +6,7 @@ from picluster.core.model.containers import Container, NetworkMode, Port
 from picluster.core.model.services import Check, CheckKind
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.toml.writer import write_section
-from picluster.services.containers.podman_command import spell_options
+from picluster.services.containers.podman_command import spell_options, write_implied_options
 
 
 def write_spec(spec: ServiceSpec) -> str:
@@ -44,7 +44,7 @@ def _collect_keys(spec: ServiceSpec) -> dict[str, object]:
         "start_s": spec.start_s,
         "watch_s": spec.watch_s,
         "ports_at": "address" if spec.has_ports_at_address else "node",
-        "options": spell_options(container),
+        "options": (*write_implied_options(container.network), *spell_options(container)),
         "environment": dict(container.environment),
         "app": spec.app,
         "seeds": {f"{seed.volume}/{seed.path}": seed.source + (":ro" if seed.read_only else "") for seed in spec.seeds},

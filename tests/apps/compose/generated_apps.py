@@ -35,6 +35,7 @@ VALUES = {
         {"URL": "db://me:sesame@news-db-1"},
     ),
     "volumes": (
+        ["/dev/ttyUSB0:/dev/ttyUSB0"],
         ["./data:/data", "./data/icons:/icons:ro", "/cache", "/etc/localtime:/etc/localtime:ro"],
         [
             "/mnt:/host:ro,rslave",
@@ -62,7 +63,7 @@ VALUES = {
     "group_add": (["video", 44],),
     "tmpfs": ("/run", ["/a:size=1m,uid=5", "/b:exec"]),
     "sysctls": ({"net.ipv4.ip_forward": 1}, ["net.ipv4.ping_group_range=0 5"]),
-    "labels": ({"a": "b=c"}, {"first": "", "widget.key": "sesame", "last": "x y"}),
+    "labels": (["a=b=c", "bare"], {"first": "", "widget.key": "sesame", "last": "x y"}),
     "annotations": ({"note": "a", "token": "sesame"},),
     **dict.fromkeys(("privileged", "init", "read_only", "tty", "stdin_open"), (True,)),
     "extra_hosts": (["nas:192.0.2.9", "six:[fd00::1]"], ["host.docker.internal:host-gateway"]),

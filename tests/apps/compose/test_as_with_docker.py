@@ -88,7 +88,7 @@ def test_a_container_has_the_names_of_those_in_its_networks(tmp_path):
     lines = "".join(f"  {name}: {{image: a, networks: {some}}}\n" for name, some in networks.items())
     desk = Desk(tmp_path).write({"news/compose.yml": f"services:\n{lines}networks: {{front: , back: {{internal: true}}}}"})
     networks = {name: service.container.network for name, service in desk.services().items()}
-    names = {name: sorted(host.name for host in network.hosts) for name, network in networks.items()}
+    names = {name: sorted(host.name for host in network.all_hosts) for name, network in networks.items()}
     peers = {"news-web": ["db", "proxy", "web"], "news-db": ["db", "web"], "news-proxy": ["proxy", "web"]}
     assert names == {name: sorted([*parts, *(f"news-{part}-1" for part in parts)]) for name, parts in peers.items()}
     assert [name for name, network in networks.items() if network.is_internal] == ["news-db"]
@@ -153,8 +153,10 @@ def test_the_name_of_an_app_works_in_every_key_that_names_services(tmp_path):
 
 
 def test_the_only_container_of_an_app_knows_its_own_names(tmp_path):
-    network = desk_with(tmp_path, "restart: always").services()["news-web"].container.network
-    assert {host.name: host.address for host in network.hosts} == dict.fromkeys(("web", "news-web-1"), network.address)
+    service = desk_with(tmp_path, "restart: always").services()["news-web"]
+    network = service.container.network
+    assert {host.name: host.address for host in network.all_hosts} == dict.fromkeys(("web", "news-web-1"), network.address)
+    assert f" --ip={network.address} --add-host=web:{network.address} " in unit_text(service, service.container, "id")
 
 
 @pytest.mark.parametrize("address", ["news", "192.168.1.61"])
@@ -162,7 +164,7 @@ def test_another_app_in_the_network_knows_the_name_that_compose_gives(tmp_path, 
     text = "services: {%s: {image: a, ports: [%s]}}\nnetworks: {default: {name: common}}"
     desk = Desk(tmp_path).write({"news/compose.yml": text % ("web", 81), "proxy/compose.yml": text % ("caddy", 80)})
     desk.keys(f'[apps.proxy]\ncompose = "proxy"\naddress = "{address}"\n')
-    hosts = {host.name: host.address for host in desk.services()["proxy-caddy"].container.network.hosts}
+    hosts = {host.name: host.address for host in desk.services()["proxy-caddy"].container.network.all_hosts}
     assert hosts["news-web-1"] == hosts["web"]
 
 
@@ -211,4 +213,4 @@ def test_the_export_has_the_added_names_apart_from_the_options(tmp_path):
     container = desk_with(tmp_path, "mem_limit: 1g").services()["news-web"].container
     exported = export_container(container)
     assert exported["options"] == ["--memory=1g"]
-    assert f"--add-host=news-web-1:{container.network.address}" in exported["name_options"]
+    assert {"name": "news-web-1", "address": container.network.address} in exported["implied_hosts"]

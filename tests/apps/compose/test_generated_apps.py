@@ -30,6 +30,7 @@ def test_only_words_of_the_owner_have_no_field(services):
     assert {str(option) for service in services["node"] for option in service.container.unknown_options} == {"--env=A=b"}
 
 
-def test_an_unchanged_file_is_the_version_that_it_was_with_0_5(services):
-    settings = (repr(collect_version_settings(service)).encode() for service in services["controller"])
+@pytest.mark.parametrize("side", ["controller", "node"])
+def test_an_unchanged_file_is_the_version_that_it_was_with_0_5(services, side):
+    settings = (repr(collect_version_settings(service)).encode() for service in services[side])
     assert [hashlib.sha256(text).hexdigest()[:16] for text in settings] == json.loads(DIGESTS.read_text())

@@ -50,8 +50,8 @@ CHOICES = {
         **same_choices("address mac_address hostname", TEXTS),
         "mode": tuple(NetworkMode),
         "owner": ("vpn",),
-        "hosts": [Host("db", "10.88.144.1"), Host("six", "fd00::1")],
-        "is_internal": (True,),
+        **same_choices("hosts implied_hosts", [Host("db", "10.88.144.1"), Host("six", "fd00::1")]),
+        **same_choices("is_internal is_address_implied", (True,)),
         "unmanaged_ports": [PortRange(0, 80), PortRange(0, 80, 2, at="127.0.0.1"), PortRange(60, 70, 9, "udp", "::1")],
     },
     Container: {
@@ -106,7 +106,7 @@ CHOICES = {
     },
 }
 """A field gets one item of a tuple, some items of a list, or a variation of any other value."""
-DERIVED = {Container: {"mounts", "door_ports", "door", "like_docker", "spelling"}}
+DERIVED = {Container: {"mounts", "door_ports", "door", "like_docker", "implied_devices", "spelling"}}
 
 
 def vary(value, random):
