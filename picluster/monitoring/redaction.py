@@ -63,7 +63,7 @@ def _in_inventory(inventory: Inventory) -> Iterator[str]:
     """Passwords that the owner wrote into a container's environment or command."""
     for container in (service.container for service in inventory.services if service.container):
         options = (*container.podman_health, *container.unknown_options)
-        words = (*(container.entrypoint or ()), *container.command, *map(str, options))
+        words = (*(container.entrypoint or ()), *container.command, *map(str, options), *container.spelling.options)
         pairs = (
             *container.environment,
             *container.labels,

@@ -8,6 +8,7 @@ import pytest
 from picluster.core.model.containers import Container, Limits, Network, PodmanOption, PortRange, UnmanagedMount
 from picluster.inventory import load
 from picluster.inventory.export import exported
+from picluster.monitoring.redaction import HIDDEN, redacted
 from picluster.services.containers.option_reader import read_options
 from picluster.services.containers.podman_command import write_options
 from tests.apps.compose.folder import HOME
@@ -45,3 +46,11 @@ def test_the_export_has_the_options_as_they_were_written():
     [service] = json.loads(exported(load(text, "home.toml")))["services"]
     given = {name: value for name, value in service["container"].items() if value}
     assert given == {"image": "docker.io/library/app", "host_network": True, "options": ["-m", "1g"]}
+
+
+@pytest.mark.parametrize(
+    "option", ["--mount=dst=/a,volume-opt=o=password=", "--label=token=", "--sysctl=key=", "-ePASSWORD="]
+)
+def test_a_password_in_any_option_stays_out_of_bug_reports(option):
+    inventory = load(f'{HOME}[services.app]\nimage = "app"\nrun = "everywhere"\noptions = ["{option}sesame"]\n', "home.toml")
+    assert redacted("it refuses sesame", inventory, ()) == HIDDEN
