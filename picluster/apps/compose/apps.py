@@ -15,7 +15,7 @@ from typing import Any
 from picluster.apps.compose.draft import ServiceDraft, Target, Volume
 from picluster.apps.compose.file_servers import find_clashes
 from picluster.apps.compose.network import add_docker_names, add_peers
-from picluster.apps.compose.project import ComposeProject, images_beside, project_beside
+from picluster.apps.compose.project import ComposeProject, ProjectFileError, images_beside, project_beside
 from picluster.apps.compose.site_ports import door_ports
 from picluster.apps.compose.stack import Imported
 from picluster.core.model.containers import (
@@ -23,7 +23,7 @@ from picluster.core.model.containers import (
     Seed,
     is_within,
 )
-from picluster.errors import InventoryError, PiclusterError
+from picluster.errors import InventoryError
 from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight
 from picluster.inventory.section import Expansion
 from picluster.inventory.service_spec import ServiceSpec
@@ -145,9 +145,8 @@ def _read_app(
         imported = project.converted(target, table.findings.source)
     except InventoryError as error:
         table.findings.include(error.mistakes)
-    except PiclusterError as error:
-        wrong, _, fix = str(error).rpartition(". ")
-        table.add("compose", wrong, f"{fix}. To take the app out, run picluster services remove {name}")
+    except ProjectFileError as error:
+        table.add("compose", error.problem, f"{error.fix}. To take the app out, run picluster services remove {name}")
     else:
         if target.main and target.main not in imported.names:
             wrong = f"the Compose file has no service {quoted(target.main)}"

@@ -31,6 +31,15 @@ OUTSIDE = ".outside"
 """In a folder that came from another machine: what its Compose file names elsewhere on that."""
 
 
+class ProjectFileError(PiclusterError):
+    """A file of a Compose project is missing, or cannot be read."""
+
+    def __init__(self, problem: str, fix: str) -> None:
+        super().__init__(f"{problem}. {fix}")
+        self.problem = problem
+        self.fix = fix
+
+
 class Folder:
     """The files beside a compose file."""
 
@@ -106,9 +115,8 @@ class ComposeProject:
             with file.open("rb") as stream:
                 data = stream.read(4 * LARGEST)
         except (OSError, ValueError) as error:
-            raise PiclusterError(
-                f"{file} cannot be read: {getattr(error, 'strerror', error)}. Name a compose file, at its present path"
-            ) from error
+            problem = f"{file} cannot be read: {getattr(error, 'strerror', error)}"
+            raise ProjectFileError(problem, "Name a compose file, at its present path") from error
         self.files.note(file)
         return parse_document(decode(data, str(file)).text, str(file), is_part=not is_first)
 
@@ -119,11 +127,11 @@ class ComposeProject:
             place, missing = self.files.place(path), list[str]()
             text = self.files.text(path) if required or self.files.is_file(path) or place.is_symlink() else ""
             if text is None:
-                raise PiclusterError(f"{place} cannot be read. {READABLE}")
+                raise ProjectFileError(f"{place} cannot be read", READABLE)
             try:
                 found |= parse_environment_file(text, {}, {**HOME_FOLDERS, **found}, missing)
             except ValueError as error:
-                raise PiclusterError(f"{place}, {error}. Correct that line") from None
+                raise ProjectFileError(f"{place}, {error}", "Correct that line") from None
             if missing:
                 self._unset.append(Mistake(str(place), None, "", f"it {UNSET}", LITERAL))
         return {name: value for name, value in found.items() if value is not None}
@@ -189,5 +197,5 @@ def compose_file(path: Path) -> Path:
         (path / name for name in (*named, *NAMES) if (path / name).is_file() and (path / name).parent == path), None
     )
     if found is None:
-        raise PiclusterError(f"there is no compose file in {path.resolve()}. Name the file instead of its folder")
+        raise ProjectFileError(f"there is no compose file in {path.resolve()}", "Name the file instead of its folder")
     return found
