@@ -32,11 +32,9 @@ def look(evidence: Evidence) -> Iterator[Finding]:
         return
     known = {patient.node: _records(patient)[0] for patient in evidence.patients}
     places = [item for patient in evidence.patients for item in _records(patient)[1].items()]
-    for damage in {
-        place: noted.damage for place, noted in places if noted.damage and place in inventory.backup.places
-    }.values():
-        wrong, _, fix = damage.rpartition(". ")
-        yield warning(wrong, fix)
+    damages = {place: noted.damage for place, noted in places if noted.damage and place in inventory.backup.places}
+    for place, damage in damages.items():
+        yield warning(f"the backups at {place} failed their check", damage)
     if inventory.backup.node and not inventory.backup.also:
         fix = 'A surge, fire or theft would take all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
         yield hint("every copy of the data and every backup is in these Pis", fix)

@@ -66,7 +66,7 @@ def test_damage_and_marks_are_told():
     facts = replace(BOOKWORM, clock_s=NOW_S, files={RECORDS: a_file(json.dumps(noted))})
     found = look(Evidence([ExaminedNode("pi1", facts)], load(f'{INVENTORY}{DATA}[backup]\nto = "pi2"\n', "home.toml")))
     warnings = [finding.seen for finding in found if finding.verdict is Verdict.WARNING]
-    assert warnings == ["pi2 is damaged", "the last backup of home is marked: incomplete"]
+    assert warnings == ["the backups at pi2 failed their check", "the last backup of home is marked: incomplete"]
 
 
 def test_it_says_when_every_copy_is_in_the_same_pis():
