@@ -54,6 +54,7 @@ class MoveIn:
     there: Session
     install: Callable[[], bool]
     """Brings the inventory to the Pis, and waits until their services answer or fail. Returns whether all have got it."""
+    has_moved: bool = False
     _stopped_s: float | None = None
     _is_over: bool = False
     _stopping: threading.Lock = field(default_factory=threading.Lock)
@@ -139,6 +140,7 @@ class MoveIn:
         if all(view.runs_on or view.is_side_part for view in views):
             self.host.output(FORGET, self.project_name)
             ran_s = min((one.for_s for view in views for one in view.nodes if one.node in view.runs_on), default=0.0)
+            self.has_moved = True
             return f"✓ {name} moved in, away for {max(1, now_s - ran_s - (self._stopped_s or now_s)):.0f} s"
         _write_origin(self.there.path, self.app, is_there=True)
         is_held = self.install()
