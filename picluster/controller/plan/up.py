@@ -21,6 +21,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from picluster.agent.clients.cluster import AGENTS_S, Cluster
+from picluster.agent.install.agent import INVENTORY
 from picluster.controller.cluster.epoch_order import waves
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.plan.node_planner import Blueprint
@@ -120,10 +121,14 @@ class Up:
         deployment = self._updates.planner.plan(survey.plan.nodes, survey.facts)
         return replace(survey, plan=replace(survey.plan, nodes=deployment.describe()), deployment=deployment)
 
-    def _compare(self, nodes: Sequence[Node], only: tuple[str, ...]) -> Survey:
+    def _compare(self, nodes: Sequence[Node], only: tuple[str, ...], earlier: Survey | None = None) -> Survey:
+        """Ask the nodes, and find their differences. With `earlier`, the inventories of that survey count as installed."""
         outcomes = self._pool.each(nodes, self._ask, FACTS_S, "asking")
         self._cluster.leave_out(name for name, outcome in outcomes.items() if isinstance(outcome.failure, AccessError))
         facts = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
+        for name, before in earlier.facts.items() if earlier else ():
+            if name in facts and INVENTORY in before.files:
+                facts[name] = replace(facts[name], files={**facts[name].files, INVENTORY: before.files[INVENTORY]})
         why_not = self._prepare(facts)
         problems = {
             **find_duplicate_nodes(facts),
@@ -186,10 +191,14 @@ class Up:
         return failures | {plan.node: plan.problem for plan in survey.plan.nodes if plan.problem}
 
     def _plan_after_stop(self, survey: Survey) -> Survey:
-        """Plan anew. The stopped services get their changes directly, since their old version could not come back."""
+        """Plan anew. The stopped services get their changes directly, since their old version could not come back.
+
+        Moving the data has written the new inventory already, but the other apps still run by the earlier one.
+        """
         if self._updates is not None and self._edits is not None:
             self._updates = replace(self._updates, planner=self._updates.planner.without(self._edits.verdict.stops))
-        again = self._survey((plan.node for plan in survey.plan.nodes if not plan.problem), survey.only)
+        nodes = [self._node(plan.node) for plan in survey.plan.nodes if not plan.problem]
+        again = self._plan_updates(self._compare(nodes, survey.only, earlier=survey))
         plans = {plan.node: plan for plan in (*survey.plan.nodes, *again.plan.nodes)}
         return replace(again, plan=Plan(tuple(plans.values())))
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from picluster.agent.install.agent import INVENTORY
 from picluster.controller.plan.report import Report, State, lines
 from picluster.controller.plan.up import Up, find_duplicate_nodes, split
 from picluster.core.model.inventory import FloatingAddress, Node
@@ -281,6 +283,23 @@ def test_software_that_cannot_be_had_is_the_problem_of_all(stage: Stage) -> None
     report = stage.run(blueprint=Small([motd()], prepare=refuse))
     assert {one.text for one in report.nodes} == {"no wheel fits"}
     assert report.exit_code == 2
+
+
+def test_updates_begin_from_the_inventory_that_ran_before_data_was_moved(stage: Stage) -> None:
+    planned_from = []
+
+    def move_data() -> bool:
+        for node in stage.nodes.values():
+            node.at(INVENTORY).write_text("new")
+        return True
+
+    stage.run(TextFile("agent", INVENTORY, b"old"))
+    guard = SimpleNamespace(review=lambda plan, *_: plan, begin=move_data, end=lambda _ready: (), notes=None)
+    blueprint = Small([TextFile("agent", INVENTORY, b"new")], prepare=planned_from.append)
+    with NodePool(stage.open, stage.heard.prompts()) as pool:
+        up = Up(stage.inventory, pool, blueprint, "me@here", stage.reach, lambda _seconds: None, edits=guard)
+        assert up.apply(up.survey(stage.inventory.nodes)).exit_code == 0
+    assert [facts["pi1"].files[INVENTORY].content for facts in planned_from] == [b"old", b"old", b"new"]
 
 
 def test_only_some_parts_are_done_and_looked_at(stage: Stage) -> None:
