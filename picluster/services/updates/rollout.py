@@ -177,10 +177,14 @@ class Rollout:
 
         failures = self.try_on(offers, stage_or_try, TRIAL_S)
         self._pool.prompts.watcher.hear(Progress(place, Kind.ENDED, ""))
-        if place not in failures:
-            staged = [node for node in offers if node not in failures]
-            self.decide(group, staged, ending, rehearses=False, digests=digests, tried=tried)
-        _raise_failures(failures)
+        if place in failures:
+            _raise_failures(failures)
+        staged = [node for node in offers if node not in failures]
+        self.decide(group, staged, ending, rehearses=False, digests=digests, tried=tried)
+        ending.notes += [f"{node}: {failure}" for node, failure in failures.items()]
+        if failures and not ending.failure:
+            problem = f"{ending.subject} has its new version on {place}, but {' and '.join(failures)} has not got it"
+            ending.failure = f"{problem}, and cannot take over with it until picluster up succeeds there"
 
     def _stage(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
         self._hand_over(node, shell, offer)
