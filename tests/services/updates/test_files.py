@@ -8,6 +8,7 @@ import pytest
 
 from picluster.core.model.services import Run, Service
 from picluster.errors import ProvisionError
+from picluster.inventory.stored import StoredInventory
 from picluster.provision.remote.failure import Failure
 from picluster.provision.steps import Stamp, Write
 from picluster.provision.versions import Part, PartKind, Version
@@ -16,6 +17,7 @@ from picluster.services.updates.places import lasting_hook_path
 from picluster.services.updates.record import Conclusion, Side, UpdateRecord
 from picluster.services.updates.system.actions import finish, reversed_update
 from picluster.services.updates.system.files import UpdateFiles
+from tests.provision.example_nodes import INVENTORY
 from tests.provision.remote.stage import OWN, Pretended
 
 HOOK = "/etc/systemd/system/home.service.d/picluster.update.conf"
@@ -185,3 +187,13 @@ def test_no_start_is_delayed_by_an_interrupted_update_that_a_later_one_has_repla
     files.stage(replace(OFFER, units=("db.service",)))
     files.conclude(files.stage(OFFER), Side.NEW)
     assert [file.name for file in node.at("/var/lib/picluster/updates").glob("*.open")] == ["wiki.service.open"]
+
+
+def test_the_agent_reads_other_containers_also_if_the_replicator_fails(node, tmp_path):
+    (node.programs / "systemctl").write_text(f"#!/bin/sh\necho $* >>'{tmp_path}/calls'\ntest $1 = reload\n")
+    node.put("/etc/systemd/system/picluster-volumes.service", "")
+    node.put("/etc/picluster/cluster.toml", INVENTORY)
+    source = StoredInventory({"services": {"web": {"image": "notes:1", "address": "web", "app": "shop"}}})
+    with pytest.raises(Failure):
+        UpdateFiles(node.node(), "web").set_containers("shop", source)
+    assert (tmp_path / "calls").read_text().endswith("reload picluster.service\n")

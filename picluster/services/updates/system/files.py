@@ -236,9 +236,11 @@ class UpdateFiles:
             volumes_before = {service.name: service.volumes for service in self._installed_services()}
             volumes_after = {service.name: service.volumes for service in load_installed(text).services}
             put_file(self._node.at(INVENTORY), text.encode(), 0o644)
-            if volumes_before != volumes_after:
-                reload_replicator(self._node)
-            self._node.commands.ask("systemctl", "reload", "picluster.service")
+            try:
+                if volumes_before != volumes_after:
+                    reload_replicator(self._node)
+            finally:  # a second attempt finds the inventory written, and tells nobody
+                self._node.commands.ask("systemctl", "reload", "picluster.service")
 
     def is_part(self, app: str, unit: str) -> bool:
         """Tell whether the version in place has this unit."""
