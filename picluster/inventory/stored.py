@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from typing import Any
@@ -45,6 +46,15 @@ class StoredInventory:
         """Add or replace some services, and remove those in `without`."""
         kept = {name: keys for name, keys in self.services.items() if name not in without}
         return replace(self, tables={**self.tables, "services": {**kept, **services}})
+
+    def with_copy(self, volume: str, address: str, node: str) -> StoredInventory:
+        """Give the node a copy of the volume too, and let it hold the address."""
+        tables = deepcopy(self.tables)
+        for kind, name, key in (("volumes", volume, "nodes"), ("addresses", address, "candidates")):
+            nodes = tables.get(kind, {}).get(name, {}).get(key)
+            if nodes is not None and node not in nodes:
+                nodes.append(node)
+        return replace(self, tables=tables)
 
     def only_app(self, app: str) -> StoredInventory:
         """Return nothing but the containers of this app."""

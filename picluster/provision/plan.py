@@ -6,7 +6,18 @@ import enum
 from collections.abc import Collection, Sequence
 from dataclasses import asdict, dataclass, replace
 
-from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Remove, RemoveImages, Restore, Step, Write
+from picluster.provision.steps import (
+    ChangeUnit,
+    LoadImage,
+    MakeDirectory,
+    MakeLink,
+    RefreshUnit,
+    Remove,
+    RemoveImages,
+    Restore,
+    Step,
+    Write,
+)
 from picluster.provision.versions import VersionChange
 
 
@@ -63,7 +74,7 @@ class Change:
             return Target(TargetKind.VERSION, min(self.version.new.stamp.services))
         for step in self.steps:
             match step:
-                case Write() | Remove() | Restore():
+                case Write() | Remove() | Restore() | MakeDirectory() | MakeLink():
                     return Target(TargetKind.FILE, step.path)
                 case ChangeUnit() | RefreshUnit():
                     return Target(TargetKind.UNIT, step.name)

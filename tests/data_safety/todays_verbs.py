@@ -13,7 +13,7 @@ from picluster.controller.recovery.decision import has_steps
 from picluster.controller.recovery.found import NOT_YET, asked_of, found_with, with_backups
 from picluster.controller.recovery.text import findings
 from picluster.errors import BackupError, PiclusterError, ProvisionError
-from picluster.inventory.editing import with_copy
+from picluster.inventory.stored import StoredInventory
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.edit_steps import AwaitRestores
 from picluster.provision.remote.edits import folders
@@ -177,7 +177,9 @@ class Actions:
         copies = [(volume.name, rescue.node) for rescue in decision.work for volume in rescue.new_copies]
         self.owner.note_recovery(decision.voters, copies)
         for volume, node in copies if self.installed.text else ():
-            self.installed = replace(self.installed, text=with_copy(self.installed.text, "home.toml", volume, "", node))
+            self.installed = replace(
+                self.installed, text=StoredInventory.read(self.installed.text).with_copy(volume, "", node).written()
+            )
         if decision.voters or found.behind:
             self.verbs.push(*self._merged())
             self.home.live()

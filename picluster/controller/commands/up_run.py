@@ -261,7 +261,7 @@ class UpRun:
                 continue
             if not self._settings.json:
                 is_whole = "services" in (survey.only or PARTS) and any(node.changes for node in survey.plan.nodes)
-                new = describe_new_apps(inventory, content, survey.facts) if is_whole else ()
+                new = describe_new_apps(inventory, survey.facts) if is_whole else ()
                 show_lines(
                     *describe_plan(replace(survey.plan, notices=(*new, *survey.plan.notices)), diff=self._settings.diff)
                 )
@@ -277,7 +277,7 @@ class UpRun:
             if self._read() == (inventory, content):
                 self._images.fetch(survey.plan)
                 is_awaited = self._offers and self._settings.rehearses
-                awaited = new_apps(inventory, content, survey.facts) if is_awaited else {}
+                awaited = new_apps(inventory, survey.facts) if is_awaited else {}
                 noted, report = dict(self._images.notes), self._apply(up, survey, awaited)
                 if inventory.backup and self._images.notes != noted and "agent" in (survey.only or PARTS):
                     report = _with_new_archive(self._up(inventory, content), report)

@@ -14,20 +14,22 @@ from picluster.inventory.stored import StoredInventory
 from picluster.provision.facts import Facts
 
 
-def new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -> dict[str, list[Service]]:
-    """With their parts. `content` is the inventory as nodes get it."""
+def new_apps(inventory: Inventory, facts: Mapping[str, Facts]) -> dict[str, list[Service]]:
+    """Return the apps that no node has yet, each with its containers."""
     installed = [known.files[INVENTORY].content for known in facts.values() if INVENTORY in known.files]
     if not facts or None in installed:  # too long to be sent
         return {}
-    new = _service_names(content).difference(*(_service_names(text or b"") for text in {*installed}))
+    new = {service.name for service in inventory.services}.difference(
+        *(_service_names(text or b"") for text in {*installed})
+    )
     apps: dict[str, list[Service]] = {}
     for service in inventory.services:
         apps.setdefault(service.app_name, []).append(service)
     return {name: services for name, services in apps.items() if all(service.name in new for service in services)}
 
 
-def describe_new_apps(inventory: Inventory, content: bytes, facts: Mapping[str, Facts]) -> Iterator[str]:
-    for name, services in new_apps(inventory, content, facts).items():
+def describe_new_apps(inventory: Inventory, facts: Mapping[str, Facts]) -> Iterator[str]:
+    for name, services in new_apps(inventory, facts).items():
         floating = inventory.configuration.floating(services[0].address or "")
         homes = list(dict.fromkeys(node for service in services for volume in service.volumes for node in volume.nodes))
         count = f" with {len(services)} containers" if len(services) > 1 else ""

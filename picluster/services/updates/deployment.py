@@ -32,6 +32,8 @@ class HeldInventory:
 
     inventory: StoredInventory
     apps: Mapping[str, tuple[Service, ...]]
+    """The old containers, by app."""
+    wanted: StoredInventory
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +139,7 @@ class Deployment:
                 missed += self._image_removals(node)
             if old_apps and node.node in self.held:
                 missed += [change for change in node.changes if change.part == "agent"]
-                containers = tuple(self._plan_containers(self.held[node.node].apps.keys() - failed_apps))
+                containers = tuple(self._plan_containers(self.held[node.node], failed_apps))
             left_out[node.node] = tuple(missed)
             if node.node in ready:
                 clean_ups[node.node] = CleanUp(changes, containers)
@@ -161,11 +163,10 @@ class Deployment:
             entries = listings[-1].entries | self._listed_entries(node.node, missed)
             yield Change("services", "the list of files", "", (Listing(entries),))
 
-    def _plan_containers(self, apps: Collection[str]) -> Iterator[SetContainers]:
+    def _plan_containers(self, held: HeldInventory, failed_apps: Collection[str]) -> Iterator[SetContainers]:
         for update in self.updates:
-            if update.compose_app in apps:
-                inventory = StoredInventory.read(next(iter(update.new.values())).inventory)
-                yield SetContainers(update.group.name, update.compose_app, inventory)
+            if update.compose_app in held.apps and update.compose_app not in failed_apps:
+                yield SetContainers(update.group.name, update.compose_app, held.wanted)
 
     def _updates_on(self, node: str) -> list[Update]:
         return [update for update in self.updates if node in update.changes]

@@ -27,21 +27,22 @@ RELEASES_WITHOUT_TRIALS = ("0.1.", "0.2.")
 @dataclass(frozen=True, slots=True)
 class UpdatePlanner:
     services: tuple[Service, ...]
-    """These services may get a trial. All others get their changes directly."""
     only: Collection[str] | None = None
     """If this is given, installed services with other names keep their versions."""
+    direct_apps: frozenset[str] = frozenset()
+    """These apps get their changes directly, without a trial."""
 
     def without(self, names: Collection[str]) -> UpdatePlanner:
         """Return a planner that gives these services, and the rest of their apps, their changes directly."""
         apps = {service.app_name for service in self.services if service.name in names}
-        return replace(self, services=tuple(service for service in self.services if service.app_name not in apps))
+        return replace(self, direct_apps=self.direct_apps | apps)
 
     def plan(self, nodes: Sequence[NodePlan], facts: Mapping[str, Facts]) -> Deployment:
         """Turn the differences that the nodes have from the inventory into operations."""
         updates: list[Update] = []
         skipped: list[Update] = []
-        for group in groups_of(self.services):
-            if (update := _plan_update(group, nodes)).needs_trial:
+        for group in groups_of([service for service in self.services if service.app_name not in self.direct_apps]):
+            if (update := _plan_update(group, nodes, self.services)).needs_trial:
                 is_wanted = self.only is None or any(service.name in self.only for service in update.changed)
                 (updates if is_wanted else skipped).append(update)
         nodes = [_leave_out(node, skipped) for node in nodes]
@@ -53,7 +54,7 @@ class UpdatePlanner:
         return Deployment(tuple(nodes), tuple(updates), held, facts)
 
 
-def _plan_update(group: Group, nodes: Sequence[NodePlan]) -> Update:
+def _plan_update(group: Group, nodes: Sequence[NodePlan], wanted: tuple[Service, ...]) -> Update:
     versions = {node.node: version for node in nodes if (version := _find_version_change(group, node))}
     names = {name for version in versions.values() for name in version.changed}
     changed = tuple(service for service in group.services if service.name in names)
@@ -63,6 +64,7 @@ def _plan_update(group: Group, nodes: Sequence[NodePlan]) -> Update:
         group=group,
         changed=changed,
         changes={node.node: _find_changes(node, versions[node.node], changed) for node in nodes if node.node in versions},
+        wanted=wanted,
         has_other_layout=any(version.has_other_layout for version in versions.values()),
     )
 
@@ -115,16 +117,15 @@ def _hold_inventory(updates: Iterable[Update], facts: Facts) -> HeldInventory | 
     held = None
     for update in (update for update in updates if update.compose_app):
         app = update.compose_app
-        new_text = next(iter(update.new.values())).inventory
         old = _containers_in(installed_text, app)
-        new = _containers_in(new_text, app)
+        new = [service for service in update.wanted if service.app == app]
         if not old or not can_exchange(old, new) or _for_daemons(old) == _for_daemons(new):
             continue
-        so_far = held or HeldInventory(StoredInventory.read(new_text), {})
-        inventory = so_far.inventory.with_app(app, StoredInventory.read(installed_text))
+        wanted = held.wanted if held else StoredInventory.read(next(iter(update.new.values())).inventory)
+        inventory = (held.inventory if held else wanted).with_app(app, StoredInventory.read(installed_text))
         text = inventory.written()
         if len(text.encode(errors="replace")) <= SMALL_BYTES and read_installed(text):
-            held = HeldInventory(inventory, {**so_far.apps, app: old})
+            held = HeldInventory(inventory, {**(held.apps if held else {}), app: old}, wanted)
     return held
 
 

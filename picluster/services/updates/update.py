@@ -7,7 +7,6 @@ from dataclasses import dataclass, field, replace
 
 from picluster.core.model.services import Run, Service
 from picluster.inventory.groups import Group
-from picluster.inventory.stored import load_installed
 from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restore, Stamp, Step, Write
@@ -47,6 +46,8 @@ class Update:
     changed: tuple[Service, ...]
     changes: Mapping[str, tuple[Change, ...]]
     """The images, files and restarts that lead from the old version to the new one."""
+    wanted: tuple[Service, ...]
+    """All services of the new inventory."""
     has_other_layout: bool = False
     """Whether the app gets other containers or folders."""
     removals: Mapping[str, tuple[Change, ...]] = field(default_factory=dict)
@@ -169,7 +170,7 @@ class Update:
 
     def find_gone_containers(self, node: str) -> list[Service]:
         """Return the containers of the old version that the new inventory lacks."""
-        names = {service.name for service in load_installed(self.new[node].inventory).services}
+        names = {service.name for service in self.wanted}
         return [service for service in self.old[node].containers_of(self.compose_app) if service.name not in names]
 
     def _describe_tags(self) -> tuple[str, ...]:
@@ -188,8 +189,7 @@ class Update:
             return False
         node = next(iter(self.changes))
         members = {service.name for service in self.group.services}
-        services = load_installed(self.new[node].inventory).services
-        shared = {service.container.image for service in services if service.container and service.name not in members}
+        shared = {service.container.image for service in self.wanted if service.container and service.name not in members}
 
         def keep(step: LoadImage) -> bool:
             marker = facts[node].files.get(image_marker(step.service))

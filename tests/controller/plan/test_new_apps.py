@@ -11,6 +11,6 @@ from tests.provision.example_nodes import a_file
 def test_only_services_that_no_node_has_are_new():
     text = f'{NEW}{DNS}{NOTES}nodes = ["pi1", "pi2"]\nkeep = "10 s"\n'
     facts = {"pi1": Facts(files={INVENTORY: a_file(NEW + DNS)}), "pi2": Facts()}
-    assert list(describe_new_apps(load(text, "home.toml"), text.encode(), facts)) == [
+    assert list(describe_new_apps(load(text, "home.toml"), facts)) == [
         "notes starts at 192.0.2.60, and keeps its data on pi1 and pi2"
     ]

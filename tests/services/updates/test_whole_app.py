@@ -6,6 +6,7 @@ import pytest
 
 from picluster.agent.install.agent import INVENTORY as INSTALLED
 from picluster.inventory import load
+from picluster.inventory.editing import with_copy
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.facts import FileFact
 from picluster.provision.plan import Change
@@ -89,3 +90,14 @@ def test_a_trial_judges_a_container_by_its_exit_code(ports, looks, verdict):
     trial = Trial(service, None, 15, "old")
     reasons = [trial.look(now_s, UnitState(ending=ending)) for now_s, ending in enumerate(looks)]
     assert ("".join(reasons) or ("passed" if trial.has_passed else "open")) == verdict
+
+
+@pytest.mark.parametrize("node", ["pi2", "pi9"])
+def test_a_copy_is_added_to_the_stored_inventory_as_to_the_owners_file(node):
+    text = (
+        INVENTORY
+        + '[nodes.pi8]\n[nodes.pi9]\n[addresses.shop]\naddress = "192.168.1.77"\ncandidates = ["pi1", "pi2"]\n'
+        + app("web")
+    )
+    edited = StoredInventory.read(with_copy(text, "", "notes", "shop", node))
+    assert StoredInventory.read(text).with_copy("notes", "shop", node) == edited
