@@ -57,6 +57,7 @@ class ArrivingApps:
     ) -> Report:
         """`install` applies the inventory, and waits for the first rehearsal of these apps."""
         reports, lines, troubles = [report], list[str](), list(self._problems.values())
+        has_moved = False
 
         def apply(name: str) -> bool:
             reports.append(install([name]))
@@ -67,9 +68,10 @@ class ArrivingApps:
             try:
                 move = MoveIn(app, *self._origin_of(app), there, partial(apply, app.name))
                 lines.append(move.run(architectures, yes=self._yes))
+                has_moved |= move.has_moved
             except PiclusterError as error:
                 troubles.append(str(error))
-        if any(line.startswith("✓") for line in lines):
+        if has_moved:
             hosts = " and ".join(self._hosts)
             lines.append(
                 f"  Nothing on {hosts} was deleted. To go back: picluster services export APP --to {min(self._hosts)}"

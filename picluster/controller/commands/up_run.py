@@ -207,6 +207,9 @@ class UpSettings:
 class UpRun:
     """Plans and applies within one session."""
 
+    verb = "up"
+    """The verb that repeats this run."""
+
     def __init__(
         self, opened: Session, settings: UpSettings, *, offers: bool = False, reading: Reading | None = None
     ) -> None:
@@ -368,7 +371,11 @@ class UpRun:
         names = names_to_enter(self._inventory) if report.exit_code == 0 and report.changed else []
         advice = "  enter these names in your router, or let the Pis answer them: picluster services add dns"
         entered = [advice] if names else []
-        return [*entered, *(f"    {name}" for name in names), *hints(report, self._session.path, self._settings.limit)]
+        return [
+            *entered,
+            *(f"    {name}" for name in names),
+            *hints(report, self._session.path, self._settings.limit, self.verb),
+        ]
 
     def _up(self, inventory: Inventory, content: bytes, moving_apps: frozenset[str] = frozenset()) -> Up:
         wants_services = not self._settings.only or "services" in self._settings.only
@@ -507,11 +514,11 @@ def reach(floating: FloatingAddress, port: int) -> bool:
     return answers(floating.address, port, REACH_S) is not False
 
 
-def hints(report: Report, path: Path, limit: Sequence[str] = ()) -> list[str]:
+def hints(report: Report, path: Path, limit: Sequence[str] = (), verb: str = "up") -> list[str]:
     """The next commands, after a run with this `--limit`. A command that has just failed is none by itself."""
     commands, failed = [], [node.node for node in report.failed]
-    if report.is_unfinished:
-        commands.append(f"correct the cause above, then: picluster up {path}")
+    if report.is_unfinished or (failed and verb != "up"):  # only `up` has --limit
+        commands.append(f"correct the cause above, then: picluster {verb} {path}")
     elif failed and len(failed) == len(report.nodes):
         again = f" --limit {','.join(failed)}" if limit else ""
         commands.append(f"correct the cause above, then: picluster up {path}{again}")

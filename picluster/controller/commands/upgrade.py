@@ -56,12 +56,11 @@ def run(options: UpgradeOptions) -> int:
 class OneByOne(UpRun):
     """Like `up`, but one node after the other."""
 
+    verb = "upgrade"
+
     def _apply(self, up: Up, survey: Survey, _new: Collection[str]) -> Report:
         inventory = read_for_nodes(self._session.path)[0]
         return Upgrade(inventory, up, Cluster(self._session.pool, inventory)).apply(survey)
-
-    def _hints(self, report: Report) -> list[str]:
-        return [line.replace("picluster up", "picluster upgrade") for line in super()._hints(report)]
 
 
 COMMAND = Command(UpgradeOptions, run)

@@ -273,6 +273,8 @@ def test_a_command_that_has_failed_on_all_its_nodes_is_not_proposed_as_it_is():
     failed, done = NodeReport("pi1", State.FAILED), NodeReport("pi2", State.CHANGED)
     [hint] = hints(Report((failed, done), 1.0), Path("home.toml"))
     assert hint == "  next: correct the cause above, then: picluster up home.toml --limit pi1"
+    [hint] = hints(Report((failed, done), 1.0), Path("home.toml"), verb="upgrade")
+    assert hint.endswith("picluster upgrade home.toml")
     [hint] = hints(Report((failed,), 1.0), Path("home.toml"), ("pi1",))
     assert hint.startswith("  next: correct the cause above")
 
