@@ -41,6 +41,15 @@ NAMES = {
 
 
 @dataclass(frozen=True, slots=True)
+class Advice:
+    text: str
+    command: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.text}: {self.command}" if self.command else self.text
+
+
+@dataclass(frozen=True, slots=True)
 class ServiceResult:
     """What a drill found out about a service. `timing` is that of its address."""
 
@@ -63,7 +72,8 @@ class ServiceResult:
             return [heading]
         share = away.parts_ms[away.largest] / away.away_ms
         largest = f"The largest part is {NAMES[away.largest]} ({share:.0%}). " if len(away.parts_ms) > 1 else ""
-        return [heading, *self._chart(away.away_ms, width, glyphs), *_wrapped(largest + self._advice(away.largest), width)]
+        advice = self._advice(away.largest)
+        return [heading, *self._chart(away.away_ms, width, glyphs), *_wrapped(largest + advice.text, width, advice.command)]
 
     def as_json(self) -> dict[str, object]:
         away = self.away
@@ -80,7 +90,7 @@ class ServiceResult:
                 for span in away.spans
             ],
             "largest": None if away.largest is None else away.largest.value,
-            "advice": None if away.largest is None else self._advice(away.largest),
+            "advice": None if away.largest is None else str(self._advice(away.largest)),
         }
 
     def _chart(self, away_ms: float, width: int, glyphs: Glyphs) -> list[str]:
@@ -111,36 +121,46 @@ class ServiceResult:
             return "the volumes are opened"
         return LABELS[part]
 
-    def _advice(self, part: Part) -> str:
+    def _advice(self, part: Part) -> Advice:
         """What would shorten the part, or where to look."""
         service = self.service
         logs = f"picluster services logs {service.name}"
         return {
             Part.ADDRESS: self._address_advice(),
-            Part.OTHERS: f"It waits for {' and '.join(service.after)}. Keep in its key after only what it needs to start.",
-            Part.VOLUME: "A faster card or an SSD may shorten it: picluster docs volumes",
-            Part.UNIT: f"Look for a slow ExecStartPre in its unit: systemctl cat {service.unit}",
-            Part.CONTAINER: "That is Podman's work. A faster Pi or card shortens it; a service from a package needs none.",
-            Part.PROGRAM: f"A faster Pi or disk may shorten it, or less to load at the start. See what it does: {logs}",
-            Part.NETWORK: "Your switch or this machine was slow to learn the new place of the address. Try from a cable.",
-            Part.UNKNOWN: f"Look for what happened meanwhile in picluster events and {logs}",
+            Part.OTHERS: Advice(
+                f"It waits for {' and '.join(service.after)}. Keep in its key after only what it needs to start."
+            ),
+            Part.VOLUME: Advice("A faster card or an SSD may shorten it", "picluster docs volumes"),
+            Part.UNIT: Advice("Look for a slow ExecStartPre in its unit", f"systemctl cat {service.unit}"),
+            Part.CONTAINER: Advice(
+                "That is Podman's work. A faster Pi or card shortens it; a service from a package needs none."
+            ),
+            Part.PROGRAM: Advice("A faster Pi or disk may shorten it, or less to load at the start. See what it does", logs),
+            Part.NETWORK: Advice(
+                "Your switch or this machine was slow to learn the new place of the address. Try from a cable."
+            ),
+            Part.UNKNOWN: Advice(f"Look for what happened meanwhile in picluster events and {logs}"),
         }[part]
 
-    def _address_advice(self) -> str:
+    def _address_advice(self) -> Advice:
         floating, lease_ms = self.floating, self.timing.lease_ms
         if self.away.parts_ms.get(Part.ADDRESS, 0.0) > self.timing.longest_outage_ms() + LATE_MS:
-            return f"It took longer than the lease of {lease_ms / 1_000:g} s explains: see picluster events"
+            return Advice(f"It took longer than the lease of {lease_ms / 1_000:g} s explains: see picluster events")
         if not floating.once:
-            return f"A lease below {lease_ms} ms shortens it. Find the shortest safe one: picluster docs tune"
+            return Advice(f"A lease below {lease_ms} ms shortens it. Find the shortest safe one", "picluster docs tune")
         if floating.fence and self.away.parts_ms.get(Part.ADDRESS, 0.0) < self.timing.slack_ms:
-            return "The plug was quicker than the lease already, so no setting shortens it."
+            return Advice("The plug was quicker than the lease already, so no setting shortens it.")
         if floating.fence:
-            return "It seems to have waited for the lease despite fence = true. See what the plug did: picluster events"
-        fence = "Fencing by smart plugs does not wait for the lease: picluster docs power"
+            return Advice(
+                "It seems to have waited for the lease despite fence = true. See what the plug did", "picluster events"
+            )
+        fence = "Fencing by smart plugs does not wait for the lease"
         if lease_ms > SHORTEST_ONCE_LEASE_MS:
             where = f"lease_ms in [addresses.{floating.name}]"
-            return f"To shorten it, lower {where} from {lease_ms} to {SHORTEST_ONCE_LEASE_MS}. {fence}"
-        return f"Its lease of {lease_ms / 1_000:g} s is the shortest possible. {fence}"
+            return Advice(
+                f"To shorten it, lower {where} from {lease_ms} to {SHORTEST_ONCE_LEASE_MS}. {fence}", "picluster docs power"
+            )
+        return Advice(f"Its lease of {lease_ms / 1_000:g} s is the shortest possible. {fence}", "picluster docs power")
 
 
 def past_service_lines(told: object) -> list[str]:
@@ -155,12 +175,11 @@ def past_service_lines(told: object) -> list[str]:
     return [f"  {told.get('name', '?')} {_seconds(away_ms)}" + (f": {', '.join(parts)}" if parts else "")]
 
 
-def _wrapped(text: str, width: int) -> list[str]:
-    """A command at the end, after a colon, is not divided."""
-    words, colon, command = text.rpartition(": ")
-    if not command.startswith(("picluster ", "systemctl ")):
+def _wrapped(text: str, width: int, command: str = "") -> list[str]:
+    """Wrap the text. The command follows after a colon, and is not divided."""
+    if not command:
         return textwrap.wrap(text, width, break_long_words=False, break_on_hyphens=False)
-    *lines, last = textwrap.wrap(words + colon, width, break_long_words=False, break_on_hyphens=False)
+    *lines, last = textwrap.wrap(f"{text}:", width, break_long_words=False, break_on_hyphens=False)
     return [*lines, f"{last} {command}"] if len(last) + len(command) < width else [*lines, last, command]
 
 
