@@ -47,7 +47,7 @@ def read_turns(stage, app):
 def test_a_variable_is_kept_or_undone_also_after_ctrl_c_and_a_power_cut(stage):
     new(stage)
     put_cards_in(stage, *stage.names)
-    stage.environment = {**stage.environment, "TERM": "dumb"}  # for a line at each step
+    surveys = []
     with (stage.desk / "home.toml").open("a") as inventory:
         for app, address in ADDRESSES.items():
             inventory.write(APP.format(app, address))
@@ -60,9 +60,12 @@ def test_a_variable_is_kept_or_undone_also_after_ctrl_c_and_a_power_cut(stage):
             assert "exited with code 3" in stage.picluster("up", "--yes", code=1, most_s=200.0).text
             assert read_turns(stage, app)[-1] == "first"
             write_turn(stage, app, "second")
-            output = stage.picluster("up", "--yes", most_s=200.0).text
+            with stage.begun("up", "--yes") as process:
+                code = stage.ended(process, 200.0)
+                output = process.stdout.read()
+            assert code == 0, output
             assert f"the new version of {app} answers" in output
-            assert output.count("pi1: asking") == 1
+            surveys.append(output.count("pi1: asking"))
             assert read_turns(stage, app)[-1] == "second"
         assert "bad" not in read_turns(stage, "alone")
         assert "nothing to do in" in stage.picluster("up", "--yes").text
@@ -87,3 +90,4 @@ def test_a_variable_is_kept_or_undone_also_after_ctrl_c_and_a_power_cut(stage):
         stage.settled("shared-web")
         stage.picluster("move", "shared", "--to", "pi1", most_s=120.0)
         assert read_turns(stage, "shared")[-2:] == ["second", "second"]
+    assert surveys == [1, 1]
