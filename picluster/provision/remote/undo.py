@@ -29,6 +29,8 @@ from picluster.provision.remote.steps.restore import restore_path
 from picluster.provision.remote.steps.units import reload_units, restore_unit
 
 AGENT = "picluster.service"
+STEP_SCRIPT = "/usr/local/libexec/picluster-step"
+"""Units call it until they are restored. After an upgrade it is newer than they are, so it goes last, with its folders."""
 
 
 def serve(talk: Talk, node: Node, request: dict[str, Any]) -> None:
@@ -61,6 +63,7 @@ def _steps(work: Work) -> list[tuple[str, Callable[[], bool]]]:
     services = [entry for entry in reversed(entries) if entry["kind"] == "unit" and not entry["there"]]
     services.sort(key=lambda entry: entry["name"] != AGENT)
     others = [entry for entry in reversed(entries) if entry not in services]
+    others.sort(key=lambda entry: entry["kind"] == "path" and f"{STEP_SCRIPT}/".startswith(f"{entry['name']}/"))
     steps = [_one(work, entry) for entry in services]
     for kind, group in groupby(others, lambda entry: str(entry["kind"])):
         if kind == "package":

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from picluster.core.unit_steps import SCRIPT
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.manifest import Manifest
 from picluster.provision.remote.node import STATE
@@ -266,3 +267,12 @@ def test_a_failure_is_told_and_the_next_reset_goes_on(node: Pretended) -> None:
     (node.home / "refuses").unlink()
     reset(node)
     assert looks(node) == before
+
+
+def test_the_script_of_the_units_goes_last_although_an_upgrade_has_brought_it(node: Pretended) -> None:
+    drop_in = "/etc/systemd/system/dnsmasq.service.d/picluster.conf"
+    for path in (drop_in, SCRIPT):
+        node.do(Write(path, b"", owner=OWN))
+    steps = str(reset(node))
+    assert steps.index(drop_in) < steps.index(SCRIPT)
+    assert not node.node().at(SCRIPT).parent.exists()
