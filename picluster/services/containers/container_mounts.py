@@ -20,18 +20,28 @@ INSIDE = "/./"
 
 
 @dataclass(frozen=True, slots=True)
-class Mounts:
-    """Sources within a volume are written with `INSIDE`."""
+class Source:
+    """A folder or file of the node that a container gets."""
 
+    top: str
+    inner: str = ""
+    """The part of its path that containers can change."""
+
+    def __str__(self) -> str:
+        return f"{self.top.rstrip('/')}{INSIDE}{self.inner}" if self.inner else self.top
+
+
+@dataclass(frozen=True, slots=True)
+class Mounts:
     bound: tuple[Mount, ...]
     """All that the container sees, as Podman gets it."""
-    filled: tuple[Mount, ...]
-    """The folders that get the image's files while they are empty; outer ones first."""
+    filled: tuple[tuple[Source, str], ...]
+    """The folders that get the image's files while they are empty, each with its path there; outer ones first."""
     local: tuple[Mount, ...]
     """Where the image keeps data and the inventory names no volume. Each node has its own folder for it."""
-    parts: tuple[Mount, ...]
+    parts: tuple[Source, ...]
     """Read-only folders within volumes, which are created if they are missing."""
-    pinned: tuple[str, ...]
+    pinned: tuple[Source, ...]
     """Podman would follow a link in these sources, so it gets mount points below `PINS`, which are numbered from 1."""
 
 
@@ -52,36 +62,41 @@ def mounts_of(service: Service, container: Container, declared: Sequence[str]) -
     read = [mount for mount in container.mounts if mount.read_only and mount.source not in whole]
     parts = [mount for mount in read if _is_data(mount.source, service)]
     tops = sorted((*whole, *(mount.source for mount in local)), key=len)
-    groups = ((*container.mounts, *local), sorted(filled, key=lambda mount: mount.source), local, parts)
-    bound, filled, local, parts = ([_marked(mount, tops) for mount in group] for group in groups)
-    pinned = tuple(dict.fromkeys(mount.source for mount in bound if INSIDE in mount.source))
+    bound = (*container.mounts, *local)
+    sources = {mount: _locate_source(mount.source, tops) for mount in (*bound, *filled)}
+    pinned = tuple(dict.fromkeys(sources[mount] for mount in bound if sources[mount].inner))
     pins = {source: f"{PINS}/{service.name}/{number}" for number, source in enumerate(pinned, 1)}
-    bound = [replace(mount, source=pins.get(mount.source, mount.source)) for mount in bound]
-    return Mounts(tuple(bound), tuple(filled), tuple(local), tuple(parts), pinned)
+    return Mounts(
+        bound=tuple(replace(mount, source=pins.get(sources[mount], mount.source)) for mount in bound),
+        filled=tuple((sources[mount], mount.target) for mount in sorted(filled, key=lambda mount: mount.source)),
+        local=tuple(local),
+        parts=tuple(sources[mount] for mount in parts),
+        pinned=pinned,
+    )
 
 
 def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str]) -> Iterator[str]:
     """Yield the arguments of the step `start` that prepare the folders."""
-    for mount in mounts.filled:
-        if service.container and service.container.like_docker and mount.target in declared:
-            for earlier in earlier_places(service, mount):
-                yield from ("adopt", mount.source, earlier)
-    for mount in mounts.filled:
-        yield from ("fill", mount.source, mount.target)
-    for mount in mounts.parts:
-        yield from ("create", mount.source)
+    for source, target in mounts.filled:
+        if service.container and service.container.like_docker and target in declared:
+            for earlier in _list_earlier_sources(service, source, target):
+                yield from ("adopt", str(source), str(earlier))
+    for source, target in mounts.filled:
+        yield from ("fill", str(source), target)
+    for source in mounts.parts:
+        yield from ("create", str(source))
     for number, source in enumerate(mounts.pinned, 1):
-        yield from ("pin", source, str(number))
+        yield from ("pin", str(source), str(number))
 
 
-def earlier_places(service: Service, mount: Mount) -> Iterator[str]:
-    """Where the container of an app may have the data of a VOLUME that this one of `Mounts.filled` has now: in the same
-    volume while the Compose file did not mount it, or on the node, as with picluster 0.4.0."""
-    top, inside, path = mount.source.partition(INSIDE)
-    if inside and not top.startswith(LOCAL_DATA):
-        folder = image_folder(service.app_name, service.name, mount.target)
-        yield from [f"{top}{INSIDE}{folder}"] if path != folder else []
-        yield f"{LOCAL_DATA}/{service.name}{INSIDE}{mount.target[1:]}"
+def _list_earlier_sources(service: Service, source: Source, target: str) -> Iterator[Source]:
+    """Yield where the container of an app may have had the data of this VOLUME: in the same volume while the Compose file
+    did not mount it, or on the node, as with picluster 0.4.0."""
+    if source.inner and not source.top.startswith(LOCAL_DATA):
+        folder = image_folder(service.app_name, service.name, target)
+        if source.inner != folder:
+            yield Source(source.top, folder)
+        yield Source(f"{LOCAL_DATA}/{service.name}", target[1:])
 
 
 def paths_without_volume(service: str, unit: str) -> list[str]:
@@ -89,12 +104,12 @@ def paths_without_volume(service: str, unit: str) -> list[str]:
     return re.findall(rf"--volume={re.escape(f'{LOCAL_DATA}/{service}')}(/[^:]*):", unit.replace(INSIDE, "/"))
 
 
-def _marked(mount: Mount, tops: Sequence[str]) -> Mount:
+def _locate_source(path: str, tops: Sequence[str]) -> Source:
     """`tops` are the folders in which containers write, outer ones first."""
-    source = posixpath.normpath(mount.source)
-    top = next((top for top in tops if is_within(source, top)), source)
-    inner = posixpath.relpath(source, top)
-    return mount if inner == "." else replace(mount, source=f"{top.rstrip('/')}{INSIDE}{inner}")
+    path = posixpath.normpath(path)
+    top = next((top for top in tops if is_within(path, top)), path)
+    inner = posixpath.relpath(path, top)
+    return Source(path) if inner == "." else Source(top, inner)
 
 
 def _is_data(path: str, service: Service) -> bool:

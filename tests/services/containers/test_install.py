@@ -223,3 +223,9 @@ def test_on_a_full_card_a_container_can_only_be_removed(sections, is_refused):
     plan = plan_for(cluster, cluster.node("pi1"), material, facts, now_s=NOW_S)
     assert ("its disk is too full" in plan.problem) is is_refused
     assert bool(steps(plan, RemoveImages)) is not is_refused
+
+
+def test_an_app_adopts_what_it_had_in_a_volume_of_its_image():
+    container = replace(SERVICE.container, like_docker=True)
+    start = " ".join(words(unit_text(replace(SERVICE, container=container), container, "id", ["/data/db"]), "ExecStart"))
+    assert " adopt /srv/notes/./db /var/lib/picluster-containers/notes/./data/db fill /srv/notes /data " in start
