@@ -46,6 +46,8 @@ MEMORY_SHARE, LEAST_MEMORY_MB = 0.8, 64
 """Of the free memory, what the copies may use."""
 GATEWAY, PREFIX = "10.88.0.1", 16
 """Of Podman's default network."""
+CONDITIONS = {f"picluster{kind}.conf" for kind in ("", ".folders", ".update", "-orders", "-await", "-edit", "-restore")}
+"""These drop-ins tie a unit to its lease, its data and its updates, so its copy does not get them."""
 VANISHED_S = 5
 RESTARTS = 5
 """As in a takeover, of a container that may have ended because another one was not ready. The pauses double."""
@@ -227,7 +229,7 @@ class SecondCopy:
         files = {path: path for path in (shown.get("FragmentPath", ""), *shown.get("DropInPaths", "").split()) if path}
         written = self._write_below(ROOT).items()
         files |= {path: new for path, new in written if path.startswith("/etc/systemd/") and f"/{service.unit}" in path}
-        texts = [Path(file).read_text(encoding="utf-8") for path, file in files.items() if ".d/picluster." not in path]
+        texts = [Path(file).read_text(encoding="utf-8") for path, file in files.items() if Path(path).name not in CONDITIONS]
         if not texts:
             raise BackupError(f"systemd knows no unit {service.unit}. Run picluster up")
         return unit_copy(texts, service, shown, str(ROOT), self._place)
