@@ -18,7 +18,8 @@ from picluster.provision.remote.edits import earlier_images
 from picluster.provision.remote.edits.places import has_files, mount_table, planned_mounts, read, write
 from picluster.provision.remote.manifest import private
 from picluster.provision.remote.node import STATE, Node
-from picluster.provision.remote.steps.files import put_file
+from picluster.provision.remote.step_context import Work
+from picluster.provision.remote.steps.files import put_file, write_content
 
 MARK = "user.picluster.folder"
 """An extended attribute (man 7 xattr). A file would keep PostgreSQL from taking the folder."""
@@ -122,7 +123,12 @@ def give_up(node: Node, request: dict[str, Any]) -> None:
 
 
 def await_restores(node: Node, request: dict[str, Any]) -> None:
-    """The step `await`. `hold` has, by service, its unit and a drop-in that refuses a start while its file exists."""
+    """The step `await`. `hold` has, by service, its unit and a drop-in that refuses a start while its file exists.
+    `programs` has, by path, what that calls: a new card and a node of 0.5.0 lack it."""
+    for path, program in request.get("programs", {}).items():
+        if not node.at(path).exists():
+            work = Work(node, lambda _line: None, lambda _reason: None, lambda: False)
+            write_content(work, path, program.encode(), 0o755, f"{os.geteuid()}:{os.getegid()}")
     for service, (unit, text) in request["hold"].items():
         put_file(private(node, "awaited") / service, unit.encode(), 0o644)
         drop_in = node.at(AWAIT_DROP_IN.format(unit))
