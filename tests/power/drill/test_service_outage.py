@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.model.containers import Network, NetworkMode
 from picluster.core.model.probe import Probe
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.core.model.snapshot import MoveView
@@ -78,7 +79,8 @@ def test_a_container_without_a_volume_after_another_service():
 
 @pytest.mark.parametrize(("host_network", "away_ms"), [(False, 7_001), (True, 4_401)])
 def test_connections_that_podman_accepts_before_the_container_runs_are_no_answers(host_network, away_ms):
-    box = replace(BOX, container=replace(BOX.container, host_network=host_network))
+    network = Network(NetworkMode.HOST if host_network else NetworkMode.BRIDGE)
+    box = replace(BOX, container=replace(BOX.container, network=network))
     client = [*probes(1_000, 5_400, end_ms=5_600), *probes(0, 8_000)[560:]]
     starting = Start(START.offset_ns, START.took_ns, began_ns=node_ns(4_620))
     started = replace(starting, program_ns=node_ns(5_700))

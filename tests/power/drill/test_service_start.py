@@ -72,7 +72,7 @@ DROP_INS = {
 def test_the_opening_of_a_volume_is_found_among_the_commands_that_a_release_installs(release):
     def runs(key):
         lines = [line.partition("=+")[2] for line in DROP_INS[release] if line.startswith(f"{key}=")]
-        return commands(*((line.split(), *((140, 390) if "volumes.daemon" in line else (110, 120))) for line in lines))
+        return commands(*((line.split(), *((140, 390) if " open " in line else (110, 120))) for line in lines))
 
     answer = {"unit/home_2eservice": [runs("ExecCondition"), runs("ExecStartPre"), MAIN, commands()]}
     assert asked(NOTES, **answer) == Start(50, 90_000, None, 100_000, ((140_000, 390_000),), 450_000, 500_000)
