@@ -43,6 +43,7 @@ from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.failover.configuration_step import recovered_epoch
 from picluster.inventory.editing import with_copy, with_recovery
 from picluster.inventory.files import read_document, read_for_nodes
+from picluster.inventory.stored import StoredInventory
 from picluster.provision.commands.ssh_session import Session, who
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
@@ -113,11 +114,11 @@ class Recovery:
             text = with_recovery(text, source, voters, recovered_epoch(found.inventory.configuration.epoch, time.time()))
         for rescue in decision.work:
             for volume in rescue.new_copies:
-                copy = (source, volume.name, rescue.service.address or "", rescue.node)
-                text = with_copy(text, *copy)
-                self._installed = replace(
-                    self._installed, text=self._installed.text and with_copy(self._installed.text, *copy)
-                )
+                copy = (volume.name, rescue.service.address or "", rescue.node)
+                text = with_copy(text, source, *copy)
+                if self._installed.text:
+                    installed = StoredInventory.read(self._installed.text).with_copy(*copy)
+                    self._installed = replace(self._installed, text=installed.written())
         if text != document.text:
             replace_file(path, document.encode(text))
         if voters or found.behind:
