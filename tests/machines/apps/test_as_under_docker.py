@@ -38,7 +38,7 @@ class Pis:
         self.owner.asks(f"services start {app}", 0)
 
     def lines(self):
-        return "\n".join(self.stage.pi(name).run("journalctl", "--output=cat", "--all") for name in ("pi1", "pi2"))
+        return "\n".join(self.stage.pi(name).run("journalctl", "--output=cat", "--all") for name in ("pi1", "pi2", "pi3"))
 
     def until(self, condition, what):
         try:
