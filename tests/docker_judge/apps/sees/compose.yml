@@ -30,6 +30,7 @@ services:
         try host_gateway_unasked grep host.docker.internal /etc/hosts
         for name in store the_store records linked; do reaches reaches_$$name $$name:5432; done
         reaches reaches_by_container_name sees-included-1:80; reaches reaches_common_network proxy:80
+        for name in sees-user neighbour-proxy; do try knows_container_of_$${name%-*} nslookup -type=a $$name-1.; done
         reaches reaches_other_app $$NEIGHBOUR:6379; try knows_other_app nslookup -type=a cache.
         say name_of_the_house $$(for turn in 1 2 3 4 5 6; do nslookup -type=a nas.lan. | grep -c 192.0.2.1$$; nslookup elsewhere.lan. >/dev/null; sleep 1; done)
         say end_of_plain; exec idle
@@ -56,6 +57,7 @@ services:
   alone:
     <<: *base
     network_mode: none
+    dns: [192.0.2.1]
     command: [sh, -c, 'say links_without_network $$(ls /sys/class/net | grep -c eth); say end_of_alone; exec idle']
   keys:
     extends: {file: base/common.yml, service: common}
@@ -148,6 +150,25 @@ services:
           say later_state $$(cat /state.json) $$(cat /written/rows); say end_of_edit
         fi
         exec idle
+  together:  # keys that Podman refuses side by side
+    <<: *base
+    ipc: host
+    shm_size: 3m
+    uts: host
+    cap_add: [CHOWN]
+    cap_drop: [CHOWN]
+    ports: ["8093:8093"]
+    secrets: [binary]
+    command:
+      - sh
+      - -c
+      - |
+        try shm_size_counts_with_ipc_of_host test $$(df -m /dev/shm | awk 'END {print $$2}') = 3
+        try has_the_name_of_the_machine sh -c 'hostname | grep "^pi[1-3]"'
+        try added_and_dropped_capability busybox chown 5 /scratch
+        say binary_secret $$(md5sum </run/secrets/binary)
+        serve 8093; reaches reaches_own_published_port $$(ip -4 route | awk '/^default/ {print $$3}'):8093
+        say end_of_together; exec idle
   absent:
     <<: *base
     profiles: [tools]
@@ -161,5 +182,6 @@ volumes:
   log:
 secrets:
   word: {file: word.txt}
+  binary: {file: key.der}
 configs:
   motto: {file: motto.txt}
