@@ -14,8 +14,8 @@ FIXED = (
 )
 """How their names begin."""
 COVERED = {
-    "apps/test_as_under_docker": "apps/compose services/containers services/system services/rules",
-    "apps/test_container_starts": "services/systemd services/containers services/install",
+    "apps/test_as_under_docker": "apps/compose services/containers services/sections services/system services/rules",
+    "apps/test_container_starts": "services/systemd services/containers services/sections services/install",
     "apps/test_data_of_an_app": "controller/edits controller/recovery provision/remote/edits services/commands",
     "apps/test_full_card": "services/card provision/remote/card",
     "apps/test_life_of_an_app": "services volumes inventory",
@@ -30,7 +30,7 @@ COVERED = {
     "apps/test_small_edits": "controller/plan services/updates volumes/daemon",
     "apps/test_updates_of_an_app": "services/updates apps/compose backup",
     "apps/test_versions_of_an_app": "services/updates services/commands agent/hosting",
-    "apps/test_zoo": "apps/compose services/containers services/rehearsals",
+    "apps/test_zoo": "apps/compose services/containers services/sections services/rehearsals",
     "cluster/test_boards": "agent failover core/system",
     "cluster/test_control_groups": "lab/booted",
     "cluster/test_doctor": "monitoring/doctor",
@@ -66,9 +66,9 @@ COVERED = {
     "provision/test_upgrades": "provision/software services/updates volumes backup",
     "services/test_arm_kernel": "volumes/system failover/system",
     "services/test_backup": "backup",
-    "services/test_compose": "apps/compose services/containers",
+    "services/test_compose": "apps/compose services/containers services/sections",
     "services/test_compose_order": "apps/compose services/rules",
-    "services/test_containers": "services/containers services/updates controller/edits",
+    "services/test_containers": "services/containers services/sections services/updates controller/edits",
     "services/test_dns": "service_recipes services/checks",
     "services/test_fencing": "power",
     "services/test_from_outside": "sites/vpn sites/acme",
