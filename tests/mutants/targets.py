@@ -47,6 +47,8 @@ TARGETS = {
         "agent/hosting/test_services.py agent/hosting/test_waiting_clients.py",
     ),
     "balance": Target("core/balance.py", "controller/commands/test_balance.py"),
+    "majority": Target("core/majority.py", "core/test_majority.py"),
+    "placement": Target("core/placement.py", "core/test_placement.py", "controller/commands/test_balance.py"),
     "backup": Target(
         "backup/versions.py",
         "backup",
