@@ -133,7 +133,7 @@ def waiting_versions(
     installed_digest: Callable[[str], str],
 ) -> list[str] | None:
     """A phrase for each service with newer tags, or with a new image behind its own; None if no registry has answered."""
-    names = {service.container.image: service.title for service in reversed(inventory.services) if service.container}
+    names = {service.container.image: service.app_name for service in reversed(inventory.services) if service.container}
     units = {
         service.container.image: service.unit
         for service in inventory.services

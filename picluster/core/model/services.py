@@ -117,11 +117,6 @@ class Service:
         return self.app or self.name
 
     @property
-    def title(self) -> str:
-        """In messages about its data, which belongs to its whole app."""
-        return self.app_name
-
-    @property
     def is_used_by_clients(self) -> bool:
         return bool(self.ports or self.sites or (self.container and self.container.host_network))
 
