@@ -138,6 +138,10 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
             ("disk",),
             [("move_files", 0), ("up",), ("surge", 0), ("move_files", 0), ("new_card", 0), ("up",)],
         ),
+        "two new cards are set up, and the last voter with the record dies": (
+            COPIED,
+            [("new_card", 0), ("new_card", 1), ("up_while_a_pi_dies", 1), ("recover",)],
+        ),
         "a new card is full": (COPIED, [("new_card", 0), ("fill_card", 0), ("new_card", 1), ("recover",)]),
         "a disk is mounted over the restored folder": (
             ("mounted",),

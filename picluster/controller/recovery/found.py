@@ -172,7 +172,8 @@ class Found:
         has_copies = any(isinstance(seen, Stamp) and seen is not FIRST_DATA for seen in copies)
         if not record.had_data and not has_copies:
             has_first_data = node == volume.nodes[0] and node not in self.fresh
-            return None if has_first_data and is_majority(knowing, voters) and not is_awaited else Need()
+            # A majority without a record proves nothing: `up` may have set up their new cards.
+            return None if has_first_data and {*voters} <= {*knowing} and not is_awaited else Need()
         is_certain = not is_awaited and (self.has_record(volume) or {*voters} <= {*knowing})
         return Need(record.identity, tuple(name for name in self.nodes if is_certain and self.is_current(volume, name)))
 
