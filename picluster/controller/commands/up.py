@@ -19,6 +19,8 @@ has problems; 2: all nodes failed, an edit was refused, or the command line was 
 
 from __future__ import annotations
 
+import gc
+
 from picluster.agent.commands.own_machine import OwnMachineOption
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption, parse_wait
 from picluster.controller.commands.up_run import UpSettings, set_up
@@ -96,6 +98,7 @@ def run(options: UpOptions) -> int:
         rehearses=not options.no_rehearsal,
         undoes=not options.no_undo,
     )
+    gc.set_threshold(100_000)  # planning makes many objects, and almost no garbage
     return set_up(path, settings)
 
 

@@ -489,9 +489,13 @@ def volume_key(secrets: Secrets, inventory: Inventory) -> bytes:
     """Empty where no volume is copied."""
     if not copied_volumes(inventory):
         return b""
-    from picluster.volumes.system.certificate import make_certificate  # noqa: PLC0415  few clusters need it
 
-    return secrets.volume_key(partial(make_certificate, inventory.cluster), create_file)
+    def make_key() -> str:
+        from picluster.volumes.system.certificate import make_certificate  # noqa: PLC0415  it is slow, and needed once
+
+        return make_certificate(inventory.cluster)
+
+    return secrets.volume_key(make_key, create_file)
 
 
 def backup_secrets(inventory: Inventory, path: Path, secrets: Secrets) -> BackupMaterial:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
@@ -13,6 +14,8 @@ from picluster.provision.steps import Blob
 
 LONGEST_ANSWER_BYTES = 64 * 1024 * 1024
 LONGEST_LINE_BYTES = 64 * 1024
+PACKING = threading.Lock()
+"""Without it, the thread of each node would pack the program before the first one has cached it."""
 
 
 class LineSplitter:
@@ -43,7 +46,8 @@ class Program:
         self._command = command
         self._lines = LineSplitter(LONGEST_ANSWER_BYTES)
         self._waiting = list(self._lines.feed(said))
-        text = payload()
+        with PACKING:
+            text = payload()
         command.write(b"%d\n" % len(text) + text)
 
     @property
