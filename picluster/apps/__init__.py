@@ -2,7 +2,8 @@
 
     compose     reads Compose files
     moves       brings apps with their data from Docker, and gives them back
+    routes      reads the routes of a proxy, which may become sites
     recipes     the ready-made services of `picluster services add`
 
-Nodes need none of this.
+Nodes load only the list of keys in `inventory`.
 """

@@ -1,8 +1,9 @@
 """Services that run where their floating address is, or on every node.
 
-    inventory              their keys; `placement_checks` finds nodes that could not run them
+    inventory, sections    their keys; `placement_checks` finds nodes that could not run them
     rules, daemon          when a service starts and has to end, and the executor that does it as root
     install, containers    what `picluster up` brings for them
+    systemd                the units of the daemons, and the script that the units of services call
     updates, rehearsals    new versions that undo themselves, and tried takeovers
     worker, checks         health checks on the nodes, and findings for `picluster doctor`
 

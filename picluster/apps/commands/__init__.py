@@ -1,1 +1,1 @@
-"""`picluster services`, and those of its commands that add and remove apps."""
+"""The commands of `picluster services` that add and remove apps."""

@@ -1,1 +1,1 @@
-"""`picluster services`, `maintenance` and `executor`."""
+"""The commands for installed services. `picluster.controller.commands.services` lists those of that verb."""
