@@ -65,6 +65,8 @@ def read_ahead(paths: Iterable[bytes], most_bytes: int, *, only_below: bool = Fa
 def _read(path: bytes, size: int, nowhere: int, *, only_below: bool) -> None:
     descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_NOATIME)
     try:
+        if only_below:  # cached pages of this file would keep the read from reaching the file below
+            os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
         for offset in range(0, size, PIECE_BYTES):
             began_s = time.monotonic()
             os.sendfile(nowhere, descriptor, offset, PIECE_BYTES)

@@ -145,7 +145,10 @@ def test_the_result_of_a_check_outlasts_the_replicator_and_a_broken_one_counts_a
     assert file.load() == CheckRecord()
 
 
-def test_after_reading_ahead_a_takeover_finds_its_data_without_the_card(pi, tmp_path):
+@pytest.mark.parametrize("stays_mounted", [False, True])
+def test_after_reading_ahead_a_takeover_finds_its_data_without_the_card(pi, tmp_path, stays_mounted):
+    """If the copy stays mounted, the received files are still cached themselves, which is of no use to a takeover."""
+
     def sectors_read():
         device = other.place.stat().st_dev
         return int(Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[2])
@@ -154,7 +157,8 @@ def test_after_reading_ahead_a_takeover_finds_its_data_without_the_card(pi, tmp_
     with ExitStack() as last:
         other = Pi(tmp_path, last)
         name = pi.send(other, 1)
-        other.files.release(other.volume)
+        if not stays_mounted:
+            other.files.release(other.volume)
         with (other.place / "diary.btrfs").open("rb") as file:
             os.fsync(file.fileno())
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
