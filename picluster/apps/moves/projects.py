@@ -24,6 +24,21 @@ class OldMount:
     is_written: bool
     mounted_from: str = ""
     """The disk, share or driver that Docker mounts at `source`, and only while a container runs."""
+    volume: str = ""
+    """Docker's name of the volume."""
+
+
+@dataclass(frozen=True, slots=True)
+class OldNetwork:
+    """A container's place in one of Docker's networks."""
+
+    name: str
+    aliases: tuple[str, ...] = ()
+    """All names by which other members find the container, without its ID. The default bridge has none."""
+    address: str = ""
+    """Its IPv4 address. A stopped container has one only if that is fixed."""
+    gateway: str = ""
+    is_address_fixed: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +63,20 @@ class OldContainer:
     published: tuple[Port, ...] = ()
     """Its ports for TCP. The number is 0 if Docker chooses it at each start."""
     host_network: bool = False
+    ports: tuple[Port, ...] = ()
+    """Its published ports for TCP and UDP. Where Docker chooses the number, it is the present one, or 0 while stopped."""
+    networks: tuple[OldNetwork, ...] = ()
+    network_owner: str = ""
+    """The ID or name of the container whose network it uses."""
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    """All its variables, also those of its image. They may be secret."""
+    arguments: tuple[str, ...] = field(default=(), repr=False)
+    process_id: int = 0
+    """The ID of its first process on the machine, or 0 while it is stopped."""
+    health: str = ""
+    """`starting`, `healthy` or `unhealthy`. It is empty without a health check, and while the container is stopped."""
+    inspected: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
+    """The whole answer of `docker container inspect`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +123,9 @@ def _container(container: Mapping[str, Any], volumes: Volumes) -> OldContainer:
     state, settings, policy = container["State"], container["Config"], container["HostConfig"]["RestartPolicy"]
     tries = f":{policy['MaximumRetryCount']}" if policy.get("MaximumRetryCount") else ""
     mounts = (mount for mount in container["Mounts"] if mount["Type"] in ("bind", "volume"))
+    network_mode = container["HostConfig"].get("NetworkMode", "")
+    requested_ports = container["HostConfig"].get("PortBindings") or {}
+    open_ports = (container.get("NetworkSettings") or {}).get("Ports")
     return OldContainer(
         container["Id"],
         container["Name"].lstrip("/"),
@@ -108,18 +140,45 @@ def _container(container: Mapping[str, Any], volumes: Volumes) -> OldContainer:
         "\n".join([*(container.get("Args") or ()), *(settings.get("Env") or ())]),
         settings.get("Labels") or {},
         settings.get("WorkingDir") or "/",
-        tuple(_read_published_ports(container)),
-        container["HostConfig"].get("NetworkMode") == "host",
+        tuple(port for port in read_ports(requested_ports) if port.protocol == "tcp"),
+        network_mode == "host",
+        ports=read_ports(open_ports or requested_ports),
+        networks=tuple(_read_networks(container)),
+        network_owner=network_mode.partition("container:")[2],
+        variables=read_variables(settings),
+        arguments=tuple(container.get("Args") or ()),
+        process_id=state.get("Pid", 0),
+        health=(state.get("Health") or {}).get("Status", "") if state["Running"] else "",
+        inspected=container,
     )
 
 
-def _read_published_ports(container: Mapping[str, Any]) -> Iterator[Port]:
-    for port, bindings in (container["HostConfig"].get("PortBindings") or {}).items():
+def read_variables(settings: Mapping[str, Any]) -> dict[str, str]:
+    """Read the `Config` of a container or an image. A name without an equals sign is not set."""
+    return dict(line.split("=", 1) for line in settings.get("Env") or () if "=" in line)
+
+
+def read_ports(bindings_by_port: Mapping[str, Any]) -> tuple[Port, ...]:
+    ports = []
+    for port, bindings in bindings_by_port.items():
         inside, _, protocol = port.partition("/")
-        for binding in (bindings or ()) if protocol in ("", "tcp") else ():
+        for binding in bindings or ():
             number = binding.get("HostPort", "")
             address = binding.get("HostIp", "")
-            yield Port(int(number) if number.isdecimal() else 0, int(inside), at="" if address == "0.0.0.0" else address)  # noqa: S104
+            address = "" if address in ("0.0.0.0", "::") else address  # noqa: S104
+            ports.append(Port(int(number) if number.isdecimal() else 0, int(inside), protocol or "tcp", address))
+    return tuple(dict.fromkeys(ports))
+
+
+def _read_networks(container: Mapping[str, Any]) -> Iterator[OldNetwork]:
+    for name, endpoint in ((container.get("NetworkSettings") or {}).get("Networks") or {}).items():
+        if name in ("host", "none"):
+            continue
+        names = [container["Name"].lstrip("/"), *(endpoint.get("Aliases") or ()), *(endpoint.get("DNSNames") or ())]
+        aliases = () if name == "bridge" else tuple(alias for alias in dict.fromkeys(names) if alias != container["Id"][:12])
+        fixed_address = (endpoint.get("IPAMConfig") or {}).get("IPv4Address", "")
+        address = endpoint.get("IPAddress") or fixed_address
+        yield OldNetwork(name, aliases, address, endpoint.get("Gateway", ""), bool(fixed_address))
 
 
 def _read_mount(mount: Mapping[str, Any], container: Mapping[str, Any], volumes: Volumes) -> OldMount:
@@ -129,7 +188,7 @@ def _read_mount(mount: Mapping[str, Any], container: Mapping[str, Any], volumes:
     if mount["Type"] != "volume":
         return OldMount(source, target, False, mount["RW"])
     if mount["Driver"] != "local":
-        return OldMount(source, target, True, mount["RW"], f"the driver {mount['Driver']}")
+        return OldMount(source, target, True, mount["RW"], f"the driver {mount['Driver']}", mount["Name"])
     options = volumes[mount["Name"]].get("Options") or {}
     device = options.get("device", "")
     mounted_from = ""
@@ -141,4 +200,4 @@ def _read_mount(mount: Mapping[str, Any], container: Mapping[str, Any], volumes:
         subpath = (request.get("VolumeOptions") or {}).get("Subpath")
         if subpath and posixpath.normpath(request["Target"]) == target:
             source = posixpath.join(source, subpath)
-    return OldMount(source, target, True, mount["RW"], mounted_from)
+    return OldMount(source, target, True, mount["RW"], mounted_from, mount["Name"])
