@@ -1,0 +1,28 @@
+"""Tells now and then how far a long copy has come."""
+
+import time
+from collections.abc import Iterable, Iterator
+
+from picluster.core.console.dialogue import show_message
+from picluster.core.model.readable_sizes import size
+
+PROGRESS_S = 5.0
+
+
+class CopyProgress:
+    def __init__(self, total_bytes: int = 0) -> None:
+        self.total_bytes = total_bytes
+        self.copied_bytes = 0
+        self._told_s = time.monotonic()
+
+    def add(self, piece: bytes) -> None:
+        self.copied_bytes += len(piece)
+        if time.monotonic() >= self._told_s + PROGRESS_S:
+            self._told_s = time.monotonic()
+            total = f" of about {size(max(self.copied_bytes, self.total_bytes))}" if self.total_bytes else ""
+            show_message(f"copied {size(self.copied_bytes)}{total}")
+
+    def count_pieces(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
+        for piece in pieces:
+            yield piece
+            self.add(piece)

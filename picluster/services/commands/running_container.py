@@ -1,0 +1,34 @@
+"""Finds the container that a name means, and the node that runs it."""
+
+from pathlib import Path
+
+from picluster.agent.clients.cluster import Cluster
+from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.services import Service
+from picluster.errors import PiclusterError
+from picluster.provision.commands.ssh_session import Session
+from picluster.services.commands.start_stop import known
+from picluster.services.control import view_of
+
+
+def choose_container(inventory: Inventory, name: str, path: Path) -> Service:
+    """The name of an app means its only container, or the only one that clients use. Raises PiclusterError."""
+    parts = known(inventory, name, path)
+    service = next((part for part in parts if len(parts) == 1 or part.name == name), None)
+    if service is None and len(used := [part for part in parts if part.is_used_by_clients]) == 1:
+        [service] = used
+    if service is None:
+        choices = ", ".join(f"{name}/{part.name.removeprefix(f'{name}-')}" for part in parts)
+        raise PiclusterError(f"{name} has several containers. Name one of {choices}")
+    if service.container is None:
+        raise PiclusterError(f"{name} is not a container. Log in to its node: picluster ssh NODE")
+    return service
+
+
+def find_running_nodes(session: Session, service: Service) -> list[Node]:
+    """Return at least one node, or raise PiclusterError."""
+    places = view_of(Cluster(session.pool, session.inventory).snapshot(), service.name).active_on
+    nodes = [node for node in session.inventory.nodes if node.name in places]
+    if not nodes:
+        raise PiclusterError(f"{service.name} runs nowhere; see the reason with picluster services")
+    return nodes
