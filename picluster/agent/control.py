@@ -10,6 +10,7 @@ from picluster import __version__
 from picluster.agent import requests
 from picluster.agent.daemon import Agent
 from picluster.agent.reloads import Reloads
+from picluster.core.app_marks import AppMark, Place
 from picluster.core.model.events import Event, EventKind, Logged, Severity
 from picluster.core.model.serialization import Plain, plain
 from picluster.core.ports import Callers
@@ -78,6 +79,8 @@ class Control:
             case requests.StopService(service) | requests.StartService(service):
                 lasting = isinstance(request, requests.StopService) and request.lasting
                 agent.services.order(service, stopped=isinstance(request, requests.StopService), lasting=lasting)
+            case requests.MarkApps(apps, place, number, host):
+                agent.services.mark([AppMark(app, Place(place), host, int(number)) for app in apps])
             case requests.RestartService(service):
                 agent.services.restart(service)
             case requests.Maintenance(switch, nodes):

@@ -72,6 +72,16 @@ class StartService(Request, do="start-service"):
     service: str
 
 
+class MarkApps(Request, do="mark-apps"):
+    """Note who has these apps, unless they have later marks. The fields are those of `picluster.core.app_marks.AppMark`."""
+
+    apps: tuple[str, ...]
+    place: str
+    number: str
+    """It is a time, and will outgrow the integers of requests."""
+    host: str = ""
+
+
 class RestartService(Request, do="restart-service"):
     """On this node."""
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from picluster.core.app_marks import AppMark
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.executor_messages import Answer, Request
 from picluster.core.model.inventory import FloatingAddress, IPAddress
@@ -244,14 +245,14 @@ class BootRecord(Protocol):
 
 
 class OrderCard(Protocol):
-    """The orders for services that a node remembers across boots. Nothing here waits for the card."""
+    """The orders for services and the marks of apps that a node keeps across boots. Nothing here waits for the card."""
 
-    stored: frozenset[ServiceOrder]
+    stored: frozenset[ServiceOrder | AppMark]
     """What would be read after a power cut."""
     problem: str
     """Why the last attempt to write failed; empty if it did not."""
 
-    def store(self, orders: Iterable[ServiceOrder]) -> None:
+    def store(self, orders: Iterable[ServiceOrder | AppMark]) -> None:
         """Begin to replace the stored orders. A failed attempt is repeated."""
         ...
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 
 from picluster.agent.clients.agents import NOTICE_S, Agents, holder_of
 from picluster.agent.requests import RestartService, StartService, StopService
+from picluster.core.app_marks import describe_refusal
 from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView, ServiceView
 from picluster.core.texts.services import describe_state
@@ -52,6 +53,8 @@ def change(agents: Agents, verb: str, name: str, *, lasting: bool = False) -> Se
         if failed and not view.stopped and not view.runs_on:
             return change(agents, "restart", name)
         return _wait(agents, name, lambda now: _runs(now) or _failed(now))
+    if view.absence:
+        raise ControlError(describe_refusal(view.absence))
     if view.stopped:
         raise ControlError(f"{name} was stopped by hand; start it: picluster services start {name}")
     if not places(view):

@@ -67,6 +67,9 @@ def judge_storage(snapshot: ClusterSnapshot, services: Collection[str]) -> Store
 def _lacking(snapshot: ClusterSnapshot, services: Collection[str]) -> list[NodeView]:
     """The nodes that are on, and whose card lacks one of the orders."""
     views = [view for view in snapshot.services if view.name in services]
+    return [node for node in list_present_nodes(snapshot) if any(node.name not in view.order_stored_on for view in views)]
+
+
+def list_present_nodes(snapshot: ClusterSnapshot) -> list[NodeView]:
     away = (NodeState.SILENT, NodeState.LEFT, NodeState.STARTING)
-    present = (node for node in snapshot.nodes if node.name in snapshot.quorum.alive or node.state not in away)
-    return [node for node in present if any(node.name not in view.order_stored_on for view in views)]
+    return [node for node in snapshot.nodes if node.name in snapshot.quorum.alive or node.state not in away]

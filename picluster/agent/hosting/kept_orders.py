@@ -1,4 +1,4 @@
-"""Keeps the orders for services across restarts of the agent and across boots.
+"""Keeps the orders for services, and the marks that say who has an app, across restarts of the agent and across boots.
 
 An order counts as stored when a majority of the voters has it on their cards. After a boot a node starts no service that
 runs once until a majority has told it their orders. The two majorities share a voter, so the node misses no stored order.
@@ -11,9 +11,10 @@ from contextlib import suppress
 from dataclasses import replace
 
 from picluster.agent.hosting.manual_orders import Orders
+from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
 from picluster.core.majority import is_majority
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.services import OrderStorage, ServiceOrder, ServiceReport, ServiceState
+from picluster.core.model.services import OrderStorage, Service, ServiceOrder, ServiceReport, ServiceState
 from picluster.core.ports import BootRecord, OrderCard
 from picluster.core.units import NS_PER_S
 
@@ -28,7 +29,12 @@ class KeptOrders(Orders):
     """The orders of this node. Without a card they last for one boot. No method waits for the card."""
 
     def __init__(self, boot: BootRecord, card: OrderCard | None, node: str, inventory: Inventory) -> None:
-        super().__init__((*(card.stored if card else ()), *boot.service_orders()))
+        stored = card.stored if card else ()
+        super().__init__((*(entry for entry in stored if isinstance(entry, ServiceOrder)), *boot.service_orders()))
+        self.marks = find_latest_marks(entry for entry in stored if isinstance(entry, AppMark))
+        self.absences: dict[str, AppMark] = {}
+        """By service, the mark that forbids its start."""
+        self.use_services(inventory.services)
         self._boot = boot
         self._card = card
         self._heard = {node}
@@ -42,20 +48,42 @@ class KeptOrders(Orders):
             with suppress(OSError):  # they stay where they were read
                 self.record()
 
+    def stopped(self, service: str) -> bool:
+        return service in self.absences or super().stopped(service)
+
+    def use_services(self, services: Collection[Service]) -> None:
+        """Apply the marks to the services of the present inventory."""
+        self._services = services
+        self.absences = {
+            service.name: absence
+            for service in services
+            if (absence := find_absence(service.app_name, self.marks.get(service.app_name), is_held=service.is_held))
+        }
+
+    def learn_marks(self, told: Collection[AppMark]) -> list[str]:
+        """Take over and store the newer marks. Returns the services that have to start or stop because of them."""
+        if all(self.marks.get(mark.app) == mark for mark in told):
+            return []
+        absent_before = set(self.absences)
+        self.marks = find_latest_marks((*self.marks.values(), *told))
+        self.use_services(self._services)
+        self._store()
+        return sorted(absent_before.symmetric_difference(self.absences))
+
     def record(self) -> None:
         """Raises OSError if the run directory cannot be written. The card follows later, and `storage` tells how."""
         stopped = self._stopped_names()
         self._released_ns |= dict.fromkeys(self._stopped - stopped, self._boot.uptime_ns())
         self._stopped = stopped
-        if self._card:
-            self._card.store(map(_after_boot, self))
+        self._store()
         self._boot.remember_service_orders(self)
 
     def storage(self) -> OrderStorage | None:
         if self._card is None:
             return None
         pending = tuple(order.service for order in self if _after_boot(order) not in self._card.stored)
-        return OrderStorage(pending, self._card.problem)
+        marks = tuple(self.marks.values())
+        return OrderStorage(pending, self._card.problem, marks, not self._card.stored.issuperset(marks))
 
     def has_storage_changed(self) -> bool:
         """Since the last call."""
@@ -97,6 +125,10 @@ class KeptOrders(Orders):
     def note_start(self, service: str) -> None:
         """The executor was asked to start it."""
         self._released_ns.pop(service, None)
+
+    def _store(self) -> None:
+        if self._card:
+            self._card.store((*map(_after_boot, self), *self.marks.values()))
 
     def _stopped_names(self) -> set[str]:
         return {order.service for order in self if order.stopped}

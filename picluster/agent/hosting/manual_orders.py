@@ -6,7 +6,7 @@ up with the same orders: a node that was off receives those it missed as soon as
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from picluster.core.model.services import ServiceOrder
@@ -17,8 +17,6 @@ class Orders:
 
     def __init__(self, known: Iterable[ServiceOrder] = ()) -> None:
         self._latest: dict[str, ServiceOrder] = {}
-        self.held: Collection[str] = ()
-        """Services that the inventory keeps stopped."""
         self.learn(known)
 
     def __iter__(self) -> Iterator[ServiceOrder]:
@@ -26,7 +24,7 @@ class Orders:
 
     def stopped(self, service: str) -> bool:
         order = self._latest.get(service)
-        return service in self.held or (order is not None and order.stopped)
+        return order is not None and order.stopped
 
     def latest(self, service: str) -> ServiceOrder | None:
         return self._latest.get(service)

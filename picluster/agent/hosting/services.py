@@ -16,6 +16,7 @@ from picluster.agent.hosting.local_rehearsals import LocalRehearsals
 from picluster.agent.hosting.maintenance import Maintenance
 from picluster.agent.hosting.paused_services import PausedServices, find_pausable
 from picluster.agent.hosting.readiness import Readiness
+from picluster.core.app_marks import MARK_LINE, AppMark, describe_absence, describe_refusal
 from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model import messages
 from picluster.core.model.containers import IMAGES
@@ -107,7 +108,7 @@ class LocalServices:
         mine = self._mine()
         self._services_here = [one for one in self._inventory.services if one.address is None or one.address in mine]
         self._pausable = find_pausable(self._here(), self._updating_until_ns)
-        self._orders.held = {service.name for service in self._inventory.services if service.is_held}
+        self._orders.use_services(self._inventory.services)
         apps = apps_in(service for service in self._here() if service.run is Run.ONCE and service.container)
         kept = {name: moves for name, moves in self._moves.items() if moves.app == apps.get(name)}
         self._moves = {name: kept.get(name) or AppMoves(app) for name, app in apps.items()}
@@ -271,8 +272,8 @@ class LocalServices:
         if service not in names:
             raise ValueError(f"there is no service {service!r}; there are: {', '.join(names) or 'none'}")
         self._refuse_in_maintenance(service)
-        if service in self._orders.held and not stopped:
-            raise ValueError(f"{service} waits for its data from Docker; bring that: picluster up")
+        if not stopped:
+            self._refuse_if_absent(service)
         self._orders.give(service, stopped=stopped, lasting=lasting)
         try:
             self._orders.record()
@@ -282,6 +283,17 @@ class LocalServices:
             ) from error
         finally:
             self._follow([service])  # after the record, which the unit's start condition reads
+
+    def mark(self, marks: Collection[AppMark]) -> None:
+        """Take over the marks that are newer than the known ones. Raises ValueError for one that cannot be stored."""
+        for mark in marks:
+            if not MARK_LINE.fullmatch(mark.line):
+                raise ValueError(f"{mark.line!r} is no mark of an app")
+        self._follow(self._orders.learn_marks(marks))
+
+    def _refuse_if_absent(self, service: str) -> None:
+        if absence := self._orders.absences.get(service):
+            raise ValueError(describe_refusal(absence))
 
     def maintains(self, node: str) -> bool:
         """Whether that node is in maintenance, as far as this node knows."""
@@ -316,6 +328,8 @@ class LocalServices:
             self._follow_maintenance()
             with suppress(OSError):  # the peer has it recorded as well
                 self._boot.remember_maintenance(self._maintenance.orders(now_ns))
+        if told.order_storage and (changed := self._orders.learn_marks(told.order_storage.marks)):
+            self._follow(changed)
         if new := self._orders.hear(sender, told.orders):
             self._follow([order.service for order in new])
 
@@ -324,6 +338,7 @@ class LocalServices:
         if service not in {service.name for service in self._here()}:
             raise ValueError(f"no service {service!r} may run here")
         self._refuse_in_maintenance(service)
+        self._refuse_if_absent(service)
         if self._orders.stopped(service):
             raise ValueError(f"{service} was stopped by hand; start it: picluster services start {service}")
         if not self._ask_to_restart(service):
@@ -427,7 +442,7 @@ class LocalServices:
     @property
     def concern_others(self) -> bool:
         """Whether the summary has to be sent to peers at intervals."""
-        return bool(self._inventory.services) or self._maintenance.known
+        return bool(self._inventory.services or self._orders.marks) or self._maintenance.known
 
     def summary(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> messages.Services:
         """The report for peers. A caller that has the present `reports` passes them on, here and below."""
@@ -515,6 +530,8 @@ class LocalServices:
     def _why_stopped(self, now_ns: int, report: ServiceReport, address: str) -> str:
         """Empty unless picluster has stopped it."""
         name = report.service
+        if absence := self._orders.absences.get(name):
+            return f"it {describe_absence(absence)}"
         if self._orders.stopped(name):
             return str(Reason(Code.STOPPED_BY_HAND))
         if report.state is ServiceState.MISSING or report.because(Code.LEASE_KILL):
@@ -568,7 +585,8 @@ class LocalServices:
             return said
         if said.state is ServiceState.STOPPED and self.maintained and service.address in self._holding:
             return said.having(said.state, Reason(Code.MAINTAINED))
-        if said.state is ServiceState.STOPPED and self._orders.stopped(service.name):
+        is_absent = service.name in self._orders.absences
+        if said.state is ServiceState.STOPPED and self._orders.stopped(service.name) and not is_absent:
             return said.having(said.state, Reason(Code.STOPPED_BY_HAND), *said.reasons)
         if said.state is not ServiceState.RUNNING:
             return said

@@ -14,6 +14,7 @@ from picluster.agent.hosting.maintenance import Maintenance
 from picluster.agent.hosting.manual_orders import Orders
 from picluster.agent.messenger import MOST_HEARINGS, Messenger
 from picluster.agent.observation.service_data import data_view
+from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.membership import PeerView
@@ -249,7 +250,8 @@ class _Looker:
 
     def _start_ms(self, floating: FloatingAddress, holder: str) -> float | None:
         """Of the slowest service that has had to start there."""
-        once = {service.name for service in self.inventory.services_of(floating.name) if service.run is Run.ONCE}
+        services = self.inventory.services_of(floating.name, Run.ONCE)
+        once = {service.name for service in services if not self._find_absence(service)}
         said = self.testimonies[holder].services
         times_ms = {report.service: report.start_ms for report in said.reports}
         wanted = [times_ms.get(name) for name in once if not Orders(said.orders).stopped(name)]
@@ -276,12 +278,13 @@ class _Looker:
         ]
         in_order = sorted(reports, key=lambda report: self.names.index(report.node))
         orders = Orders(order for testimony in self.testimonies.values() for order in testimony.services.orders)
-        stopped = service.is_held or orders.stopped(service.name)
+        absence = self._find_absence(service)
+        stopped = absence is not None or orders.stopped(service.name)
         place = service.name, service.unit, service.run, service.address
         view = ServiceView(
             *place, tuple(in_order), stopped, service.sites, app=service.app, is_side_part=service.name in self.side_parts
         )
-        view = replace(view, order_stored_on=self._stored_on(orders.latest(service.name)))
+        view = replace(view, order_stored_on=self._stored_on(orders.latest(service.name)), absence=absence)
         by_node = self._data_reports(service.name)
         used_mb = (report.memory_mb for node, report in by_node.items() if node in view.runs_on)
         data, link = (
@@ -292,6 +295,12 @@ class _Looker:
         data = data and replace(data, written_mb_a_day=max(written_mb, default=0) or None)
         view = replace(view, data=data, link=link, memory_mb=max(filter(None, used_mb), default=None))
         return self._with_rehearsals(view, service, said) if service.is_rehearsed or service.app else view
+
+    def _find_absence(self, service: Service) -> AppMark | None:
+        app = service.app_name
+        storages = filter(None, (testimony.services.order_storage for testimony in self.testimonies.values()))
+        marks = find_latest_marks(mark for storage in storages for mark in storage.marks if mark.app == app)
+        return find_absence(app, marks.get(app), is_held=service.is_held)
 
     def _stored_on(self, order: ServiceOrder | None) -> tuple[str, ...]:
         if order is None or (order.stopped and not order.lasting):

@@ -14,6 +14,7 @@ from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, ServiceView
 from picluster.core.texts.amounts import duration
 from picluster.core.texts.moves import describe_move
+from picluster.core.texts.services import describe_stop
 
 _STATES = {
     NodeState.STANDBY: (Severity.INFO, "is on standby"),
@@ -106,7 +107,7 @@ class SnapshotDiff:
         for service in snapshot.services:
             before = self._services.get(service.name, service)
             if service.stopped and not before.stopped:
-                yield News(Severity.INFO, f"{service.name} was stopped by hand")
+                yield News(Severity.INFO, f"{service.name} {describe_stop(service)}")
             states = {node.node: node.state for node in before.nodes}
             for report in service.nodes:
                 if arriving or report.state is states.get(report.node):

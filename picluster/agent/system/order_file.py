@@ -1,6 +1,6 @@
 """Keeps the orders for services on the card. A thread writes, since a card can pause for longer than a lease lasts.
 
-The file has the cluster's name, then the lines of `picluster.failover.system.boot_state.order_lines`.
+The file has the cluster's name, then the lines of `picluster.failover.system.boot_state.order_lines` and of `AppMark`.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import threading
 from collections.abc import Iterable
 from pathlib import Path
 
+from picluster.core.app_marks import MARK_LINE, AppMark, read_marks
 from picluster.core.model.services import ServiceOrder
 from picluster.core.portable.descriptors import sync_directory
 from picluster.failover.system.boot_state import order_lines, read_orders
@@ -35,7 +36,7 @@ class OrderFile:
         self._thread = threading.Thread(target=self._keep_writing, name="orders", daemon=True)
         self._thread.start()
 
-    def store(self, orders: Iterable[ServiceOrder]) -> None:
+    def store(self, orders: Iterable[ServiceOrder | AppMark]) -> None:
         self._wanted = frozenset(orders)
         self.problem = ""  # the card may have been mended since the last attempt
         self._changed.set()
@@ -46,16 +47,16 @@ class OrderFile:
         self._changed.set()
         self._thread.join(CLOSING_S)
 
-    def _read(self) -> frozenset[ServiceOrder]:
+    def _read(self) -> frozenset[ServiceOrder | AppMark]:
         try:
             cluster, *lines = self._path.read_text(encoding="utf-8").splitlines()
-            orders = frozenset(read_orders(lines))
+            orders = read_orders(line for line in lines if not MARK_LINE.fullmatch(line))
         except FileNotFoundError:
             return frozenset()
         except (OSError, ValueError) as error:
             _LOG.warning("%s cannot be read, so only other nodes know which services were stopped: %s", self._path, error)
             return frozenset()
-        return orders if cluster == self._cluster else frozenset()
+        return frozenset((*orders, *read_marks(lines))) if cluster == self._cluster else frozenset()
 
     def _keep_writing(self) -> None:
         is_last = False
@@ -75,11 +76,13 @@ class OrderFile:
                 self.stored = wanted
                 self.problem = ""
 
-    def _write(self, orders: Iterable[ServiceOrder]) -> None:
+    def _write(self, entries: frozenset[ServiceOrder | AppMark]) -> None:
         """After a power cut there is the old or the new file (man 2 fsync, man 2 rename)."""
+        lines = order_lines(entry for entry in entries if isinstance(entry, ServiceOrder))
+        lines += [entry.line for entry in entries if isinstance(entry, AppMark)]
         fresh = self._path.with_suffix(".new")
         with fresh.open("w", encoding="utf-8") as file:
-            file.write("\n".join([self._cluster, *sorted(order_lines(orders)), ""]))
+            file.write("\n".join([self._cluster, *sorted(lines), ""]))
             file.flush()
             os.fsync(file.fileno())
         fresh.replace(self._path)

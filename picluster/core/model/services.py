@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, replace
 
+from picluster.core.app_marks import AppMark
 from picluster.core.conditions.notes import Noted
 from picluster.core.conditions.reasons import Code, Reason, reason
 from picluster.core.model.containers import Container, Port, Seed, Volume
@@ -289,12 +290,15 @@ class ServiceOrder:
 
 @dataclass(frozen=True, slots=True)
 class OrderStorage:
-    """How far a node has its orders on its card."""
+    """How far a node has its orders and the marks of apps on its card."""
 
     pending: tuple[str, ...] = ()
     """The services whose latest order is not there yet."""
     problem: str = ""
     """Why the last attempt to write failed."""
+    marks: tuple[AppMark, ...] = ()
+    """The latest mark of each app that the node knows."""
+    has_pending_marks: bool = False
 
 
 @dataclass(frozen=True, slots=True)

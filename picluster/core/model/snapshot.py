@@ -9,6 +9,7 @@ import enum
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from picluster.core.app_marks import AppMark
 from picluster.core.conditions.notes import Noted, reasons_in
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.majority import GATEWAY, electorate_of, is_majority
@@ -218,7 +219,7 @@ class ServiceView:
     address: str | None
     nodes: tuple[ServiceNodeView, ...] = ()
     stopped: bool = False
-    """Whether a user stopped it: it runs nowhere until a user starts it again."""
+    """Whether it may run nowhere, because a user has stopped it or because of its `absence`."""
     sites: tuple[str, ...] = ()
     """Where the front door answers for it, such as `http://photos.home/`."""
     data: DataView | None = None
@@ -238,6 +239,8 @@ class ServiceView:
     rehearsing_on: tuple[str, ...] = ()
     order_stored_on: tuple[str, ...] = ()
     """The nodes whose cards have the latest order to stop or start it."""
+    absence: AppMark | None = None
+    """The mark that keeps it stopped, if Docker has its app."""
 
     @property
     def app_name(self) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from picluster.core.app_marks import describe_absence
 from picluster.core.conditions.fitness import judge_fitness
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.successors import Succession, succession
@@ -30,13 +31,19 @@ def is_well(service: ServiceView) -> bool:
     return bool(service.runs_on) and not (service.stopped or needs_care or _missing_copies(service))
 
 
+def describe_stop(service: ServiceView) -> str:
+    """Return the words that follow the name of a stopped service in a sentence."""
+    return describe_absence(service.absence) if service.absence else "was stopped by hand"
+
+
 def describe_place(service: ServiceView) -> str:
     """`runs on pi1 for 3 h`, `stopped by hand`, `runs nowhere: pi1 has no /dev/ttyUSB0`."""
     running = [node for node in service.nodes if node.state is ServiceState.RUNNING]
     if service.stopped:
         rest = [node.node for node in service.nodes if node.state in (ServiceState.RUNNING, ServiceState.STOPPING)]
         killed = filter(None, (report.because(Code.NEEDED_SIGKILL) for report in service.nodes))
-        return _joined((f"stopped by hand{f', ends on {listed(rest)}' if rest else ''}", *killed))
+        cause = describe_absence(service.absence) if service.absence else "stopped by hand"
+        return _joined((f"{cause}{f', ends on {listed(rest)}' if rest else ''}", *killed))
     troubled = [node for node in service.nodes if node.state.is_trouble]
     if running:
         text = f"runs on {listed(service.runs_on)} for {duration(min(report.for_s for report in running))}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from picluster.core.app_marks import Place
 from picluster.core.balance import BALANCE, describe_imbalance
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
@@ -31,12 +32,14 @@ def running(evidence: Evidence) -> Iterator[Finding]:
     if (seen := latest_snapshot(evidence)) is None:
         return
     wrong = of_kind(seen, *NOT_WELL)
+    moving = {view.name for view in seen.services if view.absence and view.absence.place is not Place.GIVEN_AWAY}
     for found in wrong:
         finding = finding_of(found, evidence)
         if found.advice == LOG[0] and not evidence.place:  # on a node, which logs in to no other
             units = (f"-u {service.unit}" for service in seen.services if service.name in found.services)
             finding = replace(finding, command=f"journalctl {' '.join(units)}")
-        yield replace(finding, verdict=Verdict.GOOD) if found.kind is Kind.SERVICE_STOPPED else finding
+        is_wanted = found.kind is Kind.SERVICE_STOPPED and moving.isdisjoint(found.services)
+        yield replace(finding, verdict=Verdict.GOOD) if is_wanted else finding
     named = {name for found in wrong for name in found.services}
     yield from (good(f"{service.name} {describe_place(service)}") for service in seen.services if service.name not in named)
     if imbalance := describe_imbalance(seen):

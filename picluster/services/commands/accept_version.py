@@ -1,13 +1,18 @@
-"""`picluster services accept`: starts a service on an older copy, or in a version that has had no trial on its data."""
+"""`picluster services accept`: starts a service on an older copy, or in a version that has had no trial on its data.
+
+It also lets the Pis start an app that they await from Docker or have given away, if that machine is lost.
+"""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
+from picluster.core.app_marks import AppMark, Place, describe_absence
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_message
@@ -25,6 +30,7 @@ from picluster.provision.nodes.node_client import Labelled, apply_steps, ask_fac
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import CONSENT, Version, stamp_name
+from picluster.services.commands.noted_marks import mark_apps, remove_origins
 from picluster.services.commands.service_options import ServiceWord
 from picluster.services.commands.start_stop import change_all, finish_all, known
 from picluster.services.older_copy import find_copy_of, take_copy
@@ -52,7 +58,11 @@ def run(options: AcceptOptions) -> int:
 
     with alone(path, "services accept"), open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
         cluster = Cluster(session.pool, inventory)
-        reports = [report for view in cluster.snapshot().services if view.name in names for report in view.nodes]
+        views = [view for view in cluster.snapshot().services if view.name in names]
+        app = known(inventory, name, path)[0].app_name
+        if absence := next((view.absence for view in views if view.app_name == app), None):
+            return _accept_without_docker(path, cluster, absence, options)
+        reports = [report for view in views for report in view.nodes]
         is_down = not any(report.state is ServiceState.RUNNING for report in reports)
         refusing = {one.node for one in reports if one.because(Code.UNTRIED) or (is_down and one.because(Code.OUTDATED))}
         nodes = [node for node in inventory.nodes if node.name in refusing]
@@ -71,6 +81,23 @@ def run(options: AcceptOptions) -> int:
         ):
             change_all(cluster, "stop", names)  # a refusal counts until then
         return finish_all(change_all(cluster, "start", names), "start")
+
+
+def _accept_without_docker(path: Path, cluster: Cluster, absence: AppMark, options: AcceptOptions) -> int:
+    app = absence.app
+    if absence.place is Place.AWAITED:
+        data = "The Pis have only what an earlier attempt or a restore has brought, so it may start empty"
+    else:
+        data = "The Pis have its data from before the export, without any later change"
+    show_message(f"{app} {describe_absence(absence)}. {data}.")
+    show_message("Make sure that Docker never starts it again, or it would run twice.")
+    if options.dry_run or not confirm(f"Start {app} on the Pis, without Docker's data?", yes=options.yes):
+        show_message("nothing was done")
+        return 0
+    mark_apps(path, cluster, [app], Place.HERE, absence.host)
+    remove_origins(path, [app])
+    names = [service.name for service in known(cluster.inventory, app, path)]
+    return finish_all(change_all(cluster, "start", names), "start")
 
 
 def _accept_older_copy(cluster: Cluster, services: Sequence[Service], name: str, *, dry_run: bool, yes: bool) -> int:

@@ -6,6 +6,7 @@ import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from picluster.core.app_marks import advise_on_absence
 from picluster.core.balance import describe_balance_hint
 from picluster.core.conditions.cluster import failure_of, of_kind
 from picluster.core.conditions.condition import Kind
@@ -90,6 +91,10 @@ def lines_of(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str
 
 
 def _advice(snapshot: ClusterSnapshot, name: str, service: ServiceView) -> Iterator[str]:
+    if service.absence:
+        advice, command = advise_on_absence(service.absence)
+        yield f"{advice[0].lower()}{advice[1:]}: {command}"
+        return
     if service.stopped:
         yield f"start it again: picluster services start {name}"
     is_part = "/" in name
@@ -120,7 +125,8 @@ def words_of(snapshot: ClusterSnapshot, service: ServiceView) -> dict[str, objec
         "service": service.name,
         "runs": bool(service.runs_on),
         "well": is_well(service),
-        "stopped_by_hand": service.stopped,
+        "stopped_by_hand": service.stopped and not service.absence,
+        **({"mark": service.absence.place.value} if service.absence else {}),
         "runs_on": list(service.runs_on),
         "address": service.address,
         "unit": service.unit,

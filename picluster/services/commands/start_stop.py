@@ -77,6 +77,6 @@ def finish(service: ServiceView, do: str, name: str = "") -> int:
     done = _is_done(service, do)
     if do == "restart" and service.run is Run.EVERYWHERE:  # it ends at the first node where the service does not come back
         done = done and not any(report.state.is_trouble for report in service.nodes)
-    more = f", until picluster services start {name or service.name}" if do == "stop" else ""
+    more = f", until picluster services start {name or service.name}" if do == "stop" and not service.absence else ""
     show_lines(f"{'✓' if done else '✗'} {service.name} {describe_place(service)}{more}")
     return 0 if done else 1

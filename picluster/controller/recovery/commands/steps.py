@@ -48,6 +48,7 @@ from picluster.provision.commands.ssh_session import Session, who
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
 from picluster.provision.plan import NodePlan
+from picluster.services.commands.noted_marks import send_noted_marks
 from picluster.services.control import change
 from picluster.volumes.node_requests import GiveUpNewerData
 
@@ -105,6 +106,7 @@ class Recovery:
 
     def write_inventory(self, found: Found, decision: Decision) -> None:
         """Agents restart for a leap of the epoch, so they hold nothing from before."""
+        send_noted_marks(self._session.path, self._agents)  # a survivor may have missed an export
         path, voters = self._session.path, decision.voters
         document = read_document(path)
         text, source = document.text, str(path)
@@ -132,6 +134,7 @@ class Recovery:
     def set_up(self, found: Found, *, with_services: bool) -> Iterable[str]:
         only = () if with_services else tuple(part for part in PARTS if part != "services") if found.fresh else ("agent",)
         plans = self._up(list(found.nodes), only, frozenset(found.silent))
+        send_noted_marks(self._session.path, self._agents)  # new cards get their agents before their services
         self._unable |= _unable_everywhere(plans, found) if with_services else {}
         return self._unable
 
@@ -139,7 +142,8 @@ class Recovery:
         change(self._agents, "stop", service)
 
     def start(self, service: str) -> None:
-        self._agents.ask(None, StartService(service))
+        if not any(view.name == service and view.absence for view in self._agents.snapshot().services):
+            self._agents.ask(None, StartService(service))
 
     def bring(self, address: str, node: str) -> None:
         bring_address(self._agents, address, node)
