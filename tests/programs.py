@@ -71,6 +71,8 @@ FOR_LONGER_TARGETS = {
     "crun": "crun",
     "strace": "strace",
     "mmdebstrap": "mmdebstrap",
+    "mosquitto_pub": "mosquitto-clients",
+    "strip": "binutils",
     "podman": "podman",
     "npm": "npm",
     "prometheus": "prometheus",

@@ -355,6 +355,7 @@ def fresh(
     cards: Mapping[str, Card] | None = None,
     powered: bool = True,
     prepared: bool = False,
+    world_type: type[FreshWorld] = FreshWorld,
     hardware: Hardware = USUAL,
     most_s: float = WHOLE_S,
 ) -> Callable[[Body], Callable[[], None]]:
@@ -363,7 +364,7 @@ def fresh(
     packages of `prepared_cards`; `most_s`: how long it may take."""
 
     def make(place: Path, built: Hardware) -> FreshWorld:
-        return (PreparedWorld if prepared else FreshWorld)(Setting(size), place, built, cards or {})
+        return (PreparedWorld if prepared else world_type)(Setting(size), place, built, cards or {})
 
     def decorate(body: Body) -> Callable[[], None]:
         def act(world: FreshWorld) -> None:
