@@ -58,7 +58,7 @@ VERBS = {
     "simulate": "test the failover rules under seeded faults",
 }
 """The verbs with their help lines."""
-COMPOSE_WORDS = ("ps", "start", "stop", "restart", "exec", "update", "rollback")
+COMPOSE_WORDS = ("ps", "start", "stop", "restart", "exec", "cp", "update", "rollback")
 """Parts of `services` that work without that word."""
 EVERYDAY = {
     "demo": "try it on virtual Pis: pull a plug, and watch",
@@ -141,7 +141,6 @@ ANOTHER_WORD = {
     **dict.fromkeys(("port", "inspect", "apps", "compose", "docker"), "ps"),
     **dict.fromkeys(("build", "push", "scale", "wait"), "docs compose"),
     "config": "check --expand",
-    "cp": "services copy or picluster edit",
     "stats": "watch",
     "failover": "move",
     "validate": "check",

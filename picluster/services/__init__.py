@@ -5,6 +5,7 @@
     install, containers    what `picluster up` brings for them
     systemd                the units of the daemons, and the script that the units of services call
     updates, rehearsals    new versions that undo themselves, and tried takeovers
+    files                  copies files into containers and out of them
     worker, checks         health checks on the nodes, and findings for `picluster doctor`
 
 The agent's side, which holds the lease, is `picluster.agent.hosting`.

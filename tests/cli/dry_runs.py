@@ -39,6 +39,7 @@ ON_RUNNING_PIS = [
     ("services kept", "--restore {kept} --yes", "Replace"),
     ("services kept", "--delete {kept} --yes", "Delete this data"),
     ("services copy", "album --stopped --yes", "→ /srv/album"),
+    ("services cp", "home.toml album:/data", "this would copy"),
     ("services export", "album --to pi3 --yes", "starts on pi3"),
     ("move", "--balance", "move"),
     ("spread", "-- touch /var/tmp/spread-{{}} ::: a b", "pi3"),

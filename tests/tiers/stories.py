@@ -16,6 +16,7 @@ FIXED = (
 COVERED = {
     "apps/test_as_under_docker": "apps/compose services/containers services/sections services/system services/rules",
     "apps/test_container_starts": "services/systemd services/containers services/sections services/install",
+    "apps/test_copied_files": "services/files",
     "apps/test_data_of_an_app": "controller/edits controller/recovery provision/remote/edits services/commands",
     "apps/test_full_card": "services/card provision/remote/card",
     "apps/test_life_of_an_app": "services volumes inventory",
@@ -24,6 +25,7 @@ COVERED = {
     "apps/test_new_settings": "services/updates controller/plan",
     "apps/test_old_docker": "apps/moves",
     "apps/test_older_copy": "core/conditions services/commands",
+    "apps/test_one_pi_becomes_three": "apps/moves apps/routes",
     "apps/test_pauses": "agent failover services/daemon services/rules volumes/daemon",
     "apps/test_rehearsed_takeovers": "services/rehearsals services/daemon core/conditions",
     "apps/test_routes": "apps/routes apps/moves sites",

@@ -70,4 +70,10 @@ COMMAND = CommandGroup(
         "picluster.services.commands.in_container",
         "As with Docker, -w is --workdir, and options stand before the name. -it is understood, and not needed.",
     ),
+    Subcommand(
+        "cp",
+        "copy files or folders into a running container, or out of it",
+        "picluster.services.commands.copy_files",
+        "Paths mean the same as for docker compose cp. Example: picluster cp ./theme gitea:/data/custom",
+    ),
 )

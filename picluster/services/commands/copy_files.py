@@ -1,0 +1,150 @@
+"""`picluster cp`: copies files into a running container or out of it, on whichever node runs it."""
+
+from __future__ import annotations
+
+import base64
+import json
+import math
+import re
+import sys
+import tarfile
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+
+from picluster.core.console.command import Command
+from picluster.core.console.copy_progress import CopyProgress
+from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.options import DryRunOption, flag, word
+from picluster.core.model.inventory import Node
+from picluster.core.model.readable_sizes import size
+from picluster.core.model.serialization import rebuilt
+from picluster.errors import PiclusterError
+from picluster.inventory.commands.inventory_option import InventoryOption
+from picluster.provision.commands.chosen_nodes import open_inventory
+from picluster.provision.commands.console import Quiet
+from picluster.provision.commands.ssh_session import Session, open_session
+from picluster.provision.nodes.calls import send
+from picluster.services.commands.running_container import choose_container, find_running_nodes
+from picluster.services.files.messages import DATA, Order, Summary, describe_error
+from picluster.services.files.requests import CopyRequest, UploadFiles
+from picluster.services.files.system.downloads import choose_owners, open_spool
+from picluster.services.files.system.packing import PIECE_BYTES, Tree, list_tree, pack_tree
+from picluster.services.files.system.unpacking import unpack_tree
+
+IN_CONTAINER = re.compile(r"(\w[\w.-]+(?:/[\w.-]+)?):(.*)", re.DOTALL)
+"""One letter before the colon is a drive of Windows."""
+STREAM = "-"
+EXAMPLES = "Write picluster cp ./theme gitea:/data, or picluster cp gitea/db:/backup.sql ."
+
+
+class CopyFilesOptions(InventoryOption, DryRunOption):
+    source: str = word("SOURCE", help="a file or folder here, or APP:PATH; - reads a tar file from the input")
+    destination: str = word("DESTINATION", help="APP:PATH, or a path here; - writes a tar file to the output")
+    archive: bool = flag("-a", "--archive", help="keep the owners that the files have at the source")
+    follow_link: bool = flag("-L", "--follow-link", help="if SOURCE is a link, copy what it points to")
+
+
+def run(options: CopyFilesOptions) -> int:
+    name, order = read_order(options)
+    path, inventory = open_inventory(options.inventory)
+    service = choose_container(inventory, name, path)
+    order = replace(order, container=service.name)
+    with open_session(path, inventory, Quiet(inventory.nodes)) as session:
+        nodes = find_running_nodes(session, service)
+        if len(nodes) > 1 and options.source == STREAM:
+            raise PiclusterError(f"{name} runs on several Pis, and the input can be read only once. Copy a folder")
+        try:
+            if order.is_upload:
+                for node in nodes:
+                    _upload(session, node, order, options)
+            else:
+                _download(session, nodes[0], order, options)
+        except (OSError, tarfile.TarError) as error:
+            raise PiclusterError(describe_error(error)) from error
+    return 0
+
+
+def read_order(options: CopyFilesOptions) -> tuple[str, Order]:
+    """Return the container's name as it was typed, and the order without it. Raises PiclusterError."""
+    source = IN_CONTAINER.fullmatch(options.source)
+    destination = IN_CONTAINER.fullmatch(options.destination)
+    remote = source or destination
+    if source and destination:
+        raise PiclusterError("both paths name a container. Copy in two steps, or write ./ before a local name with a colon")
+    if remote is None or not all((remote[2], options.source, options.destination)):
+        raise PiclusterError(f"one path has to be APP:PATH, and the other one on this computer. {EXAMPLES}")
+    return remote[1], Order(
+        container="",
+        path=remote[2],
+        is_upload=remote is destination,
+        follow_link=options.follow_link,
+        keeps_owners=options.archive,
+        is_one_tree=options.source != STREAM,
+        only_lists=options.dry_run,
+    )
+
+
+def _upload(session: Session, node: Node, order: Order, options: CopyFilesOptions) -> None:
+    tree = list_tree(options.source, follow_link=options.follow_link) if order.is_one_tree else Tree()
+    if tree.left_out:
+        show_message(tree.describe_left_out())
+    amount = size(tree.size_bytes) if order.is_one_tree else "the input"
+    if options.dry_run:
+        show_lines(f"this would copy {amount} to {options.destination} on {node.name}")
+        return
+    pieces = pack_tree(tree) if order.is_one_tree else iter(partial(sys.stdin.buffer.read, PIECE_BYTES), b"")
+    summary = _send_order(session, node, UploadFiles(order, CopyProgress(tree.size_bytes).count_pieces(pieces)))
+    show_lines(f"✓ copied {amount} to {summary.place} of {order.container} on {node.name}")
+    if summary.is_temporary:
+        show_lines(f"! {summary.place} is in no volume, so the copy is gone when the container restarts or moves")
+
+
+def _download(session: Session, node: Node, order: Order, options: CopyFilesOptions) -> None:
+    request = CopyRequest(order)
+    if options.dry_run:
+        summary = _send_order(session, node, request)
+        show_lines(f"this would copy {size(summary.size_bytes)} from {node.name} to {options.destination}")
+    elif options.destination == STREAM:
+        summary = _send_order(session, node, request, sys.stdout.buffer.write)
+        sys.stdout.buffer.flush()
+    else:
+        owners = choose_owners(keeps_owners=options.archive)
+        with open_spool(options.destination) as spool:
+            summary = _send_order(session, node, request, spool.write)
+            spool.seek(0)
+            place = unpack_tree(spool, options.destination, owners)
+        show_lines(f"✓ copied {size(summary.size_bytes)} from {node.name} to {place}")
+    if summary.warning:
+        show_message(summary.warning)
+
+
+def _send_order(
+    session: Session, node: Node, request: CopyRequest, write: Callable[[bytes], object] | None = None
+) -> Summary:
+    """Return the node's summary, or raise PiclusterError. `write` gets the pieces of a download."""
+    summaries = []
+    complaints = []
+    progress = CopyProgress()
+
+    def hear(line: str) -> None:
+        if write and line.startswith(DATA):
+            piece = base64.b64decode(line.removeprefix(DATA))
+            write(piece)
+            progress.add(piece)
+        elif line.startswith('{"'):
+            summaries.append(rebuilt(Summary, json.loads(line)))
+            progress.total_bytes = summaries[-1].size_bytes
+        else:
+            complaints.append(line)
+
+    outcome = session.pool.each([node], lambda _node, shell: send(shell, request, hear), math.inf, quietly=True)[node.name]
+    if outcome.value and summaries:
+        return summaries[-1]
+    if any("No module named 'picluster" in line for line in complaints):
+        raise PiclusterError(f"{node.name} has an earlier release, which cannot copy files. Run picluster upgrade")
+    reason = describe_error(outcome.failure) if outcome.failure else "".join(complaints[-1:]) or "no reason was given"
+    raise PiclusterError(f"the copy has failed on {node.name}: {reason}")
+
+
+COMMAND = Command(CopyFilesOptions, run, only_looks=True)

@@ -1,0 +1,1 @@
+"""Copies files between the controller and a running container, for `picluster cp`."""

@@ -1,0 +1,40 @@
+"""What the controller and a node tell each other about a copy."""
+
+import errno
+from dataclasses import dataclass
+
+DATA = "="
+"""A line that begins with this has a piece of the tar file, in Base64."""
+FIXES = {
+    errno.EROFS: "If it comes from the app's folder, change it there and run picluster up",
+    errno.ENOENT: "Check the path; one in a container begins at its root",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Order:
+    container: str
+    path: str
+    is_upload: bool
+    follow_link: bool = False
+    keeps_owners: bool = False
+    is_one_tree: bool = True
+    """Otherwise the upload is a tar file of the owner's."""
+    only_lists: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    size_bytes: int = 0
+    warning: str = ""
+    place: str = ""
+    """This is the path of the copy."""
+    is_temporary: bool = False
+    """This tells that the copy is in no volume, and so ends with the container."""
+
+
+def describe_error(error: Exception) -> str:
+    if not isinstance(error, OSError) or not error.filename:
+        return str(error)
+    problem = f"{error.filename}: {error.strerror}"
+    return f"{problem}. {FIXES[error.errno]}" if error.errno in FIXES else problem

@@ -1,0 +1,89 @@
+"""The node's side of `picluster cp`. It reads and writes within the container's root, so links mean what they mean there.
+
+`podman cp` would first store all that it is sent in a temporary file, which fills a Pi's memory or card.
+
+The only argument is an `Order` as JSON. The output has a `Summary` as JSON, and the packed files as lines of Base64.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import select
+import signal
+import sys
+import tarfile
+import threading
+from pathlib import Path
+
+from picluster.core.model.serialization import plain, rebuilt
+from picluster.errors import PiclusterError
+from picluster.provision.remote.card.containers import find_first_process, list_containers
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.node import Node
+from picluster.services.files.messages import DATA, Order, Summary, describe_error
+from picluster.services.files.system.packing import list_tree, pack_tree
+from picluster.services.files.system.unpacking import Owners, unpack_tree
+
+HAS_STOPPED = "the container has stopped. Try again when picluster ps shows it running"
+
+
+def copy_files(order: Order, pid: int) -> None:
+    """Carry the order out in the root of this process. Nothing can be imported afterwards."""
+    process = os.pidfd_open(pid)
+    os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY)  # keeps the mounts, so that a half-written file can be removed
+    mounts = _read_mounts(pid)
+    _interrupt_at_end_of(process)
+    os.chroot(f"/proc/{pid}/root")
+    os.chdir("/")
+    sys.meta_path.clear()  # a module would now come from the container
+    if order.is_upload:
+        owners = Owners.SOURCE if order.keeps_owners else Owners.DESTINATION
+        place = unpack_tree(sys.stdin.buffer, order.path, owners, is_one_tree=order.is_one_tree, mounts=mounts)
+        file_system = next(mounts[folder] for folder in (place, *place.parents) if folder in mounts)
+        print(json.dumps(plain(Summary(place=str(place), is_temporary=file_system in ("overlay", "tmpfs")))))
+    else:
+        tree = list_tree(order.path, follow_link=order.follow_link)
+        print(json.dumps(plain(Summary(tree.size_bytes, tree.describe_left_out()))))
+        for piece in () if order.only_lists else pack_tree(tree):
+            print(DATA + base64.b64encode(piece).decode())
+    if select.select([process], [], [], 0)[0]:
+        raise PiclusterError(HAS_STOPPED)
+
+
+def _read_mounts(pid: int) -> dict[Path, str]:
+    """Return the kinds of file systems by their mount points (man 5 fstab)."""
+    rows = map(bytes.split, Path(f"/proc/{pid}/mounts").read_bytes().splitlines())
+    return {Path(os.fsdecode(row[1].decode("unicode_escape").encode("latin-1"))): row[2].decode() for row in rows}
+
+
+def _interrupt_at_end_of(process: int) -> None:
+    """Nothing may go on writing into a volume whose app has had to stop."""
+
+    def wait() -> None:
+        select.select([process], [], [])
+        signal.pthread_kill(main_thread, signal.SIGINT)
+
+    main_thread = threading.get_ident()
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    threading.Thread(target=wait, daemon=True).start()
+
+
+def main(order: Order) -> str | None:
+    """Return what has gone wrong, if anything has."""
+    node = Node()
+    try:
+        for container in list_containers(node):
+            if container.name == order.container and (pid := find_first_process(node, container)):
+                copy_files(order, pid)
+                return None
+    except (Failure, OSError, PiclusterError, tarfile.TarError) as error:
+        return describe_error(error)
+    except KeyboardInterrupt:
+        return HAS_STOPPED
+    return HAS_STOPPED
+
+
+if __name__ == "__main__":
+    sys.exit(main(rebuilt(Order, json.loads(sys.argv[1]))))

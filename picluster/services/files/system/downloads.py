@@ -1,0 +1,29 @@
+"""Prepares this computer for files from a container."""
+
+import os
+import tempfile
+from pathlib import Path
+from typing import IO
+
+from picluster.core.portable.host import WINDOWS
+from picluster.errors import PiclusterError
+from picluster.services.files.system.unpacking import Owners
+
+
+def choose_owners(*, keeps_owners: bool) -> Owners:
+    """Raise PiclusterError if the owners cannot be kept here."""
+    if keeps_owners and (WINDOWS or os.geteuid() != 0):
+        raise PiclusterError(
+            "only root can give files to other owners. A tar file keeps them: picluster cp APP:PATH - >FILE"
+        )
+    return Owners.SOURCE if keeps_owners else Owners.CALLER
+
+
+def open_spool(destination: str) -> IO[bytes]:
+    """Open a file without a name on the destination's disk. A download waits there, so that a broken one changes nothing."""
+    place = Path(os.path.realpath(destination))
+    folder = place if place.is_dir() else place.parent
+    try:
+        return tempfile.TemporaryFile(dir=folder)
+    except OSError as error:
+        raise PiclusterError(f"cannot write into {folder}: {error.strerror}. Choose another destination") from error

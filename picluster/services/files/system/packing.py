@@ -1,0 +1,89 @@
+"""Turns a file or a folder into a stream of tar. It looks up no user's name, so it also works within a container's root."""
+
+from __future__ import annotations
+
+import os
+import stat
+import tarfile
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from picluster.core.portable.host import WINDOWS
+from picluster.errors import PiclusterError
+
+PIECE_BYTES = 45 * 1024
+"""In Base64, a piece fits into the longest line that is read from a node."""
+TYPES = {stat.S_IFREG: tarfile.REGTYPE, stat.S_IFDIR: tarfile.DIRTYPE, stat.S_IFLNK: tarfile.SYMTYPE}
+
+
+@dataclass
+class Tree:
+    entries: list[tuple[Path, tarfile.TarInfo]] = field(default_factory=list)
+    left_out: list[str] = field(default_factory=list)
+    """These are sockets, pipes and devices, which have no content."""
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(entry.size for _, entry in self.entries)
+
+    def describe_left_out(self) -> str:
+        more = f" and {len(self.left_out) - 1} more" if len(self.left_out) > 1 else ""
+        return f"! sockets, pipes and devices are left out: {self.left_out[0]}{more}" if self.left_out else ""
+
+
+def list_tree(source: str, *, follow_link: bool) -> Tree:
+    """List what `source` names. The first entry has its name, which is `.` for `folder/.`. Raises OSError."""
+    os.lstat(source)  # Path would drop a last slash, and so accept `file/`
+    name = source.replace(os.sep, "/").rstrip("/").rpartition("/")[2]
+    top = Path(source)
+    if follow_link or name == "." or not source.endswith(name):
+        top = top.resolve(strict=True)
+    tree = Tree()
+    waiting = [(top, "." if name in ("", "..") else name)]
+    while waiting:
+        path, name = waiting.pop()
+        status = path.lstat()
+        if stat.S_IFMT(status.st_mode) not in TYPES:
+            tree.left_out.append(str(path))
+            continue
+        tree.entries.append((path, _describe_file(path, name, status)))
+        if stat.S_ISDIR(status.st_mode):
+            waiting += [(child, f"{name}/{child.name}") for child in sorted(path.iterdir(), reverse=True)]
+    if not tree.entries:
+        raise PiclusterError(f"{source} is neither a file nor a folder")
+    return tree
+
+
+def pack_tree(tree: Tree) -> Iterator[bytes]:
+    """Yield the tar file. A file that grows meanwhile, such as a log, is copied as far as it was listed."""
+    for path, entry in tree.entries:
+        yield entry.tobuf(tarfile.PAX_FORMAT, "utf-8")
+        if entry.size:
+            yield from _read_file(path, entry.size)
+            yield bytes(-entry.size % tarfile.BLOCKSIZE)
+    yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def _describe_file(path: Path, name: str, status: os.stat_result) -> tarfile.TarInfo:
+    entry = tarfile.TarInfo(name)
+    entry.type = TYPES[stat.S_IFMT(status.st_mode)]
+    entry.mode = stat.S_IMODE(status.st_mode)
+    if WINDOWS:  # it calls every file writable for everybody
+        entry.mode = 0o755
+    entry.uid = status.st_uid
+    entry.gid = status.st_gid
+    entry.mtime = int(status.st_mtime)
+    entry.size = status.st_size if entry.isreg() else 0
+    entry.linkname = path.readlink().as_posix() if entry.issym() else ""
+    return entry
+
+
+def _read_file(path: Path, left_bytes: int) -> Iterator[bytes]:
+    with path.open("rb") as file:
+        while left_bytes:
+            piece = file.read(min(PIECE_BYTES, left_bytes))
+            if not piece:
+                raise PiclusterError(f"{path} has become shorter while it was read. Try again when nothing writes it")
+            left_bytes -= len(piece)
+            yield piece

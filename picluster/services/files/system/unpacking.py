@@ -1,0 +1,141 @@
+"""Unpacks a stream of tar at the place that `docker cp` would choose. A file is replaced only when all of it has come."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tarfile
+from collections.abc import Collection
+from enum import StrEnum
+from functools import partial
+from pathlib import Path, PurePath
+from typing import IO
+
+from picluster.errors import PiclusterError
+
+LARGEST_MOUNTED_BYTES = 64 << 20
+
+
+class Owners(StrEnum):
+    """Whose the unpacked files become."""
+
+    CALLER = "caller"
+    SOURCE = "source"
+    DESTINATION = "destination"
+    """What is replaced keeps its owner, and what is new gets that of its folder. So the app can use it."""
+
+
+def unpack_tree(
+    stream: IO[bytes], destination: str, owners: Owners, *, is_one_tree: bool = True, mounts: Collection[Path] = ()
+) -> Path:
+    """Unpack, and return where the files are. Raises OSError, TarError or PiclusterError.
+
+    Unless the stream `is_one_tree`, it is any tar file, and the destination is a folder. `mounts` are mount points.
+    """
+    top = None if is_one_tree else Path(destination).resolve(strict=True)
+    name = "."
+    folders = []
+    with tarfile.open(fileobj=stream, mode="r|", encoding="utf-8") as archive:
+        for entry in archive:
+            if top is None:
+                top = _choose_place(entry, destination)
+                name = entry.name
+            path = _locate_entry(top, name, entry.name)
+            if not is_one_tree:
+                path.parent.mkdir(parents=True, exist_ok=True)
+            if entry.isdir():
+                if _make_folder(path, entry, owners):
+                    folders.append((path, entry))
+            elif entry.islnk():
+                with _locate_entry(top, name, entry.linkname, follow_link=True).open("rb") as content:
+                    _replace_file(path, entry, content, owners)
+            elif path in mounts and path.is_file():
+                _overwrite_mounted_file(path, entry, archive)
+            else:
+                _replace_file(path, entry, archive.extractfile(entry) if entry.isreg() else None, owners)
+    for path, entry in reversed(folders):
+        _set_mode_and_time(path, entry, owners)
+    if top is None:
+        raise PiclusterError("nothing has arrived")
+    return top
+
+
+def _choose_place(entry: tarfile.TarInfo, destination: str) -> Path:
+    place = Path(os.path.realpath(destination))
+    if place.is_dir():
+        return _locate_entry(place, ".", entry.name)
+    names_a_folder = destination.replace(os.sep, "/").endswith(("/", "/."))
+    if not place.parent.is_dir() or (names_a_folder and not entry.isdir()):
+        raise PiclusterError(f"there is no folder {place if place.parent.is_dir() else place.parent}. Create it first")
+    return place
+
+
+def _locate_entry(top: Path, top_name: str, name: str, *, follow_link: bool = False) -> Path:
+    """Return the path for a name in the tar file. It lies within `top`, and no link leads to it."""
+    relative = PurePath(name)
+    if not relative.anchor and ".." not in relative.parts and relative.is_relative_to(top_name):
+        path = top / relative.relative_to(top_name)
+        way = path if follow_link else path.parent
+        if Path(os.path.realpath(way)) == way:
+            return path
+    raise PiclusterError(f"{name} would lie outside of {top}, or behind a link")
+
+
+def _make_folder(path: Path, entry: tarfile.TarInfo, owners: Owners) -> bool:
+    """Return whether it takes the mode of its source. A folder that exists, such as a database's, may need its own."""
+    if path.is_symlink() or path.is_file():
+        raise PiclusterError(f"{path} is a file or a link, so a folder cannot be copied to it. Choose another destination")
+    if path.is_dir() and owners is not Owners.SOURCE:
+        return False
+    path.mkdir(mode=entry.mode & 0o777 | 0o700, exist_ok=True)
+    _set_owner(path, entry, owners, path.parent)
+    return True
+
+
+def _replace_file(path: Path, entry: tarfile.TarInfo, content: IO[bytes] | None, owners: Owners) -> None:
+    if path.is_dir() and not path.is_symlink():
+        raise PiclusterError(f"{path} is a folder, so a file cannot replace it. Choose another destination")
+    if (content is None and not entry.issym()) or (path.exists() and not path.is_file() and not path.is_symlink()):
+        raise PiclusterError(f"{path}: only files, folders and links can be copied or replaced")
+    staged = path.with_name(f".picluster-cp-{os.urandom(6).hex()}")
+    try:
+        if content is None:
+            staged.symlink_to(entry.linkname)
+        else:
+            with open(staged, "xb", opener=partial(os.open, mode=0o600)) as file:
+                shutil.copyfileobj(content, file)
+        _set_owner(staged, entry, owners, path if os.path.lexists(path) else path.parent)
+        if content is not None:
+            _set_mode_and_time(staged, entry, owners)
+        staged.replace(path)
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, str(path)) from error
+    finally:
+        if os.path.lexists(staged):
+            staged.unlink()
+
+
+def _overwrite_mounted_file(path: Path, entry: tarfile.TarInfo, archive: tarfile.TarFile) -> None:
+    """A file that is mounted by itself cannot be replaced. So its new content waits in memory until it is complete."""
+    source = archive.extractfile(entry) if entry.isreg() else None
+    if source is None or entry.size > LARGEST_MOUNTED_BYTES:
+        problem = f"{path} is mounted by itself, and takes only a file of up to {LARGEST_MOUNTED_BYTES >> 20} MiB"
+        raise PiclusterError(f"{problem}. Use picluster services copy")
+    content = source.read()
+    with path.open("r+b") as file:
+        file.write(content)
+        file.truncate()
+
+
+def _set_owner(path: Path, entry: tarfile.TarInfo, owners: Owners, model: Path) -> None:
+    if owners is Owners.SOURCE:
+        os.lchown(path, entry.uid, entry.gid)
+    elif owners is Owners.DESTINATION:
+        status = model.lstat()
+        os.lchown(path, status.st_uid, status.st_gid)
+
+
+def _set_mode_and_time(path: Path, entry: tarfile.TarInfo, owners: Owners) -> None:
+    """With another owner, a file loses the bits by which it would run as that owner."""
+    os.utime(path, (entry.mtime, entry.mtime))
+    path.chmod(entry.mode if owners is Owners.SOURCE or entry.isdir() else entry.mode & 0o777)
