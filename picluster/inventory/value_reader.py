@@ -233,7 +233,7 @@ class Table:
 
     def named_sections(self, key: str, example: str) -> dict[str, Table]:
         """The sections `[KEY.NAME]` by name. Names are checked."""
-        fix = f"Give each its own section, [{key}.{example}]"
+        fix = f"Give each its own section, [{'.'.join((*self.path, key, example))}]"
         content = self._take(key, dict, fix) or {}
         found: dict[str, Table] = {}
         for name, inner in content.items():
@@ -242,7 +242,7 @@ class Table:
                 self.findings.add(path, f"expected a section, found {KINDS.get(type(inner), 'something else')}", fix)
                 continue
             check_name(self.findings, path, name, content)
-            found[name] = Table(self.findings, inner, path, f"{key}.*")
+            found[name] = Table(self.findings, inner, path, f"{self._pattern}.{key}.*".lstrip("."))
         return found
 
     def domain_sections(self, key: str, example: str, *, with_paths: bool = False) -> tuple[Table, dict[str, Table]]:

@@ -1,0 +1,239 @@
+"""Finds the lines of an old machine's crontabs that run a command in a container, and turns them into timers of its app.
+
+A line is converted only if it does nothing else. A redirection into a log is dropped, since `picluster logs` has the output.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+
+from picluster.apps.compose.environment import has_password, is_secret
+from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.inventory.system import TIME_ZONE
+from picluster.inventory.toml.writer import write_section
+from picluster.services.containers.inventory import is_argument
+from picluster.services.timers.schedule import parse_schedule
+
+READ_CRONTABS = r"""
+root=${1-}
+begin() { printf '\0%s\0%s\0%s\0' "$1" "$2" "${3-}"; }
+print_file() { if [ -r "$2" ]; then begin "$1" "${2#"$root"}" "${3-}"; cat "$2"; else begin unread "${2#"$root"}"; fi; }
+begin zone "$(readlink "$root/etc/localtime" || cat "$root/etc/timezone" 2>/dev/null)"
+for file in "$root"/etc/crontab "$root"/etc/cron.d/* "$root"/etc/cron.*ly/*; do
+    case ${file##*/} in *[!A-Za-z0-9_-]*) continue ;; esac
+    [ -f "$file" ] || continue
+    case ${file%/*} in *ly) print_file script "$file" ;; *) print_file system "$file" ;; esac
+done
+spool=$root/var/spool/cron/crontabs
+if [ -r "$spool" ]; then
+    for file in "$spool"/*; do
+        [ ! -f "$file" ] || print_file user "$file" "$(getent passwd "${file##*/}" | cut -d : -f 6)"
+    done
+elif [ -d "$root/var/spool/cron" ]; then
+    begin unread "the crontabs of other users"
+    begin user "crontab -l" "$HOME"
+    crontab -l 2>/dev/null || :
+fi
+"""
+"""Prints the kind, name, home folder and text of each file. Cron ignores names with other characters (man 8 cron)."""
+ENTRY = re.compile(r"\s*(?P<schedule>@\w+|[\d*]\S*(?:\s+\S+){4})\s+(?P<rest>\S.*)")
+TOKEN = re.compile(r"""(?P<operator>\d?[;&|<>()]+)|(?:'[^']*'|"(?:[^"\\]|\\.)*"|\\.|[^\s;&|<>()])+""")
+QUOTED = re.compile(r"""'[^']*'|\\.|"(?:[^"\\$`]|\\.)*\"""")
+"""The pieces of a word in which a shell replaces nothing."""
+LOG_REDIRECTION = re.compile(r"[12]?>& [12]|[12&]?>>? (?:/dev/null|/var/log/\S+|\S+\.log)")
+USES_DOCKER = re.compile(r"(?<![\w.-])docker(?:-compose)?(?![\w./-])")
+OWN_SCRIPT = re.compile(r"\.sh\b|^(?:~|\.|\$HOME|/home|/root|/opt|/srv|/usr/local)/")
+SWITCH = re.compile(r"-[itTd]+|--(?:interactive|tty|no-TTY|no-tty|detach)(?:=\w+)?")
+EXEC_OPTIONS = {"--user": "-u", "--workdir": "-w", "--env": "-e"}
+COMPOSE_OPTIONS = {"--file": "-f", "--project-name": "-p", "--project-directory": "", "--env-file": "", "--profile": ""}
+MYSQL_PASSWORD = re.compile(r"(?:mysql|mariadb).* -p[\"']?[^\s$\"']")
+ADVICE = "see picluster docs timers"
+
+
+@dataclass(slots=True)
+class CronOffer:
+    sections: dict[str, str] = field(default_factory=dict)
+    """For each app with timers, the text to add to the inventory."""
+    notes: list[str] = field(default_factory=list)
+    """What becomes of each line. A line that is not converted may have a password, so only its place is named."""
+
+
+@dataclass(frozen=True, slots=True)
+class _CronLine:
+    place: str
+    schedule: str
+    command: str
+    home: str
+
+
+def offer_timers(
+    listing: str, apps: Mapping[str, OldProject], projects: Sequence[OldProject], time_zone: str | None
+) -> CronOffer:
+    """`listing` is the output of `READ_CRONTABS`. `apps` has the containers that move, by the name of their app, and
+    `projects` all that Docker has. `time_zone` is the cluster's."""
+    offer = CronOffer()
+    fields = listing.split("\0")[1:]
+    files = [fields[index : index + 4] for index in range(0, len(fields) - 3, 4)]
+    old_zone = next((name.rpartition("zoneinfo/")[2] for kind, name, _, _ in files if kind == "zone"), "")
+    old_zone = old_zone.replace("Etc/UTC", "UTC")
+    zone_keys = {"time_zone": old_zone} if TIME_ZONE.fullmatch(old_zone) and old_zone != (time_zone or "UTC") else {}
+    app_names = {container.id: app for app, project in apps.items() for container in project.containers}
+    taken: dict[str, list[str]] = {app: [] for app in apps}
+    for line in _list_docker_lines(files, offer.notes):
+        try:
+            container, command, keys = _convert_line(line, projects)
+        except ValueError as error:
+            offer.notes.append(f"! {line.place} is not carried over, since {error}; {ADVICE}")
+            continue
+        if app := app_names.get(container.id):
+            name = _choose_name(command, taken[app])
+            taken[app].append(name)
+            section = write_section(("apps", app, "timers", name), keys | zone_keys)
+            offer.sections[app] = f"{offer.sections.get(app, '')}\n{section}"
+            offer.notes.append(f"{line.place} becomes the timer {name} of {app}: {line.schedule}  {shlex.join(command)}")
+    if offer.sections:
+        offer.notes.append("The crontabs stay as they are. Such a line fails there while Docker's container is stopped")
+    return offer
+
+
+def _list_docker_lines(files: Sequence[Sequence[str]], notes: list[str]) -> Iterator[_CronLine]:
+    """Yield the lines that name Docker, and add notes about what may use it in another way."""
+    for kind, name, home, text in files:
+        if kind == "unread":
+            notes.append(f"! Without root, {name} could not be searched for docker exec; {ADVICE}")
+        elif kind == "script":
+            if USES_DOCKER.search(text):
+                notes.append(f"! {name} uses Docker, and is not carried over, since it is a script; {ADVICE}")
+        else:
+            for line in _split_crontab(name, text, home, has_users=kind == "system"):
+                if USES_DOCKER.search(line.command):
+                    yield line
+                elif OWN_SCRIPT.search(line.command):
+                    notes.append(f"{line.place} runs a script, which stays there. If it uses docker exec, {ADVICE}")
+
+
+def _split_crontab(name: str, text: str, home: str, *, has_users: bool) -> Iterator[_CronLine]:
+    for number, line in enumerate(text.split("\n"), 1):
+        if entry := ENTRY.fullmatch(line):
+            command = entry["rest"].split(maxsplit=1)[-1] if has_users else entry["rest"]
+            yield _CronLine(f"{name}, line {number},", " ".join(entry["schedule"].split()), command, home)
+
+
+def _convert_line(line: _CronLine, projects: Sequence[OldProject]) -> tuple[OldContainer, list[str], dict[str, object]]:
+    """Return the container, the command, and the keys of the timer. Raises ValueError with the reason."""
+    parse_schedule(line.schedule)
+    folder, words = _split_command(line)
+    _take_word(words, "sudo")
+    is_docker = _take_word(words, "docker")
+    is_compose = _take_word(words, "compose" if is_docker else "docker-compose")
+    compose_options = _take_options(words, COMPOSE_OPTIONS) if is_compose else {}
+    _take_word(words, "container")
+    if not ((is_docker or is_compose) and _take_word(words, "exec")):
+        raise ValueError("it is not a plain docker exec")
+    options = _take_options(words, EXEC_OPTIONS)
+    if len(words) < 2 or not all(map(is_argument, words)):
+        raise ValueError("its command cannot be read")
+    name, *command = words
+    if is_compose:
+        container = _find_project(projects, folder, compose_options).container(name)
+    else:
+        container = next((old for project in projects for old in project.containers if _has_name(old, name)), None)
+    if container is None:
+        raise ValueError(f"Docker has no container {name}")
+    if not all("=" in pair for pair in options["--env"]):
+        raise ValueError("it passes on a variable of the crontab")
+    variables = dict(pair.split("=", 1) for pair in options["--env"])
+    assignments = [*variables.items(), *re.findall(r"(\w+)=[\"']?([^\s$\"']+)", " ".join(command))]
+    if has_password(command) or MYSQL_PASSWORD.search(" ".join(command)) or any(is_secret(*pair) for pair in assignments):
+        raise ValueError("it has a password, which does not belong into the inventory")
+    keys: dict[str, object] = {"schedule": line.schedule, "service": container.part, "command": command}
+    keys |= {key: options[f"--{key}"][-1] for key in ("user", "workdir") if options[f"--{key}"]}
+    return container, command, keys | ({"environment": variables} if variables else {})
+
+
+def _split_command(line: _CronLine) -> tuple[str, list[str]]:
+    """Return the folder in which the line runs its one command, and the words of that command."""
+    if re.search(r"(?<!\\)%", line.command):
+        raise ValueError("cron passes all after a % as input")
+    tokens: list[re.Match[str]] = []
+    for token in TOKEN.finditer(line.command.replace("\\%", "%")):
+        if token[0].startswith("#"):
+            break
+        tokens.append(token)
+    while len(tokens) > 2 and LOG_REDIRECTION.fullmatch(f"{tokens[-2][0]} {tokens[-1][0]}"):
+        del tokens[-2:]
+    folder = line.home
+    if len(tokens) > 3 and tokens[0][0] == "cd" and tokens[2][0] in ("&&", ";"):
+        folder = posixpath.join(folder, _unquote(tokens[1][0], line.home))
+        del tokens[:3]
+    if any(token["operator"] for token in tokens):
+        raise ValueError("it also uses files or programs of that machine")
+    return folder, [_unquote(token[0], line.home) for token in tokens]
+
+
+def _unquote(word: str, home: str) -> str:
+    if home:
+        word = re.sub(r"^(?:~|\$HOME|\$\{HOME\})(?=/|$)", lambda _: shlex.quote(home), word)
+    if re.search(r"""[$`*?"'\\]|^~""", QUOTED.sub("_", word)):
+        raise ValueError("the shell of that machine fills in a part of it")
+
+    def unquote_piece(piece: re.Match[str]) -> str:
+        if piece[0].startswith('"'):
+            return re.sub(r'\\([$`"\\])', r"\1", piece[0][1:-1])
+        return piece[0][1:-1] if piece[0].startswith("'") else piece[0][1]
+
+    return QUOTED.sub(unquote_piece, word)
+
+
+def _take_word(words: list[str], name: str) -> bool:
+    """Remove the first word if it is this name, or a path that ends with it."""
+    is_there = bool(words) and posixpath.basename(words[0]) == name
+    if is_there:
+        del words[0]
+    return is_there
+
+
+def _take_options(words: list[str], known: Mapping[str, str]) -> dict[str, list[str]]:
+    """Remove the options at the beginning, and return their values by long name. `known` has the short names."""
+    values: dict[str, list[str]] = {name: [] for name in known}
+    while words and words[0].startswith("-"):
+        word = words.pop(0)
+        if SWITCH.fullmatch(word):
+            continue
+        word = re.sub(r"^-[itTd]+", "-", word)
+        written = word.partition("=")[0] if word.startswith("--") else word[:2]
+        name = next((name for name, short in known.items() if written in (name, short)), None)
+        if name is None or not words:
+            raise ValueError(f"its option {written} has no counterpart")
+        values[name].append(word.removeprefix(written).removeprefix("=") or words.pop(0))
+    return values
+
+
+def _has_name(container: OldContainer, name: str) -> bool:
+    return name in (container.name, container.id, container.id[:12])
+
+
+def _find_project(projects: Sequence[OldProject], folder: str, options: Mapping[str, list[str]]) -> OldProject:
+    if names := options["--project-name"]:
+        matching = [project for project in projects if project.name == names[-1]]
+    else:
+        folders = (*options["--project-directory"], *map(posixpath.dirname, options["--file"]), "")
+        folder = posixpath.normpath(posixpath.join(folder, folders[0]))
+        matching = [project for project in projects if project.folder == folder]
+    if len(matching) != 1:
+        raise ValueError("its Compose project is not clear")
+    return matching[0]
+
+
+def _choose_name(command: Sequence[str], taken: Collection[str]) -> str:
+    """Name the timer after the script that it runs, or else after its program."""
+    script = next((word for word in command if re.fullmatch(r"\S+\.(?:php|py|sh|js|rb|pl)", word)), command[0])
+    stem = posixpath.splitext(posixpath.basename(script))[0].lower()
+    base = re.sub(r"[^a-z0-9]+", "-", stem).lstrip("0123456789-")[:24].rstrip("-") or "cron"
+    names = (base if number == 1 else f"{base}-{number}" for number in count(1))
+    return next(name for name in names if name not in taken)

@@ -1,0 +1,68 @@
+"""Commands that run in a container of an app at set times, as frozen values: `[apps.NAME.timers.NAME]` of the inventory."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass, field
+
+TIMEOUT_S = 43_200
+
+
+@dataclass(frozen=True, slots=True)
+class TimedCommand:
+    app: str
+    name: str
+    service: str
+    """The service in whose container it runs."""
+    schedule: str
+    """The times, in cron's syntax."""
+    command: tuple[str, ...] = field(repr=False)
+    user: str = ""
+    workdir: str = ""
+    environment: tuple[str, ...] = field(default=(), repr=False)
+    """More variables, each as `NAME=VALUE`."""
+    time_zone: str = ""
+    """If this is empty, the cluster's time zone applies."""
+    timeout_s: int = TIMEOUT_S
+
+    @property
+    def full_name(self) -> str:
+        """Return a name that is unique in the cluster, since neither part can have a dot."""
+        return f"{self.app}.{self.name}"
+
+
+class Ending(enum.Enum):
+    """How a run has ended."""
+
+    EXITED = "exited"
+    TIMED_OUT = "timed-out"
+    INTERRUPTED = "interrupted"
+    NOT_STARTED = "not-started"
+
+    @classmethod
+    def _missing_(cls, _value: object) -> Ending:
+        """A later release may know more kinds of failures."""
+        return cls.INTERRUPTED
+
+
+@dataclass(frozen=True, slots=True)
+class TimedRun:
+    """The result of a timed command. It leaves its node, so it has nothing of the command's words or output."""
+
+    full_name: str
+    due_s: int
+    """The minute for which it ran, in seconds since 1970."""
+    ending: Ending
+    exit_code: int = 0
+
+    @property
+    def has_succeeded(self) -> bool:
+        return self.ending is Ending.EXITED and self.exit_code == 0
+
+    def describe_ending(self) -> str:
+        return {
+            Ending.EXITED: f"ended with exit code {self.exit_code}",
+            Ending.TIMED_OUT: "was killed, since it ran for longer than its timeout_s",
+            Ending.INTERRUPTED: "was interrupted, since its container stopped",
+            Ending.NOT_STARTED: "could not be started",
+        }[self.ending]

@@ -1,0 +1,81 @@
+"""Reads the sections `[apps.NAME.timers.NAME]`. They are no part of the app's version, so an edit restarts no container."""
+
+from __future__ import annotations
+
+import zoneinfo
+from collections.abc import Mapping
+
+from picluster.core.timed_commands import TIMEOUT_S, TimedCommand
+from picluster.inventory.service_spec import ServiceSpec
+from picluster.inventory.system import TIME_ZONE
+from picluster.inventory.value_reader import Table, quoted, suggestion
+from picluster.services.containers.inventory import is_argument
+from picluster.services.timers.schedule import parse_schedule
+
+SCHEDULE_EXAMPLE = '"30 3 * * *"'
+LONGEST_TIMEOUT_S = 7 * 86_400
+
+
+def read_timers(app: Table, parts: Mapping[str, ServiceSpec]) -> tuple[TimedCommand, ...]:
+    """`parts` has the app's services by their names in the Compose file."""
+    return tuple(
+        TimedCommand(
+            app.path[-1],
+            name,
+            _read_service(section, parts),
+            _read_schedule(section),
+            section.words("command", '["php", "cron.php"]', is_argument),
+            section.text("user", '"www-data"') or "",
+            _read_workdir(section),
+            tuple(map("=".join, section.settings("environment", '{ VERBOSE = "1" }').items())),
+            _read_time_zone(section),
+            section.whole("timeout_s", 1, LONGEST_TIMEOUT_S, TIMEOUT_S),
+        )
+        for name, section in app.named_sections("timers", "cron").items()
+    )
+
+
+def _read_service(section: Table, parts: Mapping[str, ServiceSpec]) -> str:
+    first_part = next(iter(parts), "")
+    part = section.text("service", quoted(first_part), required=len(parts) > 1) or first_part
+    if part not in parts:
+        section.add("service", f"the Compose file has no service {quoted(part)}", suggestion(part, tuple(parts)))
+        return ""
+    container = parts[part].container
+    if container and container.oneshot and "service" in section:
+        section.add("service", f"{part} ends after its work, so nothing can run in it", "Name a service that keeps running")
+    return parts[part].name
+
+
+def _read_schedule(section: Table) -> str:
+    text = section.text("schedule", SCHEDULE_EXAMPLE, required=True)
+    if text is None:
+        return ""
+    try:
+        parse_schedule(text)
+    except ValueError as error:
+        section.add("schedule", str(error), f"Write it as in a crontab, such as {SCHEDULE_EXAMPLE} for 03:30 each day")
+    return text
+
+
+def _read_workdir(section: Table) -> str:
+    folder = section.text("workdir", '"/var/www/html"') or ""
+    if folder and not folder.startswith("/"):
+        section.add("workdir", f"{quoted(folder)} is not an absolute path", 'Write one such as "/var/www/html"')
+    return folder
+
+
+def _read_time_zone(section: Table) -> str:
+    zone = section.text("time_zone", '"Europe/Berlin"') or ""
+    if zone and not (TIME_ZONE.fullmatch(zone) and _may_exist(zone)):
+        section.add("time_zone", f"{quoted(zone)} is not a time zone", 'Write one such as "Europe/Berlin"')
+    return zone
+
+
+def _may_exist(zone: str) -> bool:
+    """A computer without the database of time zones cannot tell."""
+    try:
+        zoneinfo.ZoneInfo(zone)
+    except (zoneinfo.ZoneInfoNotFoundError, OSError, ValueError):
+        return not zoneinfo.available_timezones()
+    return True
