@@ -2,7 +2,7 @@
 
     python3 -IS start_recorder.py SLICE
 
-It watches the root file system, and those of containers that are mounted meanwhile. A container's file is printed as its
+It watches the root file system, and those of containers that have just been created. A container's file is printed as its
 path in the image's layer, which is the same on every node. It imports little, since it has to be ready before the service.
 """
 
@@ -97,6 +97,8 @@ def record(slice_name: str, quiet_s: float = QUIET_S) -> list[str]:
     opens.watch("/")
     with open("/proc/self/mounts", "rb", buffering=0) as mounts:
         known = _containers(mounts.read())
+        for merged in filter(is_just_created, known):
+            opens.watch_container(merged)
         waiting.register(mounts, select.POLLPRI)
         began_s = news_s = time.monotonic()
         while time.monotonic() < min(news_s + quiet_s, began_s + LONGEST_S) and len(opens.files) < MOST_FILES:
@@ -110,6 +112,12 @@ def record(slice_name: str, quiet_s: float = QUIET_S) -> list[str]:
             news_s = time.monotonic() if len(opens.files) > count else news_s
     os.close(opens.events)
     return opens.paths()
+
+
+def is_just_created(merged: str) -> bool:
+    """Tell whether this may be the starting container. On a busy node, Podman mounts it before this program is ready."""
+    identity = _identity(f"{merged.removesuffix('/merged')}/lower")
+    return identity is not None and time.time() - identity[1] / 1e9 < QUIET_S
 
 
 def _containers(mounts: bytes) -> set[str]:

@@ -22,6 +22,8 @@ KEEP_S = 30
 ROUNDS = "power:home-assistant,kill-companion:postgres+move:postgres"
 STICK = "/dev/serial/by-id/usb-Stick-if00"
 ADAPTER = ("10.77.0.4", 6638)
+SHOW_START_LISTS = """journalctl --output=short-precise --unit=picluster-replicator --lines=30
+cd /var/lib/picluster-volumes/start.lists && ls --full-time && tr '\\0' '\\n' <home-assistant | grep -m 9 overlay"""
 PING = b"\xfe\x00\x21\x01\x20"
 """SYS_PING of Z-Stack's serial protocol."""
 
@@ -84,7 +86,12 @@ def test_a_household_of_real_programs_survives_a_pulled_plug(stage):
     assert configuration["version"] == images.HOME_ASSISTANT.version
     assert configuration["internal_url"] == f"http://{SERVICES['home-assistant'].address}:8123"
 
-    home.ask(lambda: successor_knows_start_files(home), "the successor has the list of Home Assistant's files")
+    try:
+        home.ask(lambda: successor_knows_start_files(home), "the successor has the list of Home Assistant's files")
+    except AssertionError:
+        for name in SERVICES["home-assistant"].nodes:
+            print(name, stage.pi(name).run("sh", "-c", SHOW_START_LISTS, check=False), flush=True)
+        raise
 
     # What was written before the last `keep` has to survive, so the judge has something to miss.
     soak = Soak(home, keep_s=KEEP_S, patience_s=300.0, seed=1)

@@ -10,7 +10,7 @@ import pytest
 
 from picluster.volumes.system.read_ahead import newest_files, read_ahead
 from picluster.volumes.system.start_lists import StartListFiles
-from picluster.volumes.system.start_recorder import Opens
+from picluster.volumes.system.start_recorder import Opens, is_just_created
 
 MIB = 1 << 20
 
@@ -86,3 +86,10 @@ def test_a_library_that_is_alike_on_the_node_and_in_an_image_is_listed_in_both(t
     opens.read()
     os.close(opens.events)
     assert [path for path in opens.paths() if path.startswith(str(tmp_path))] == [str(own), str(in_image)]
+
+
+def test_a_container_that_was_mounted_just_before_the_recorder_began_counts_as_starting(tmp_path):
+    (tmp_path / "lower").touch()
+    assert is_just_created(f"{tmp_path}/merged")
+    os.utime(tmp_path / "lower", (0, 0))
+    assert not is_just_created(f"{tmp_path}/merged")
