@@ -17,6 +17,7 @@ from picluster.core.model.services import Run, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, ServiceView
 from picluster.core.texts.amounts import duration, listed, milliseconds
 from picluster.core.texts.maintenance import FORGOTTEN_S
+from picluster.core.texts.services import describe_stop
 from picluster.notifications.rules.absences import Absences, absent_nodes, is_alive
 from picluster.notifications.rules.alert import PLANNED_S, Alert, Topic
 from picluster.notifications.rules.ledger import Ledger
@@ -172,7 +173,7 @@ class Outages:
             advice = idle.cure or f"See its log: picluster services logs {idle.services[0]}"
             return Alert(key, f"{name} is down", self._patience_s(idle), Severity.BAD, idle.text, advice)
         if all(part.stopped for part in parts):
-            return Alert(key, f"{name} was stopped by hand", BACK_S)
+            return Alert(key, f"{name} {describe_stop(parts[0])}", BACK_S)
         degraded = _about(self._snapshot, Kind.SERVICE_DEGRADED).get(name)
         failing = [(part, report) for part in parts for report in part.nodes if report.state.is_trouble]
         if degraded and failing and not (parts[0].run is Run.ONCE and self._was_down(key, degraded, wall_s)):
