@@ -1,0 +1,83 @@
+"""Merges the lines that several nodes print of an app, and says where its record begins."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from datetime import datetime
+from heapq import merge
+
+from picluster.services.logs.remote.reader import BEGINNING, PRESENT, Entry, Query, parse_entries
+
+
+class MergedLog:
+    """Holds the past lines back until each node has sent its own. New lines are shown as they come."""
+
+    def __init__(
+        self, nodes: Iterable[str], query: Query, show_line: Callable[[str, str], None], show_note: Callable[[str], None]
+    ) -> None:
+        """`show_line` gets a node and its line."""
+        self._query = query
+        self._show_line = show_line
+        self._show_note = show_note
+        self._past: dict[str, list[tuple[str, Entry]]] = {node: [] for node in nodes}
+        self._awaited = set(self._past)
+        self._early: list[tuple[str, Entry]] = []
+        """New lines that have come while another node was awaited."""
+        self._beginnings: list[tuple[float, str, str, str]] = []
+        self._has_answer = False
+
+    def receive(self, node: str, line: str) -> None:
+        if line == PRESENT:
+            self._has_answer = True
+            self.end_past(node)
+        elif line.startswith(f"{BEGINNING} "):
+            _, time_s, service, state = line.split()
+            self._beginnings.append((float(time_s), node, service, state))
+        elif (entry := next(parse_entries([line]), None)) is None:
+            self._show_note(f"{node}: {line}")
+        elif self._awaited:
+            (self._past[node] if node in self._awaited else self._early).append((node, entry))
+        else:
+            self._show_entry(node, entry)
+
+    def end_past(self, node: str) -> None:
+        """Wait no longer for this node."""
+        is_last = self._awaited == {node}
+        self._awaited.discard(node)
+        if not is_last:
+            return
+        past = list(merge(*self._past.values(), key=lambda pair: pair[1].time_s))
+        self._past.clear()
+        is_cut = 0 <= self._query.count <= len(past)
+        if is_cut:
+            del past[: len(past) - self._query.count]
+        if past or not is_cut:
+            for note in self._describe_record(past[0][1].time_s if is_cut else self._query.since_s, has_lines=bool(past)):
+                self._show_note(note)
+        for sender, entry in (*past, *self._early):
+            self._show_entry(sender, entry)
+
+    def _describe_record(self, wanted_from_s: float, *, has_lines: bool) -> Iterator[str]:
+        """A gap is named only if it lies within the time that the owner has asked for."""
+        beginnings = sorted(self._beginnings)
+        if beginnings and beginnings[0][3] != "journal":
+            yield f"The record begins on {beginnings[0][1]}, at {_format_date(beginnings[0][0])}"
+        for time_s, node, service, state in beginnings:
+            if state == "trimmed" and time_s > wanted_from_s:
+                cure = "To keep more, see picluster docs logs"
+                yield f"{node} has dropped the lines of {service} before {_format_date(time_s)}. {cure}"
+            elif state == "journal" and time_s > wanted_from_s:
+                yield f"{node} keeps this log in its journal, where the lines begin at {_format_date(time_s)}"
+        if self._has_answer and not has_lines:
+            yield "The Pis that answered have no such lines"
+
+    def _show_entry(self, node: str, entry: Entry) -> None:
+        self._show_line(node, f"{_local_time(entry.time_s):%b %d %H:%M:%S.%f} {entry.name}: {entry.text}")
+
+
+def _format_date(time_s: float) -> str:
+    return f"{_local_time(time_s):%Y-%m-%d %H:%M:%S}"
+
+
+def _local_time(time_s: float) -> datetime:
+    return datetime.fromtimestamp(time_s)  # noqa: DTZ006  in the reader's own time zone, as for --since
