@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import posixpath
 import re
-import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 from picluster.apps.compose.draft import project_name
 from picluster.apps.compose.mounts import DOCKER
 from picluster.apps.moves.system.old_data import Found, OldMachine
 from picluster.core.console.command import Command
+from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import Completion, DryRunOption, YesOption, flag, option, word
 from picluster.core.model.containers import Volume
@@ -36,7 +37,6 @@ from picluster.services.incoming_data import MakeRoom, StageArchive
 
 REMOTE = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+):(.*)")
 """As for scp. One letter before the colon is a drive of Windows."""
-PROGRESS_S = 5.0
 
 
 class CopyOptions(InventoryOption, YesOption, DryRunOption):
@@ -74,7 +74,8 @@ def run(options: CopyOptions) -> int:
         show_message("nothing was done")
         return 0
     with alone(path, "services copy"), open_session(path, inventory, watcher_for(inventory.nodes, quiet=True)) as session:
-        return swap_data(session, volume, [data.path for data in found], _Staging(volume, machine, found).on_node)
+        stage = partial(_stage_folders, volume, machine, found.values())
+        return swap_data(session, volume, [data.path for data in found], stage)
 
 
 def _app_named(inventory: Inventory, name: str, path: Path) -> AppSource:
@@ -125,29 +126,16 @@ def _find(machine: OldMachine, app: AppSource, folder: str, *, asks_docker: bool
     return found
 
 
-class _Staging:
-    """On the node that holds the app's address, while the app is stopped."""
-
-    def __init__(self, volume: Volume, machine: OldMachine, found: Mapping[DataFolder, Found]) -> None:
-        self._volume, self._machine, self._found = volume, machine, found
-        self._total = sum(old.size_bytes for old in found.values())
-        self._sent, self._told_s = 0, time.monotonic()
-
-    def on_node(self, shell: Shell) -> None:
-        if (free := send(shell, MakeRoom(self._volume))) < self._total:
-            problem = f"it has {size(self._total)}, and its volume has room for {size(free)}"
-            raise ProvisionError(f"{problem}. {advise_on_room(self._volume)}")
-        for number, old in enumerate(self._found.values()):
-            with closing(self._machine.archive(old.path)) as pieces:
-                send(shell, StageArchive(self._volume, number, self._counted(pieces)))
-
-    def _counted(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
-        for piece in pieces:
-            yield piece
-            self._sent += len(piece)
-            if time.monotonic() >= self._told_s + PROGRESS_S:
-                self._told_s = time.monotonic()
-                show_message(f"copied {size(self._sent)} of about {size(max(self._sent, self._total))}")
+def _stage_folders(volume: Volume, machine: OldMachine, folders: Collection[Found], shell: Shell) -> None:
+    """Bring the folders to the node that holds the app's address, while the app is stopped."""
+    total_bytes = sum(folder.size_bytes for folder in folders)
+    if (free_bytes := send(shell, MakeRoom(volume))) < total_bytes:
+        problem = f"it has {size(total_bytes)}, and its volume has room for {size(free_bytes)}"
+        raise ProvisionError(f"{problem}. {advise_on_room(volume)}")
+    progress = CopyProgress(total_bytes)
+    for number, folder in enumerate(folders):
+        with closing(machine.archive(folder.path)) as pieces:
+            send(shell, StageArchive(volume, number, progress.count_pieces(pieces)))
 
 
 COMMAND = Command(CopyOptions, run)

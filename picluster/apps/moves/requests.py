@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import base64
+import gzip
+import re
 import shlex
 from collections.abc import Iterable, Sequence
 
 from picluster.apps.moves import listings
 from picluster.apps.moves.listings import Listing, as_input, read_listing
 from picluster.core.model.containers import Volume
+from picluster.errors import ProvisionError
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply, UploadRequest
 from picluster.services.incoming_data import INCOMING, VolumeCommand, in_volume
@@ -15,6 +19,13 @@ from picluster.services.incoming_data import INCOMING, VolumeCommand, in_volume
 BEGIN = f"""[ "$(cat {INCOMING}/sources 2>/dev/null)" = "$1" ] && [ -s {INCOMING}/since ] || {{
     rm -rf {INCOMING}; mkdir -m 700 {INCOMING}; printf %s "$1" >{INCOMING}/sources; echo "$2" >{INCOMING}/since; }}
 cat {INCOMING}/since; df --output=avail --block-size=1 . | tail -n 1"""
+CLEAR_ATTRIBUTES = r"""import os, sys
+os.chdir(sys.argv[1])
+for folder in sys.stdin.buffer.read().split(b"\0")[:-1]:
+    os.utime(folder, (0, 0))
+    for name in os.listxattr(folder):
+        if name.startswith(("user.", "trusted.", "system.posix_acl_")):
+            os.removexattr(folder, name)"""
 
 
 class GetArchitecture(CommandRequest[str]):
@@ -50,27 +61,69 @@ class BeginPass(VolumeCommand[tuple[int, int]]):
 
 class ListFolder(VolumeCommand[Listing]):
     folder: str
+    without: Sequence[str] = ()
 
     def command(self) -> str:
         return _run_script(self.volume, listings.LIST, f"./{self.folder}")
 
     def read(self, reply: Reply) -> Listing:
         reply.check()
-        return read_listing(reply.lines, f"{self.volume.path}/{self.folder}")
+        return read_listing(reply.lines, f"{self.volume.path}/{self.folder}", self.without)
+
+
+class NoteCopiedFolders(VolumeCommand[None], UploadRequest[None]):
+    """Store the words of `listings.identify_folders` beside a staged `place`, for the next pass."""
+
+    place: str
+    words: Sequence[bytes]
+
+    def command(self) -> str:
+        return _run_script(self.volume, 'gzip -d >"$1.part" && mv "$1.part" "$1"', f"{self.place}.folders")
+
+    def pieces(self) -> Iterable[bytes]:
+        return [gzip.compress(b"\0".join(self.words), 1)]
+
+
+class GetCopiedFolders(VolumeCommand[set[bytes]]):
+    """Get what `NoteCopiedFolders` has stored. Without a note, all is copied again."""
+
+    place: str
+
+    def command(self) -> str:
+        return _run_script(self.volume, 'cat "$1" 2>/dev/null | gzip -1 | base64 -w 4000', f"{self.place}.folders")
+
+    def read(self, reply: Reply) -> set[bytes]:
+        reply.check()
+        return set(gzip.decompress(base64.b64decode("".join(reply.lines))).split(b"\0"))
 
 
 class DeleteFiles(VolumeCommand[None], UploadRequest[None]):
-    """Delete names below a staged `place`. Its `kind` is that of find(1), and tells a folder from a single file."""
+    """Delete names below a staged `place`. The empty name stands for the place itself."""
 
     place: str
-    kind: str
     names: Sequence[bytes]
 
     def command(self) -> str:
-        return _run_script(self.volume, listings.DELETE, self.place, self.kind)
+        return _run_script(self.volume, "xargs -0 -r rm -rf --")
 
     def pieces(self) -> Iterable[bytes]:
-        return [as_input(self.names)]
+        return [as_input((self.place.encode() + b"/" + name).rstrip(b"/") for name in self.names)]
+
+
+class ClearAttributes(VolumeCommand[None], UploadRequest[None]):
+    """Take ACLs and attributes from staged folders that come again: tar removes none, and new files would inherit them.
+
+    The folders lose their times too, so that the next pass sends them if this one is interrupted.
+    """
+
+    place: str
+    folders: Sequence[bytes]
+
+    def command(self) -> str:
+        return in_volume(self.volume.path, shlex.join(["python3", "-IS", "-c", CLEAR_ATTRIBUTES, self.place]))
+
+    def pieces(self) -> Iterable[bytes]:
+        return [as_input(self.folders)]
 
 
 class UnpackFiles(VolumeCommand[None], UploadRequest[None]):
@@ -92,11 +145,18 @@ class PackFolder(VolumeCommand[None]):
 
     is_stream = True
     folder: str
+    without: Sequence[str] = ()
 
     def command(self) -> str:
-        names = r"""find -H "$1" ! -type s -printf './%P\0'"""
-        script = f"{{ {names} | ({listings.PACK}); }} 2>/dev/null | base64 -w 65536"
-        return _run_script(self.volume, script, self.folder, "")
+        patterns = (re.sub(r"[][*?\\]", r"\\\g<0>", f"./{inner}") for inner in self.without)
+        skipped = "".join(f"-path {shlex.quote(pattern)} -prune -o " for pattern in patterns)
+        names = f'[ ! -d "$1" ] || {{ cd "$1" && find . {skipped}{listings.FIND_DATA} -print0; }}'
+        script = f"set -o pipefail; {{ ({names}) | ({listings.PACK}); }} 2>/dev/null | base64 -w 65536"
+        return in_volume(self.volume.path, shlex.join(["bash", "-c", script, "-", f"./{self.folder}", ""]))
+
+    def read(self, reply: Reply) -> None:
+        if reply.code:
+            raise ProvisionError(f"not all of {self.volume.path}/{self.folder} can be read. See picluster doctor")
 
 
 def _run_script(volume: Volume, script: str, *words: str) -> str:

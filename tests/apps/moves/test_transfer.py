@@ -2,19 +2,23 @@
 
 import os
 import random
+import shlex
 import shutil
 import subprocess
+import sys
+import time
 
 import pytest
 
+from picluster.apps.moves.commands.exchange import Exchange
 from picluster.apps.moves.commands.transfer import Transfer
 from picluster.apps.moves.folders import FolderPair
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
+from tests.apps.moves.trees import DEFAULT, access_list, change, describe, set_attribute
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not os.path.exists("/proc/self"), reason="it needs GNU's find")]  # noqa: PTH110
-NAMES = ("a", "b", "-rf", "two\nlines", "back\\n", "ä *", os.fsdecode(b"\xff"))
 
 
 class Node:
@@ -26,7 +30,7 @@ class Node:
     def feed(self, command, pieces, emit):
         data = b"".join(pieces)[: self.most_bytes]
         self.fed_bytes += len(data)
-        line = command.replace("mountpoint --quiet .", ":")
+        line = command.replace("mountpoint --quiet .", ":").replace("\npython3 ", f"\n{shlex.quote(sys.executable)} ")
         done = subprocess.run(["sh", "-c", line], input=data, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
         for said in done.stdout.decode(errors="replace").splitlines():
             emit(said)
@@ -36,33 +40,22 @@ class Node:
         return self.feed(command, (), emit)
 
 
-def content(top):
-    def one(path):
-        return os.readlink(path) if path.is_symlink() else (path.stat().st_mode, path.is_file() and path.read_bytes())  # noqa: PTH115
+def replace_program(top, monkeypatch, name, script):
+    """In the script, `$real` is the program that it replaces."""
+    (top / "bin").mkdir(exist_ok=True)
+    (top / "bin" / name).write_text(f"#!/bin/sh\nreal={shlex.quote(shutil.which(name, path=os.defpath))}\n{script}\n")
+    (top / "bin" / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(top / "bin"), prepend=os.pathsep)
 
-    return {path.relative_to(top): one(path) for path in (top, *(top.rglob("*") if top.is_dir() else ()))}
 
-
-def change(top, chance):
-    paths = sorted(top.rglob("*"))
-    folder = chance.choice([top, *(path for path in paths if path.is_dir() and not path.is_symlink())])
-    new, old = folder / chance.choice(NAMES), chance.choice(paths) if paths else None
-    if new.is_file() and not new.is_symlink() and chance.random() < 0.5:  # neither size nor time tell
-        about = new.stat()
-        new.write_bytes(chance.randbytes(about.st_size))
-        os.utime(new, ns=(about.st_atime_ns, about.st_mtime_ns))
-    elif os.path.lexists(new):
-        shutil.rmtree(new) if new.is_dir() and not new.is_symlink() else new.unlink()
-    elif (kind := chance.randrange(5)) == 0 and old and not new.is_relative_to(old):
-        old.rename(new)
-    elif kind == 1:
-        new.symlink_to("/nowhere")
-    else:
-        new.mkdir(chance.choice((0o700, 0o755))) if kind == 2 else new.write_bytes(chance.randbytes(chance.randrange(900)))
+def make_all_old(top, monkeypatch):
+    """The copy begins in the future, so that no file is sent just because it is new."""
+    replace_program(top, monkeypatch, "date", f"echo {int(time.time()) + 86_400}")
 
 
 @pytest.fixture
-def places(tmp_path):
+def places(tmp_path, monkeypatch):
+    replace_program(tmp_path, monkeypatch, "sync", 'echo "$@" >>"$0.log"')  # the real one would wait for other tests
     for name in ("old", "volume"):
         (tmp_path / name).mkdir()
     (tmp_path / "a.db").write_text("spring")
@@ -85,22 +78,93 @@ def test_a_script_may_end_before_its_input_is_flushed(monkeypatch, tmp_path):
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_the_last_pass_leaves_an_equal_copy_and_so_does_the_way_back(places, seed, monkeypatch):
-    monkeypatch.setattr("picluster.apps.moves.listings.CLOCK", "date +%s")  # `sync` would wait for other tests
-    (top, _, transfer), chance = places, random.Random(seed)
+def test_the_last_pass_leaves_an_equal_copy_and_so_does_the_way_back(places, seed):
+    top, node, transfer = places
+    chance = random.Random(seed)
     for is_last in (False, False, True):
-        for _ in range(25):
+        for _ in range(50):
             change(top / "old", chance)
         (top / "a.db").write_bytes(chance.randbytes(6))
         transfer.stage(is_last=is_last)
-    wanted = content(top / "old"), content(top / "a.db")
-    for number, name in enumerate(("data", "a.db")):
-        assert content(top / f"volume/.incoming/{number}") == wanted[number]
-        (top / f"volume/.incoming/{number}").rename(top / "volume" / name)
+    folders = {"old": "data", "a.db": "a.db"}
+    before = {source: describe(top / source) for source in folders}
+    for number, (source, folder) in enumerate(folders.items()):
+        assert describe(top / f"volume/.incoming/{number}") == before[source]
+        (top / f"volume/.incoming/{number}").rename(top / "volume" / folder)
         change(top / "volume/data", chance)
-    transfer.give_back("before")
-    assert (content(top / "old"), content(top / "a.db")) == (content(top / "volume/data"), content(top / "volume/a.db"))
-    assert (content(top / "old.before"), content(top / "a.db.before")) == wanted
+    set_attribute(top, DEFAULT, access_list(os.geteuid()))
+    exchange = Exchange(DockerHost("old", ()), "before")
+    pairs = [FolderPair(folder, str(top / source)) for source, folder in folders.items()]
+    exchange.stage(node, Volume("v", str(top / "volume"), ()), pairs)
+    exchange.commit()
+    for source, folder in folders.items():
+        assert describe(top / source) == describe(top / "volume" / folder)
+        assert describe(top / f"{source}.before") == before[source]
+    exchange.undo()
+    assert {source: describe(top / source) for source in folders} == before
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_folders_that_change_places_are_noticed_although_their_files_look_alike(places, monkeypatch, seed):
+    top, node, _ = places
+    chance = random.Random(seed)
+    make_all_old(top, monkeypatch)
+    for outer in "abc":
+        for inner in "xy":
+            (top / "old" / outer / inner).mkdir(parents=True)
+            (file := top / "old" / outer / inner / "file").write_text(outer + inner)
+            os.utime(file, (1000, 1000))
+    (top / "old/link").hardlink_to(top / "old/a/x/file")
+    set_attribute(top / "old", DEFAULT, access_list(os.geteuid()))
+    for is_last in (False, False, True):
+        first, second = chance.sample(sorted((top / "old").glob(chance.choice(("?", "?/?")))), 2)
+        first.rename(top / "between")
+        second.rename(first)
+        (top / "between").rename(second)
+        pairs = [FolderPair("data", str(top / "old"))]
+        Transfer(DockerHost("old", ()), node, Volume("v", str(top / "volume"), ()), pairs).stage(is_last=is_last)
+        assert describe(top / "volume/.incoming/0") == describe(top / "old")
+
+
+def test_the_last_pass_sends_nothing_that_is_unchanged_and_syncs_nothing(places, monkeypatch, capsys):
+    top, node, transfer = places
+    make_all_old(top, monkeypatch)
+    chance = random.Random(0)
+    for _ in range(100):
+        change(top / "old", chance)
+    transfer.stage(is_last=False)
+    node.fed_bytes = 0
+    transfer.stage(is_last=True)
+    assert node.fed_bytes == 0
+    assert (top / "bin/sync.log").read_text() == f"-f {top}/old\n-f {top}/a.db\n"
+    assert "waiting until old has written the data of v to its disk" in capsys.readouterr().err
+
+
+def test_holes_and_hard_links_need_no_room_but_data_does(places, monkeypatch):
+    top, _, transfer = places
+    replace_program(top, monkeypatch, "df", "echo 150000")
+    (top / "old/film").write_bytes(os.urandom(100_000))
+    (top / "old/same").hardlink_to(top / "old/film")
+    (top / "old/holes").touch()
+    os.truncate(top / "old/holes", 10_000_000)
+    transfer.stage(is_last=True)
+    (top / "old/more").write_bytes(os.urandom(200_000))
+    with pytest.raises(PiclusterError, match="its volume has room for 150 kB"):
+        transfer.stage(is_last=True)
+
+
+@pytest.mark.parametrize(
+    ("program", "script", "error"),
+    [
+        ("tar", '"$real" "$@"; case "$*" in *" -c "*) echo >>"${0%/bin/*}/old/late";; esac', "old differs in late"),
+        ("tar", '"$real" "$@"; echo "Cannot set attribute" >&2', "Cannot set attribute"),
+        ("find", '"$real" "$@"; [ "${2##*/}" != old ]', "not all of .*old can be read"),
+    ],
+)
+def test_a_copy_that_may_differ_is_refused(places, monkeypatch, program, script, error):
+    replace_program(places[0], monkeypatch, program, script)
+    with pytest.raises(PiclusterError, match=error):
+        places[2].stage(is_last=True)
 
 
 def test_a_pass_that_was_cut_is_not_lost(places):
@@ -113,7 +177,7 @@ def test_a_pass_that_was_cut_is_not_lost(places):
     node.most_bytes, node.fed_bytes = None, 0
     transfer.stage(is_last=False)
     assert node.fed_bytes < 150_000
-    assert content(top / "volume/.incoming/0") == content(top / "old")
+    assert describe(top / "volume/.incoming/0") == describe(top / "old")
 
 
 def test_a_missing_folder_is_not_an_empty_one(places):

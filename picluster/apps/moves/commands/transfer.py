@@ -1,19 +1,33 @@
-"""Carries an app's folders between a machine with Docker and the open volume on a node."""
+"""Chooses the folders that a move or an export carries, and brings those of a move into the open volume on a node."""
 
 from __future__ import annotations
 
-import base64
-import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import os
+import posixpath
+from collections.abc import Iterable, Sequence
 from contextlib import closing
+from dataclasses import dataclass
 
 from picluster.apps.moves import listings
-from picluster.apps.moves.folders import FolderPair
-from picluster.apps.moves.listings import Listing, as_input, first_difference, read_listing, to_delete, to_send
-from picluster.apps.moves.requests import BeginPass, DeleteFiles, ListFolder, PackFolder, UnpackFiles
+from picluster.apps.moves.commands.exchange import Exchange
+from picluster.apps.moves.folders import FolderPair, MovingApps, Returns, choose_copies, choose_returns, overlap
+from picluster.apps.moves.listings import Listing, as_input, check_copy, count_stored_bytes
+from picluster.apps.moves.projects import OldProject
+from picluster.apps.moves.requests import (
+    BeginPass,
+    ClearAttributes,
+    DeleteFiles,
+    GetCopiedFolders,
+    ListFolder,
+    NoteCopiedFolders,
+    UnpackFiles,
+)
 from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.apps.moves.system.old_paths import find_filled, list_tree, read_mount_points, resolve_links
+from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import show_message
-from picluster.core.model.containers import Volume
+from picluster.core.model.containers import Volume, is_within
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import size
 from picluster.core.texts.copies import advise_on_room
 from picluster.errors import PiclusterError
@@ -21,88 +35,136 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.services.incoming_data import INCOMING
 
-PROGRESS_S = 5.0
-MOUNT_POINT = '[ ! -e "$1" ] || findmnt --noheadings --output=TARGET --target "$1"'
-EXCHANGE = '[ ! -e "$1" ] || mv -T "$1" "$1.$3" || exit; mv -T "$2" "$1" && sync'
+
+def plan_copies(inventory: Inventory, moving: MovingApps, host: DockerHost) -> dict[Volume, list[FolderPair]]:
+    """Return the folders that come along when these apps move in together. Raises PiclusterError."""
+    return choose_copies(inventory, moving, resolve_paths(host, (project for _, project in moving)))
+
+
+def plan_returns(inventory: Inventory, moving: MovingApps, host: DockerHost) -> Returns:
+    """Return the folders that go along when these apps are exported together. Raises PiclusterError."""
+    projects = host.projects()
+    real_paths = resolve_paths(host, projects)
+    sources = {
+        real_paths[mount.source] for _, project in moving for container in project.containers for mount in container.mounts
+    }
+    return choose_returns(inventory, moving, projects, real_paths, find_filled(host, sources))
+
+
+def resolve_paths(host: DockerHost, projects: Iterable[OldProject]) -> dict[str, str]:
+    """Return where the folders of these projects, and the sources of their mounts, lead."""
+    paths = []
+    for project in projects:
+        paths += [project.folder, *(mount.source for container in project.containers for mount in container.mounts)]
+    return resolve_links(host, paths)
+
+
+@dataclass(frozen=True, slots=True)
+class _Difference:
+    """What one pass has to do for one folder."""
+
+    pair: FolderPair
+    place: str
+    source: Listing
+    copy: Listing
+    to_delete: set[bytes]
+    to_send: list[bytes]
 
 
 class Transfer:
-    """Its methods raise PiclusterError."""
+    """Copies folders in several passes. Its methods raise PiclusterError."""
 
     def __init__(self, host: DockerHost, shell: Shell, volume: Volume, pairs: Sequence[FolderPair]) -> None:
-        self._host, self._shell, self._volume, self._pairs = host, shell, volume, pairs
-        self._sent, self._total, self._told_s = 0, 0, time.monotonic()
-        self._mount_points: dict[str, str] = {}
-        """By source, the mount point on which the first pass has found it."""
+        self.shell = shell
+        self._host = host
+        self._volume = volume
+        self._pairs = pairs
+        self._mount_points: set[str] | None = None
+        """Those that the first pass has found above and within the sources."""
 
     def stage(self, *, is_last: bool) -> None:
-        """One pass into `INCOMING`. In the last one nothing may change, and the result is compared with its source."""
-        self._check_mount_points()
-        sources = "\n".join([self._host.name, *(f"{pair.source} {pair.folder}" for pair in self._pairs)])
-        since_s, free = send(self._shell, BeginPass(self._volume, sources, self._host.output(listings.CLOCK).strip()))
-        both = [
-            (self._old(pair.source, is_strict=is_last), self._new(f"{INCOMING}/{number}"))
+        """Make one pass into `INCOMING`. During the last one nothing may change, and it ends with a comparison."""
+        since_s, free_bytes = self._begin_pass(is_last=is_last)
+        show_message(f"listing the files of {self._volume.name} on {self._host.name}")
+        differences = [
+            self._find_difference(pair, f"{INCOMING}/{number}", since_s if is_last else None)
             for number, pair in enumerate(self._pairs)
         ]
-        lacking = sum(entry.size for old, _ in both for entry in old.values())
-        if (lacking := lacking - sum(entry.size for _, new in both for entry in new.values())) > free:
-            problem = f"{size(lacking)} are to come, and its volume has room for {size(free)}"
+        growth_bytes = total_bytes = 0
+        for difference in differences:
+            growth_bytes += count_stored_bytes(difference.source.values()) - count_stored_bytes(difference.copy.values())
+            total_bytes += count_stored_bytes(difference.source[name] for name in difference.to_send)
+        if growth_bytes > free_bytes:
+            problem = f"{size(growth_bytes)} are to come, and its volume has room for {size(free_bytes)}"
             raise PiclusterError(f"{problem}. {advise_on_room(self._volume)}")
-        names = [to_send(old, new, since_s if is_last else None) for old, new in both]
-        self._sent, self._total = 0, sum(old[name].size for (old, _), some in zip(both, names, strict=True) for name in some)
-        for number, (pair, (old, new)) in enumerate(zip(self._pairs, both, strict=True)):
-            if not old:
-                raise PiclusterError(f"{pair.source} is missing on {self._host.name}. If it is on a disk, mount that")
-            place, kind = f"{INCOMING}/{number}", old[b""].kind.decode()
-            if names[number] or to_delete(old, new):
-                send(self._shell, DeleteFiles(self._volume, place, kind, to_delete(old, new)))
-            if names[number]:
-                script = listings.PACK if is_last else f"({listings.PACK}); [ $? -le 1 ]"
-                options = "" if is_last else "--ignore-failed-read"
-                with closing(self._host.stream(script, pair.source, options, fed=as_input(names[number]))) as pieces:
-                    send(self._shell, UnpackFiles(self._volume, place, kind, self._counted(pieces)))
-            if is_last:
-                _compare(pair.source, self._old(pair.source), self._new(place))
+        show_message(f"copying {'the last ' if is_last else ''}{size(total_bytes)} of {self._volume.name}")
+        progress = CopyProgress(total_bytes)
+        for difference in differences:
+            if difference.to_send:
+                self._prepare_copy(difference)
+                self._send_files(difference, progress, is_last=is_last)
+        if is_last:
+            show_message(f"comparing the copy of {self._volume.name} with {self._host.name}")
+            for difference in differences:
+                source = list_tree(self._host, difference.pair.source, difference.pair.without)
+                check_copy(difference.pair.source, source, send(self.shell, ListFolder(self._volume, difference.place)))
 
     def give_back(self, suffix: str) -> None:
-        """Docker's folders get the volume's content. What they had stays beside them, with this suffix."""
-        own = {pair: self._new(pair.folder or ".") for pair in self._pairs}
-        self._total = sum(entry.size for listing in own.values() for entry in listing.values())
-        for pair, listing in ((pair, listing) for pair, listing in own.items() if listing):
-            staged = f"{pair.source}.from-picluster"
-            self._host.output('rm -rf "$1" && mkdir -p "$(dirname "$1")"', staged)
-            with self._host.fed(listings.UNPACK, staged, listing[b""].kind.decode()) as write:
+        exchange = Exchange(self._host, suffix)
+        exchange.stage(self.shell, self._volume, self._pairs)
+        exchange.commit()
 
-                def take(line: str, write: Callable[[bytes], object] = write) -> None:
-                    write(*self._counted([base64.b64decode(line)]))
+    def _begin_pass(self, *, is_last: bool) -> tuple[int, int]:
+        sources = [pair.source for pair in self._pairs]
+        mount_points = {point for point in read_mount_points(self._host) if any(overlap(point, path) for path in sources)}
+        if self._mount_points is not None and (changed := self._mount_points ^ mount_points):
+            # It would look as if its files had been deleted.
+            problem = f"{min(changed)} was mounted or unmounted on {self._host.name} during the copy"
+            raise PiclusterError(f"{problem}. Mount it so that it stays while the app is stopped")
+        self._mount_points = mount_points
+        to_sync = []
+        if not is_last:
+            show_message(f"waiting until {self._host.name} has written the data of {self._volume.name} to its disk")
+            to_sync = [*sources, *(point for point in mount_points if any(is_within(point, path) for path in sources))]
+        clock = self._host.output(listings.CLOCK, *to_sync).strip()
+        description = "\n".join([self._host.name, *(f"{pair.source} {pair.folder}" for pair in self._pairs)])
+        return send(self.shell, BeginPass(self._volume, description, clock))
 
-                send(self._shell, PackFolder(self._volume, pair.folder or "."), take)
-            _compare(pair.source, listing, self._old(staged))
-            self._host.output(EXCHANGE, pair.source, staged, suffix)
+    def _find_difference(self, pair: FolderPair, place: str, since_s: int | None) -> _Difference:
+        source = list_tree(self._host, pair.source, pair.without, is_strict=since_s is not None)
+        if not source:
+            raise PiclusterError(f"{pair.source} is missing on {self._host.name}. If it is on a disk, mount that")
+        _check_way_to_inner_folders(pair, source)
+        copy = send(self.shell, ListFolder(self._volume, place))
+        copied_folders = send(self.shell, GetCopiedFolders(self._volume, place)) if copy else set()
+        outdated = listings.choose_outdated(source, copy, copied_folders)
+        return _Difference(pair, place, source, copy, outdated, listings.choose_to_send(source, copy, outdated, since_s))
 
-    def _check_mount_points(self) -> None:
-        """Refuse a folder that was unmounted when the app stopped. It would look as if its files had been deleted."""
-        for pair in self._pairs:
-            mount_point = self._host.output(MOUNT_POINT, pair.source)
-            if self._mount_points.setdefault(pair.source, mount_point) != mount_point:
-                problem = f"{pair.source} was mounted or unmounted on {self._host.name} during the copy"
-                raise PiclusterError(f"{problem}. Mount it so that it stays while the app is stopped")
+    def _prepare_copy(self, difference: _Difference) -> None:
+        """The note is renewed only when the copy has nothing left of a folder that was replaced."""
+        place = difference.place
+        if difference.to_delete:
+            send(self.shell, DeleteFiles(self._volume, place, sorted(difference.to_delete)))
+        send(self.shell, NoteCopiedFolders(self._volume, place, list(listings.identify_folders(difference.source).values())))
+        staying = difference.copy.keys() - difference.to_delete
+        if folders := [name for name in difference.to_send if name in staying and difference.copy[name].is_folder]:
+            send(self.shell, ClearAttributes(self._volume, place, folders))
 
-    def _old(self, path: str, *, is_strict: bool = True) -> Listing:
-        return read_listing(self._host.output(listings.LIST, path).split(), path, is_strict=is_strict)
-
-    def _new(self, folder: str) -> Listing:
-        return send(self._shell, ListFolder(self._volume, folder))
-
-    def _counted(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
-        for piece in pieces:
-            yield piece
-            self._sent += len(piece)
-            if time.monotonic() >= self._told_s + PROGRESS_S:
-                self._told_s = time.monotonic()
-                show_message(f"copied {size(self._sent)} of about {size(max(self._sent, self._total))}")
+    def _send_files(self, difference: _Difference, progress: CopyProgress, *, is_last: bool) -> None:
+        script = listings.PACK if is_last else f"({listings.PACK}); [ $? -le 1 ]"
+        options = "" if is_last else "--ignore-failed-read"
+        kind = difference.source[b""].kind.decode()
+        with closing(self._host.stream(script, difference.pair.source, options, fed=as_input(difference.to_send))) as pieces:
+            send(self.shell, UnpackFiles(self._volume, difference.place, kind, progress.count_pieces(pieces)))
 
 
-def _compare(path: str, source: Listing, copy: Listing) -> None:
-    if name := first_difference(source, copy):
-        raise PiclusterError(f"the copy of {path} differs in {name}. If another program writes there, stop that")
+def _check_way_to_inner_folders(pair: FolderPair, source: Listing) -> None:
+    """On the node, a link above an inner folder would lead its files out of the volume."""
+    for inner in pair.without:
+        above = inner
+        while above := posixpath.dirname(above):
+            if (entry := source.get(os.fsencode(above))) and not entry.is_folder:
+                problem = f"{pair.source}/{inner} is mounted by way of the link {above}"
+                raise PiclusterError(
+                    f"{problem}. Name its real path in both Compose files, and run docker compose up -d there"
+                )

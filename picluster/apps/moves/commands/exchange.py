@@ -1,0 +1,189 @@
+"""Gives Docker's folders the data of the Pis: all of them, or none.
+
+Each folder is staged on its own disk, and then takes the place of the old one by two renames. A mount point cannot be
+renamed, so its entries are exchanged instead, and the old ones stay in a hidden folder within it.
+"""
+
+from __future__ import annotations
+
+import base64
+import os
+import posixpath
+import shlex
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from picluster.apps.moves.folders import FolderPair
+from picluster.apps.moves.listings import COARSEST_TIME_S, EXPORT_PREFIX, UNPACK, Listing, check_copy, count_stored_bytes
+from picluster.apps.moves.requests import ListFolder, PackFolder
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.apps.moves.system.old_paths import list_names, list_tree, read_mount_points
+from picluster.core.console.copy_progress import CopyProgress
+from picluster.core.console.dialogue import show_message
+from picluster.core.model.containers import Volume, is_within
+from picluster.core.model.readable_sizes import size
+from picluster.errors import PiclusterError
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.shell import Shell
+
+PREPARE = """set -e; rm -rf "$1"; mkdir -p "$1"; plain=$(mktemp -d)
+cp -r --preserve=mode "$plain/." "$1" || :; rmdir "$plain"
+df --output=avail --block-size=1 "$1" | tail -n 1"""
+"""This prints the free bytes. `cp` makes the folder private and takes an inherited ACL away, if the disk has such things."""
+RUN_WHOLE = """trap '' HUP INT PIPE; steps=$(cat); eval "$steps" """
+"""The steps come in braces, so that a lost connection cannot have them run in part."""
+STEPS = """set -e
+has() { [ -e "$1" ] || [ -L "$1" ]; }
+set_aside() { mkdir -p "${2%/*}/"; mv -T "$1" "$2"; }
+take_out() { ! has "$1" || mv --backup=numbered -t "$2" "$1"; }
+put_back() { if has "$2"; then take_out "$1" "$3"; mv -T "$2" "$1"; fi; }
+prune() { ! has "$1" || find "$1" -depth -type d -empty -delete; }
+"""
+Step = tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class _Staged:
+    pair: FolderPair
+    work_folder: str
+    aside: str
+    is_mount_point: bool
+
+    @property
+    def data(self) -> str:
+        return f"{self.work_folder}/new"
+
+
+class Exchange:
+    """What it replaces is kept under a name with the `suffix`. Its methods raise PiclusterError."""
+
+    def __init__(self, host: DockerHost, suffix: str) -> None:
+        self._host = host
+        self._suffix = suffix
+        self._staged: list[_Staged] = []
+        self._steps: list[Step] = []
+        self._undo_steps: list[Step] = []
+        self._earlier_names: dict[tuple[_Staged, str], set[str]] = {}
+        """The entries of each folder that stays in its place."""
+        self._is_committed = False
+
+    def stage(self, shell: Shell, volume: Volume, pairs: Sequence[FolderPair]) -> None:
+        """Bring these folders of an open volume to the machine, and compare them. Docker's folders stay as they are."""
+        mount_points = read_mount_points(self._host)
+        listings = {
+            part: send(shell, ListFolder(volume, part.folder, part.without))
+            for pair in pairs
+            for part in _split_by_disks(pair, mount_points)
+        }
+        total_bytes = sum(count_stored_bytes(listing.values()) for listing in listings.values())
+        show_message(f"copying {size(total_bytes)} of {volume.name} to {self._host.name}")
+        progress = CopyProgress(total_bytes)
+        for pair, listing in listings.items():
+            if listing:
+                staged = self._make_room(pair, listing, is_mount_point=pair.source in mount_points)
+                self._receive(shell, volume, staged, listing, progress)
+
+    def commit(self) -> None:
+        """Put all that was staged in its place. After a failure, all is as it was."""
+        try:
+            for staged in self._staged:
+                self._plan_steps(staged)
+            self._run([*self._sync_steps(), *self._steps, *self._sync_steps()])
+        except PiclusterError:
+            self.undo()
+            raise
+        self._is_committed = True
+        self._run([("rm", "-rf", staged.work_folder) for staged in self._staged])
+
+    def undo(self) -> None:
+        """Leave Docker's folders as they were. Data that was in their place is kept until the next export."""
+        if self._undo_steps:
+            steps: list[Step] = [("mkdir", "-p", "-m", "700", staged.work_folder) for staged in self._staged]
+            for (staged, folder), names in self._earlier_names.items():
+                steps += [("take_out", f"{folder}/{name}", staged.work_folder) for name in self._list_data(folder) - names]
+            self._run([*steps, *reversed(self._undo_steps), *self._sync_steps()])
+            self._undo_steps = []
+        if not self._is_committed:
+            self._run([("rm", "-rf", staged.work_folder) for staged in self._staged])
+
+    def _make_room(self, pair: FolderPair, listing: Listing, *, is_mount_point: bool) -> _Staged:
+        prefix = f"{pair.source}/{EXPORT_PREFIX}" if is_mount_point else f"{pair.source}."
+        staged = _Staged(pair, f"{prefix}from-picluster", f"{prefix}{self._suffix}", is_mount_point)
+        self._staged.append(staged)
+        free_bytes = int(self._host.output(PREPARE, staged.work_folder))
+        if (needed_bytes := count_stored_bytes(listing.values())) > free_bytes:
+            problem = f"{pair.source} needs {size(needed_bytes)} beside its old files, and its disk has {size(free_bytes)}"
+            raise PiclusterError(f"{problem}. Free space on {self._host.name}")
+        return staged
+
+    def _receive(self, shell: Shell, volume: Volume, staged: _Staged, listing: Listing, progress: CopyProgress) -> None:
+        with self._host.fed(UNPACK, staged.data, listing[b""].kind.decode()) as write:
+
+            def pass_on(line: str) -> None:
+                piece = base64.b64decode(line)
+                write(piece)
+                progress.add(piece)
+
+            send(shell, PackFolder(volume, staged.pair.folder, staged.pair.without), pass_on)
+        check_copy(staged.pair.source, listing, list_tree(self._host, staged.data), tolerance_s=COARSEST_TIME_S)
+
+    def _plan_steps(self, staged: _Staged) -> None:
+        parent, name = posixpath.split(staged.pair.source)
+        if posixpath.basename(staged.aside) in list_names(self._host, posixpath.dirname(staged.aside)):
+            raise PiclusterError(f"{staged.aside} exists already on {self._host.name}. Run the export again")
+        has_old = name in list_names(self._host, parent)
+        if has_old and (staged.is_mount_point or staged.pair.without):
+            self._steps.append(("mkdir", "-m", "700", staged.aside))
+            self._undo_steps.append(("prune", staged.aside))
+            self._plan_entries(staged, "", has_new=True)
+        else:
+            self._plan_renames(staged, "", has_old=has_old, has_new=True)
+
+    def _plan_entries(self, staged: _Staged, inner: str, *, has_new: bool) -> None:
+        """Exchange what a folder has, but for the inner folders that have another source. `inner` begins with a slash."""
+        folder = staged.pair.source + inner
+        old_names = self._earlier_names[staged, folder] = self._list_data(folder)
+        new_names = self._list_data(staged.data + inner)
+        if has_new:
+            answer = self._host.output("""stat -c '%u:%g 00%a' "$@" """, folder, staged.data + inner)
+            old_owner, old_mode, owner, mode = answer.split()
+            self._steps += [("chown", owner, folder), ("chmod", mode, folder)]
+            self._undo_steps += [("chmod", old_mode, folder), ("chown", old_owner, folder)]
+        kept = [f"/{path}" for path in staged.pair.without]
+        for name in sorted(old_names | new_names):
+            path = f"{inner}/{name}"
+            if name not in old_names or not any(is_within(kept_path, path) for kept_path in kept):
+                self._plan_renames(staged, path, has_old=name in old_names, has_new=name in new_names)
+            elif path not in kept:
+                self._plan_entries(staged, path, has_new=name in new_names)
+
+    def _plan_renames(self, staged: _Staged, inner: str, *, has_old: bool, has_new: bool) -> None:
+        place = staged.pair.source + inner
+        if has_old:
+            self._steps.append(("set_aside", place, staged.aside + inner))
+            self._undo_steps.append(("put_back", place, staged.aside + inner, staged.work_folder))
+        else:
+            self._undo_steps.append(("take_out", place, staged.work_folder))
+        if has_new:
+            self._steps.append(("mv", "-T", staged.data + inner, place))
+
+    def _list_data(self, folder: str) -> set[str]:
+        return {name for name in list_names(self._host, folder) if not name.startswith(EXPORT_PREFIX)}
+
+    def _sync_steps(self) -> list[Step]:
+        return [("sync", "-f", staged.work_folder) for staged in self._staged]
+
+    def _run(self, steps: Sequence[Step]) -> None:
+        if steps:
+            self._host.output(RUN_WHOLE, fed=os.fsencode("\n".join(["{", STEPS, *map(shlex.join, steps), "}"])))
+
+
+def _split_by_disks(pair: FolderPair, mount_points: Collection[str]) -> Iterator[FolderPair]:
+    """Yield the folder without the disks that are mounted within it, and then each of those."""
+    disks = [point.removeprefix(f"{pair.source}/") for point in mount_points if point.startswith(f"{pair.source}/")]
+    disks = sorted(disk for disk in disks if not any(is_within(disk, inner) for inner in pair.without))
+    apart = (*pair.without, *disks)
+    yield replace(pair, without=apart)
+    for disk in disks:
+        without = tuple(path.removeprefix(f"{disk}/") for path in apart if path.startswith(f"{disk}/"))
+        yield FolderPair(posixpath.join(pair.folder, disk), f"{pair.source}/{disk}", without)
