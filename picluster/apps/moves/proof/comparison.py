@@ -1,0 +1,178 @@
+"""Compares the observations before and after a move, and names each difference. What did not work before need not work."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from picluster.apps.moves.proof.mount_comparison import describe_mount_change
+from picluster.apps.moves.proof.observation import (
+    ANY_PATH,
+    Answer,
+    ContainerView,
+    Endpoint,
+    Entrance,
+    InsideView,
+    MountView,
+    Observation,
+    Part,
+    PartQuestions,
+    Questions,
+    Unknown,
+)
+from picluster.core.conditions.working import compare_containers
+
+STARTING_S = 300.0
+"""So long may a program give no answer, or an error, because it is starting."""
+FAILING_S = 60.0
+"""So long may a container crash or miss something, as while it waits for its database."""
+WRONG_S = 15.0
+"""So long may a program give another answer. That may be a page without its login."""
+STEADY_S = 5.0
+"""A container has to run this long, so that one which keeps crashing does not pass between two crashes."""
+NOT_ASKED = Unknown("it was not observed")
+REFUSALS = (401, 403)
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """Holds the result for one thing that worked before, or of which that is unknown."""
+
+    app: str
+    kind: str
+    """This is `container`, `mount`, `port`, `name`, `link` or `route`."""
+    subject: str
+    difference: str = ""
+    """This is a sentence, or empty if the thing is as before."""
+    patience_s: float = STARTING_S
+    """The difference is final when it has lasted this long."""
+
+
+def list_doubts(before: Observation) -> list[Finding]:
+    """Name what is unknown before a move. No later observation can prove it."""
+    subjects: list[tuple[str, str, str, object]] = []
+    for part, container in before.containers.items():
+        inside = container.inside if isinstance(container, ContainerView) else container
+        subjects.append((part.app, "container", f"what {part} sees", inside))
+        if isinstance(inside, InsideView):
+            subjects += [(part.app, "mount", f"what {part} sees in {path}", view) for path, view in inside.mounts.items()]
+            subjects += [(part.app, "link", f"what {part} reaches", result) for result in inside.links.values()]
+    for entrance, answer in before.answers.items():
+        if entrance.name and entrance.app and not _is_served_by_other_scheme(entrance, before):
+            subjects.append((entrance.app, "route", f"what {entrance.name} answers", answer))
+    doubts = (
+        _report_unknown(app, kind, subject, value) for app, kind, subject, value in subjects if isinstance(value, Unknown)
+    )
+    return list(dict.fromkeys(doubts))
+
+
+def compare_observations(questions: Questions, before: Observation, after: Observation) -> list[Finding]:
+    """Return a finding for each thing that is known to have worked. `list_doubts` has the unknown ones."""
+    findings: list[Finding] = []
+    for app in dict.fromkeys(part.app for part in questions.parts):
+        findings += _compare_containers([part for part in questions.parts if part.app == app], before, after)
+    for part, asked in questions.parts.items():
+        old = before.find_inside(part)
+        new = after.find_inside(part)
+        if old and new:
+            findings += _compare_mounts(part, old, new)
+            findings += _compare_network(part, asked, old, new)
+    for entrance in questions.entrances:
+        findings += _compare_answers(entrance, questions, before, after)
+    return findings
+
+
+def is_same_answer(before: Answer, after: Answer) -> bool:
+    if not before.status:
+        return before.is_given == after.is_given
+    return before == (replace(after, path=ANY_PATH) if before.path == ANY_PATH else after)
+
+
+def _report_unknown(app: str, kind: str, subject: str, unknown: Unknown) -> Finding:
+    return Finding(app, kind, subject, f"{subject} is unknown, since {unknown.reason}", FAILING_S)
+
+
+def _compare_containers(parts: list[Part], before: Observation, after: Observation) -> Iterator[Finding]:
+    def list_working(observation: Observation) -> dict[str, bool]:
+        views = {part.name: observation.containers.get(part) for part in parts}
+        return {name: view.works for name, view in views.items() if isinstance(view, ContainerView)}
+
+    comparison = compare_containers(list_working(before), list_working(after))
+    for part in (part for part in parts if part.name not in comparison.excused):
+        old = before.find_inside(part)
+        view = after.containers.get(part, NOT_ASKED)
+        finding = Finding(part.app, "container", str(part), patience_s=FAILING_S)
+        if isinstance(view, Unknown):
+            yield replace(finding, difference=f"whether {part} works is unknown, since {view.reason}")
+        elif part.name in comparison.broken and view.is_starting:
+            yield replace(finding, difference=f"{part} is still starting", patience_s=STARTING_S)
+        elif part.name in comparison.broken:
+            yield replace(finding, difference=f"{part} does not work")
+        elif old and isinstance(view.inside, Unknown):
+            yield replace(finding, difference=f"what {part} sees is unknown, since {view.inside.reason}")
+        elif old and view.inside is None:
+            yield replace(finding, difference=f"{part} ran before, and has ended")
+        elif isinstance(view.inside, InsideView) and view.inside.age_s < min(STEADY_S, old.age_s if old else STEADY_S):
+            yield replace(finding, difference=f"{part} has not run for {STEADY_S:.0f} s without a restart")
+        else:
+            yield finding
+
+
+def _compare_mounts(part: Part, old: InsideView, new: InsideView) -> Iterator[Finding]:
+    for path, before in old.mounts.items():
+        after = new.mounts.get(path, NOT_ASKED)
+        subject = f"what {part} sees in {path}"
+        if not isinstance(before, MountView):
+            continue
+        if isinstance(after, Unknown):
+            yield _report_unknown(part.app, "mount", subject, after)
+        else:
+            change = describe_mount_change(path, before, after)
+            yield Finding(part.app, "mount", subject, change and f"{part} {change}", FAILING_S)
+
+
+def _compare_network(part: Part, asked: PartQuestions, old: InsideView, new: InsideView) -> Iterator[Finding]:
+    for number, protocol in sorted(asked.ports & old.listening):
+        port = f"port {number}" if protocol == "tcp" else f"port {number}/{protocol}"
+        difference = "" if (number, protocol) in new.listening else f"{part} no longer listens at its {port}"
+        yield Finding(part.app, "port", f"{port} of {part}", difference)
+    for link in (link for link in asked.links if old.links.get(link) is True):
+        result = new.links.get(link, NOT_ASKED)
+        subject = f"whether {part} reaches {link}"
+        if isinstance(result, Unknown):
+            yield _report_unknown(part.app, "link", subject, result)
+        elif not link.port:
+            yield Finding(part.app, "name", subject, "" if result else f"{part} no longer finds the name {link}", FAILING_S)
+        elif result or not (old.links.get(Endpoint(link.host)) is True and new.links.get(Endpoint(link.host)) is False):
+            yield Finding(part.app, "link", subject, "" if result else f"{part} no longer reaches {link}")
+
+
+def _compare_answers(entrance: Entrance, questions: Questions, before: Observation, after: Observation) -> Iterator[Finding]:
+    old = before.answers.get(entrance, NOT_ASKED)
+    new = after.answers.get(entrance, NOT_ASKED)
+    if isinstance(old, Unknown) or not old.is_working:
+        return
+    if not old.is_served and _is_served_by_other_scheme(entrance, before):
+        return
+    is_served = isinstance(new, Answer) and new.is_served
+    if not is_served and not questions.needs_each_scheme and _is_served_by_other_scheme(entrance, after):
+        return
+    finding = Finding(entrance.app, "port", entrance.label)
+    if entrance.name:
+        finding = Finding(entrance.app, "route", entrance.name + entrance.path)
+    if isinstance(new, Unknown) or not new.is_given:
+        yield replace(finding, difference=f"{entrance.label} answered before, and does not at {entrance.new}")
+    elif is_same_answer(old, new):
+        yield finding
+    elif entrance.app not in questions.apps_without_data or (old.status in REFUSALS and new.status < 400):
+        difference = f"{entrance.label} answered {old} before, and answers {new} at {entrance.new}"
+        yield replace(finding, difference=difference, patience_s=WRONG_S if new.status and is_served else STARTING_S)
+
+
+def _is_served_by_other_scheme(entrance: Entrance, observation: Observation) -> bool:
+    return bool(entrance.name) and any(
+        isinstance(answer, Answer) and answer.is_served
+        for other, answer in observation.answers.items()
+        if other != entrance
+        and (other.name, other.path, other.new.host) == (entrance.name, entrance.path, entrance.new.host)
+    )

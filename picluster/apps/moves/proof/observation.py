@@ -1,0 +1,160 @@
+"""What apps see and answer in one place. The values are the same under Docker and on the Pis."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True, slots=True)
+class Unknown:
+    """Stands for what could not be observed. It never counts as equal."""
+
+    reason: str
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Part:
+    """Names a container in both places."""
+
+    app: str
+    name: str
+    """This is its service in the Compose file."""
+
+    def __str__(self) -> str:
+        return self.app if self.name == self.app else f"{self.app}/{self.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class FileView:
+    size: int
+    modified_s: int
+    is_inherited: bool
+    """Tells whether the file was there before its container started."""
+
+
+@dataclass(frozen=True, slots=True)
+class MountView:
+    kind: str
+    """This is `folder`, `file`, `special file` or `missing`."""
+    is_read_only: bool = False
+    is_in_memory: bool = False
+    files: Mapping[str, FileView] = field(default_factory=dict)
+    """A sample of its files, by their paths in it. A file that is mounted alone has the empty path."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Endpoint:
+    host: str
+    port: int = 0
+    """With 0, only the host's name is looked up."""
+
+    def __str__(self) -> str:
+        return f"{self.host}:{self.port}" if self.port else self.host
+
+
+@dataclass(frozen=True, slots=True)
+class InsideView:
+    """Holds what a running container sees."""
+
+    age_s: float
+    mounts: Mapping[str, MountView | Unknown] = field(default_factory=dict)
+    listening: frozenset[tuple[int, str]] = frozenset()
+    """These are the ports and protocols at which its programs listen, other than on the loopback."""
+    links: Mapping[Endpoint, bool | Unknown] = field(default_factory=dict)
+    """Tells whether each name resolves, or each port answers."""
+    connections: frozenset[Endpoint] = frozenset()
+    """Its programs have opened connections to these IP addresses and ports."""
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerView:
+    works: bool
+    is_starting: bool = False
+    inside: InsideView | Unknown | None = None
+    """This is None if the container has no process."""
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """Holds what a client without a login gets, after the redirects that stay at the same place."""
+
+    is_given: bool
+    status: int = 0
+    """This is 0 for another protocol than HTTP."""
+    path: str = ""
+    """The redirects have led to this path. It is empty if they have not changed it, and `ANY_PATH` if it varies."""
+    leaves_for: str = ""
+    """The last redirect leads to this other host or port."""
+
+    @property
+    def is_working(self) -> bool:
+        return self.is_given and self.status < 500
+
+    @property
+    def is_served(self) -> bool:
+        """Tell whether a program has answered for sure. A proxy says 404 for a route that it does not have."""
+        return self.is_working and self.status != 404
+
+    def __str__(self) -> str:
+        if self.leaves_for:
+            return f"a redirect to {self.leaves_for}"
+        if not self.status:
+            return "no HTTP" if self.is_given else "nothing"
+        return f"{self.status} at {self.path}" if self.path not in ("", ANY_PATH) else str(self.status)
+
+
+ANY_PATH = "*"
+SILENCE = Answer(is_given=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Entrance:
+    """Describes how clients come in: by a published port, or by a route with one scheme."""
+
+    app: str
+    """This is empty for a route to something that does not move."""
+    label: str
+    old: Endpoint
+    new: Endpoint
+    scheme: str = ""
+    """This is `http` or `https`. Without a scheme, nothing is sent."""
+    name: str = ""
+    """This is the host name of a route."""
+    path: str = "/"
+    needs_switch_of: str = ""
+    """It counts only if the move stops or starts the proxy of this machine."""
+
+
+@dataclass(frozen=True, slots=True)
+class Observation:
+    containers: Mapping[Part, ContainerView | Unknown] = field(default_factory=dict)
+    answers: Mapping[Entrance, Answer | Unknown] = field(default_factory=dict)
+
+    def list_running_apps(self) -> set[str]:
+        """Name the apps that have a process, or may have one."""
+        return {part.app for part, view in self.containers.items() if isinstance(view, Unknown) or view.inside}
+
+    def find_inside(self, part: Part) -> InsideView | None:
+        container = self.containers.get(part)
+        inside = container.inside if isinstance(container, ContainerView) else None
+        return inside if isinstance(inside, InsideView) else None
+
+
+@dataclass(frozen=True, slots=True)
+class PartQuestions:
+    """Lists what has to stay the same for a container."""
+
+    mounts: tuple[str, ...] = ()
+    ports: frozenset[tuple[int, str]] = frozenset()
+    links: tuple[Endpoint, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Questions:
+    parts: Mapping[Part, PartQuestions] = field(default_factory=dict)
+    entrances: tuple[Entrance, ...] = ()
+    apps_without_data: frozenset[str] = frozenset()
+    """These apps leave data behind on purpose, so their pages may change."""
+    needs_each_scheme: bool = True
+    """Sites answer by HTTP and HTTPS. The owner's own proxy need not have both."""

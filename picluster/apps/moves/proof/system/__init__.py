@@ -1,0 +1,1 @@
+"""Asks ports and routes over the network, as their clients do."""

@@ -1,0 +1,105 @@
+"""Asks a port or a route once, as a client without a login."""
+
+from __future__ import annotations
+
+import http.client
+import socket
+import ssl
+from contextlib import closing
+from dataclasses import replace
+from urllib.parse import SplitResult, quote, urljoin, urlsplit
+
+from picluster.apps.moves.proof.observation import ANY_PATH, SILENCE, Answer, Endpoint, Entrance, Unknown
+
+CONNECT_S = 3.0
+GREETING_S = 0.5
+PAGE_S = 20.0
+MOST_REDIRECTS = 8
+PORTS = {"http": 80, "https": 443}
+HEADERS = {"User-Agent": "picluster", "Accept": "text/html,*/*", "Connection": "close"}
+URL_SIGNS = "%/:=&?~+!$,;'@()*[]"
+
+
+def meet(entrance: Entrance, place: Endpoint) -> Answer | Unknown:
+    """Ask for the first time. That finds out whether a port speaks HTTP, and whether its redirects vary."""
+    if not entrance.name:
+        try:
+            greeting = _await_greeting(place, CONNECT_S)
+        except OSError as error:
+            return _explain(error, place)
+        if greeting is not None or not entrance.scheme:
+            return Answer(is_given=greeting != b"")
+    answer = visit(entrance, place)
+    if not entrance.name and (isinstance(answer, Unknown) or not answer.status):
+        return Answer(is_given=True)
+    if isinstance(answer, Answer) and answer.path:
+        second = visit(entrance, place)
+        if isinstance(second, Answer) and second.status == answer.status and second.path != answer.path:
+            return replace(answer, path=ANY_PATH)
+    return answer
+
+
+def visit(entrance: Entrance, place: Endpoint, connect_s: float = CONNECT_S) -> Answer | Unknown:
+    """Ask at this place, and at no other machine, wherever a redirect leads."""
+    try:
+        if entrance.scheme:
+            return _follow_redirects(entrance, place, connect_s)
+        return Answer(is_given=_await_greeting(place, connect_s) != b"")
+    except OSError as error:
+        return _explain(error, place)
+    except (http.client.HTTPException, ValueError):
+        return Answer(is_given=True)
+
+
+def _explain(error: OSError, place: Endpoint) -> Answer | Unknown:
+    if isinstance(error, ConnectionError | ssl.SSLError):
+        return SILENCE
+    return Unknown(f"this machine gets no answer from {place.host}")
+
+
+def _await_greeting(place: Endpoint, connect_s: float) -> bytes | None:
+    """Return None if the program waits for its client. docker-proxy closes the connection if no program listens."""
+    with socket.create_connection((place.host, place.port), connect_s) as connection:
+        connection.settimeout(GREETING_S)
+        try:
+            return connection.recv(1)
+        except TimeoutError:
+            return None
+
+
+def _follow_redirects(entrance: Entrance, place: Endpoint, connect_s: float) -> Answer:
+    address = f"[{place.host}]" if ":" in place.host else place.host
+    authority = entrance.name or f"{address}:{place.port}".removesuffix(":80")
+    url = urlsplit(f"{entrance.scheme}://{authority}{entrance.path}")
+    for _ in range(MOST_REDIRECTS):
+        status, location = _request_page(url, place, connect_s)
+        if not location:
+            path = url.path.partition(";")[0] or "/"
+            return Answer(True, status, "" if path == entrance.path else path)
+        target = urlsplit(urljoin(url.geturl(), location))
+        if target.hostname != url.hostname or target.scheme not in PORTS:
+            return Answer(True, status, leaves_for=target.netloc.rpartition("@")[2] or target.scheme)
+        if (target.scheme, target.port) != (url.scheme, url.port):
+            port = target.port or PORTS[target.scheme]
+            if not entrance.name and port != place.port:
+                return Answer(True, status, leaves_for=f"its port {port}")
+            place = Endpoint(place.host, port)
+        url = target
+    return Answer(True, status, leaves_for="itself")
+
+
+def _request_page(url: SplitResult, place: Endpoint, connect_s: float) -> tuple[int, str]:
+    """Return the status, and the location of a redirect."""
+    with closing(http.client.HTTPConnection(place.host, place.port, connect_s)) as connection:
+        connection.connect()
+        connection.sock.settimeout(PAGE_S)
+        if url.scheme == "https":
+            # No secret is sent, and certificates at home are often signed by nobody whom this machine knows.
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.check_hostname = False
+            context.verify_mode = ssl.CERT_NONE
+            connection.sock = context.wrap_socket(connection.sock, server_hostname=url.hostname)
+        target = quote(f"{url.path or '/'}?{url.query}".removesuffix("?"), URL_SIGNS, "latin-1")
+        connection.request("GET", target, headers={"Host": url.netloc, **HEADERS})
+        with connection.getresponse() as response:
+            return response.status, response.getheader("Location", "") if 300 <= response.status < 400 else ""

@@ -1,0 +1,68 @@
+"""The result of a move's proof, and the rules for when it is final and how long clients went without an answer."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+from picluster.apps.moves.proof.comparison import STARTING_S, Finding
+from picluster.core.texts.amounts import duration, listed
+
+PAUSE_S = 2.0
+KINDS = ("mount", "port", "name", "link", "route")
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    differences: tuple[str, ...] = ()
+    doubts: tuple[str, ...] = ()
+    """These sentences were known before anything stopped."""
+    findings: tuple[Finding, ...] = ()
+    outages_s: Mapping[str, float] = field(default_factory=dict)
+    """An app is missing here unless a client got its answers in both places."""
+
+    @property
+    def is_proven(self) -> bool:
+        return not self.differences and not self.doubts
+
+    def differences_of(self, app: str) -> tuple[str, ...]:
+        """Return all differences but those of other apps."""
+        foreign = {finding.difference for finding in self.findings if finding.app not in ("", app)}
+        return tuple(difference for difference in self.differences if difference not in foreign)
+
+    def describe(self, app: str) -> str:
+        """Return the evidence, such as `away for 12 s; 2 mounts and 1 route are as before`."""
+        findings = [finding for finding in self.findings if finding.app == app and finding.kind in KINDS]
+        changed = {finding.subject for finding in findings if finding.difference}
+        counts = Counter({finding.subject: finding.kind for finding in findings if finding.subject not in changed}.values())
+        amounts = listed(f"{counts[kind]} {kind}{'s' * (counts[kind] > 1)}" for kind in KINDS if counts[kind])
+        evidence = f"{amounts or 'nothing'} {'are' if counts.total() > 1 else 'is'} as before"
+        if not findings:
+            evidence = "with nothing to compare but that it runs"
+        return f"away for {duration(self.outages_s[app])}; {evidence}" if app in self.outages_s else evidence
+
+
+def await_equality(
+    compare: Callable[[], list[Finding]], now_s: Callable[[], float], pause: Callable[[float], None]
+) -> list[Finding]:
+    """Compare again until nothing differs, or a difference has outlasted its patience. Return the last findings."""
+    began_s = now_s()
+    deadlines_s: dict[tuple[str, float], float] = {}
+    while True:
+        asked_s = now_s()
+        findings = compare()
+        differing = {(finding.subject, finding.patience_s) for finding in findings if finding.difference}
+        subjects = {subject for subject, _ in differing}
+        deadlines_s = {key: deadline_s for key, deadline_s in deadlines_s.items() if key[0] in subjects}
+        for subject, patience_s in differing:
+            deadlines_s.setdefault((subject, patience_s), min(now_s() + patience_s, began_s + STARTING_S))
+        if not differing or any(asked_s >= deadlines_s[key] for key in differing):
+            return findings
+        pause(PAUSE_S)
+
+
+def find_longest_gap_s(answered_s: Sequence[float]) -> float:
+    """Return the longest time between two answers, from whichever place they came."""
+    return max((later - earlier for earlier, later in pairwise(sorted(answered_s))), default=0.0)
