@@ -17,6 +17,7 @@ class Code(enum.Enum):
     NO_DEVICE = "no-device"
     NO_SHARE = "no-share"
     NO_IMAGE = "no-image"
+    PORTS_LEFT = "ports-left"
     LOW_MEMORY = "low-memory"
     CARD_FULL = "card-full"
     NO_EXECUTOR = "no-executor"
@@ -89,6 +90,7 @@ SENTENCES = {
     Code.NO_DEVICE: "no {}",
     Code.NO_SHARE: "the share {} is not mounted",
     Code.NO_IMAGE: "no image; run picluster up",
+    Code.PORTS_LEFT: "its ports are left to another program",
     Code.LOW_MEMORY: "needs {} MB of memory, and this board has {}",
     Code.CARD_FULL: "its card is full",
     Code.NO_EXECUTOR: "no executor answers on this node",
@@ -149,7 +151,7 @@ SENTENCES = {
 """The other codes have their text as their value. Agents of 0.3.0 get these sentences, and decide by some of them."""
 BY_WALL_CLOCK = "wall-clock"
 """Marks an age that relies on a node's time of day (`picluster.core.conditions.older_copies`)."""
-LASTING = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON)
+LASTING = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON, Code.PORTS_LEFT)
 """Waiting does not change these."""
 FOR_THE_OWNER = (Code.DATA_MISSING, Code.DATA_FOREIGN, Code.RESTORE_AWAITED, Code.UNTRIED)
 """Nor these, though a start is tried again and again."""

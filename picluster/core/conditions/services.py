@@ -41,6 +41,7 @@ CURES = {
     Code.REFILL_UNFINISHED: ("Move it to the node that was interrupted, or run", "picluster restore {whole}"),
     Code.OUTDATED: ("To bring it up to date", UP),
     Code.NO_IMAGE: ("", ""),
+    Code.PORTS_LEFT: ("To see which", "picluster doctor"),
     Code.NO_SHARE: ("Check that its server is on, and that /etc/fstab on that Pi has a line for it", ""),
     Code.CARD_FULL: ("Delete files on that card", ""),
     Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
