@@ -49,6 +49,8 @@ class Task:
     """The memory that it used on the node that ran it last."""
     may_pause: bool = False
     """Whether it is paused, and not killed, when its lease is late (`picluster.services.rules.pauses`)."""
+    app: str = ""
+    """An agent of 0.5.0 does not name it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ it has to carry out in their order.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from picluster.core.conditions.reasons import Code, Reason
@@ -357,7 +357,7 @@ class Tenancies:
         for address, held_address in self._addresses.items():
             for task in held_address.tasks:
                 if task.name == service and not held_address.leaving:
-                    self._queue.let_pass(address, now_ns)
+                    self._queue.let_pass(address, task, now_ns)
                     held_address.retries.pop(service, None)
                     held_address.asked[service] = (Stop, now_ns, 1)
                     return [Stop(task)]
@@ -384,7 +384,7 @@ class Tenancies:
             elif held_address.leaving:
                 effects += self._stop(address, held_address, now_ns, views)
             elif not self._maintenance:
-                effects += () if address in self._queue.waiting else _start(held_address, now_ns, views)
+                effects += _start(held_address, now_ns, views, self._queue.waiting)
                 stopped = [task for task in held_address.tasks if task.stopped and views.get(task.name, GONE).lives]
                 effects += _end(held_address, stopped, now_ns)
         return [*effects, *self._sweep(now_ns, guarded, views)]
@@ -403,8 +403,8 @@ class Tenancies:
 
     def waits(self) -> dict[str, Reason]:
         """By service, why it is not its turn."""
-        held = ((self._addresses.get(address), why) for address, why in self._queue.waiting.items())
-        return {task.name: why for one, why in held if one for task in one.tasks}
+        held = self._held_services() if self._queue.waiting else {}
+        return {name: why for name, why in self._queue.waiting.items() if name in held}
 
     def is_renewal(self, address: str, tasks: Iterable[Task]) -> bool:
         """Whether `hold` would only move the end of the lease."""
@@ -598,7 +598,9 @@ def _cause_of_late_kill(task: Task) -> KillCause:
     return KillCause.WHILE_STOPPING if task.may_pause else KillCause.NOT_PAUSABLE
 
 
-def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[Effect]:
+def _start(
+    held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView], queued: Collection[str]
+) -> Iterable[Effect]:
     """Start each service as soon as those run that it comes after. One that fails is reported, and retried as long as no
     other node takes it. systemd restarts services in any order: one that is too early would crash, so it is stopped."""
     wanted = [task for task in held_address.tasks if not task.stopped]
@@ -610,7 +612,8 @@ def _start(held_address: _HeldAddress, now_ns: int, views: Mapping[str, UnitView
     def runs_for(task: Task, name: str) -> bool:
         return states[name] == "active" and not held_address.is_stop_queued(name, task, now_ns)
 
-    ready = [task for task in wanted if all(runs_for(task, name) for name in task.after if name in states)]
+    admitted = [task for task in wanted if task.name not in queued]
+    ready = [task for task in admitted if all(runs_for(task, name) for name in task.after if name in states)]
     due = [task for task in ready if held_address.is_start_due(task.name, views.get(task.name, GONE), now_ns)]
     starting = {name for name, state in states.items() if state == "activating"}
     early = [task for task in wanted if task.name in starting and not starting.isdisjoint(task.after) and not task.restart]

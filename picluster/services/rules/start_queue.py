@@ -21,7 +21,7 @@ LONG_AGO = -GROWING_NS
 
 
 class StartQueue:
-    """Apps are the tasks that should run, by address."""
+    """Each app has a turn of its own, also if several share an address."""
 
     def __init__(self, cores: int = 4, free_mb: Callable[[], int] = lambda: 1 << 30) -> None:
         self._cores, self._free_mb = cores, free_mb
@@ -30,35 +30,36 @@ class StartQueue:
         self._budget_mb = 0
         """What was free before the apps that are still growing began, less their needs."""
         self.waiting: dict[str, Reason] = {}
-        """By address, after the last `admit`."""
+        """By service, after the last `admit`."""
 
-    def let_pass(self, address: str, now_ns: int) -> None:
-        """The owner wants it now."""
-        self._began_ns.setdefault(address, now_ns)
+    def let_pass(self, address: str, task: Task, now_ns: int) -> None:
+        """Let the app of this service start now, since the owner wants that."""
+        self._began_ns.setdefault(_name_app(address, task), now_ns)
 
     def admit(
-        self, now_ns: int, apps: Mapping[str, Sequence[Task]], alive: Collection[str], settled: Collection[str]
+        self, now_ns: int, wanted: Mapping[str, Sequence[Task]], alive: Collection[str], settled: Collection[str]
     ) -> None:
-        """`alive` and `settled` are services: those with processes, and those whose start has come to an end."""
-        apps = {address: tasks for address, tasks in apps.items() if tasks and None not in (one.priority for one in tasks)}
-        self._began_ns = {address: began_ns for address, began_ns in self._began_ns.items() if address in apps}
-        for address in (address for address, tasks in apps.items() if any(task.name in alive for task in tasks)):
-            self._began_ns.setdefault(address, LONG_AGO)  # an earlier executor has started it
+        """`wanted` has the tasks that should run, by address. `alive` and `settled` are services: those with processes, and
+        those whose start has come to an end."""
+        apps = _group_by_app(wanted)
+        self._began_ns = {app: began_ns for app, began_ns in self._began_ns.items() if app in apps}
+        for app in (app for app, tasks in apps.items() if any(task.name in alive for task in tasks)):
+            self._began_ns.setdefault(app, LONG_AGO)  # an earlier executor has started it
         self._finished = {
-            address
-            for address, began_ns in self._began_ns.items()
-            if address in self._finished or now_ns >= began_ns + TURN_NS or all(one.name in settled for one in apps[address])
+            app
+            for app, began_ns in self._began_ns.items()
+            if app in self._finished or now_ns >= began_ns + TURN_NS or all(task.name in settled for task in apps[app])
         }
         self.waiting = {}
-        for address in sorted(apps.keys() - self._began_ns.keys(), key=lambda address: (*_rank(apps[address]), address)):
-            if why := self._hindrance(now_ns, apps, apps[address]):
-                self.waiting[address] = why
+        for app in sorted(apps.keys() - self._began_ns.keys(), key=lambda app: (*_rank(apps[app]), app)):
+            if why := self._hindrance(now_ns, apps, apps[app]):
+                self.waiting.update((task.name, why) for task in apps[app])
             else:
-                self._began_ns[address] = now_ns
+                self._began_ns[app] = now_ns
 
     def _hindrance(self, now_ns: int, apps: Mapping[str, Sequence[Task]], tasks: Sequence[Task]) -> Reason | None:
         """Only apps with at least its priority hold one back. If none does, the app's memory is set aside."""
-        ahead = {address for address in self._began_ns if _rank(apps[address])[0] <= _rank(tasks)[0]}
+        ahead = {app for app in self._began_ns if _rank(apps[app])[0] <= _rank(tasks)[0]}
         if len(ahead - self._finished) >= self._cores:
             return Reason(Code.QUEUED)
         is_growing = any(now_ns < began_ns + GROWING_NS for began_ns in self._began_ns.values())
@@ -68,6 +69,19 @@ class StartQueue:
             return reason(Code.AWAITS_MEMORY, needs_mb)
         self._budget_mb = free_mb - needs_mb
         return None
+
+
+def _group_by_app(wanted: Mapping[str, Sequence[Task]]) -> dict[str, list[Task]]:
+    apps: dict[str, list[Task]] = {}
+    for address, tasks in wanted.items():
+        for task in tasks:
+            if task.priority is not None:
+                apps.setdefault(_name_app(address, task), []).append(task)
+    return apps
+
+
+def _name_app(address: str, task: Task) -> str:
+    return task.app or address
 
 
 def _rank(tasks: Sequence[Task]) -> tuple[int, int]:

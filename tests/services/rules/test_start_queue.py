@@ -2,6 +2,7 @@
 
 import math
 import random
+from dataclasses import replace
 
 import pytest
 
@@ -16,12 +17,20 @@ S, CORES = 1_000_000_000, 2
 
 def app(name, priority=0, takes_s=1.0, used_mb=0):
     return Task(
-        name, f"{name}.service", restart="always", priority=priority, start_ms=int(min(takes_s, 99) * 1e3), used_mb=used_mb
+        name,
+        f"{name}.service",
+        restart="always",
+        priority=priority,
+        start_ms=int(min(takes_s, 99) * 1e3),
+        used_mb=used_mb,
+        app=name,
     )
 
 
 class Node:
     """A start takes as long as its rehearsal did; one of 99 s never ends. Memory is taken only when it has ended."""
+
+    has_one_address = False
 
     def __init__(self, *tasks, free_mb=1_000):
         self.tasks, self.free_mb, self.now_ns, self.began_s, self.most = list(tasks), free_mb, 0, {}, 0
@@ -38,8 +47,8 @@ class Node:
 
     def run(self, seconds):
         for _ in range(seconds * 10):
-            for task in self.tasks:
-                self.tenancies.hold(task.name, self.now_ns + 9 * S, [task])
+            for tasks in [self.tasks] if self.has_one_address else [[task] for task in self.tasks]:
+                self.tenancies.hold(tasks[0].name, self.now_ns + 9 * S, tasks)
             views = {task.name: self.view(task) for task in self.tasks}
             for effect in self.tenancies.tick(self.now_ns, self.tasks, views):
                 if isinstance(effect, Start):
@@ -50,7 +59,12 @@ class Node:
         return self
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.fixture(autouse=True, params=[False, True], ids=["an address each", "one address"])
+def addresses(request, monkeypatch):
+    monkeypatch.setattr(Node, "has_one_address", request.param)
+
+
+@pytest.mark.parametrize("seed", range(10))
 def test_as_many_start_as_there_are_cores_by_priority_and_then_the_quick_ones(seed):
     chance = random.Random(seed)
     tasks = [app(f"app{number}", chance.choice((0, 0, 50, 90)), chance.randrange(1, 29) / 10) for number in range(30)]
@@ -95,3 +109,14 @@ def test_a_new_executor_adopts_what_runs():
     node = Node(*(app(name, used_mb=900) for name in "abc"))
     node.began_s = dict.fromkeys("abc", -9)
     assert node.run(1).tenancies.waits() == {}
+
+
+def test_the_containers_of_an_app_have_one_turn_and_add_their_memory():
+    parts = [replace(app(name, used_mb=300), app="wiki") for name in ("web", "db", "cache")]
+    assert Node(*parts).run(1).began_s == {"web": 0, "db": 0, "cache": 0}
+    assert set(Node(app("first", 9, 1, 200), *parts).run(9).began_s) == {"first"}
+
+
+def test_an_address_counts_as_one_app_if_the_agent_names_none():
+    node = Node(*(replace(app(name, takes_s=2), app="") for name in "abc")).run(1)
+    assert len(node.began_s) == (3 if node.has_one_address else CORES)
