@@ -25,6 +25,8 @@ from picluster.provision.trust.known_hosts import KnownHosts
 Confirm = Callable[[str, str], bool]
 """Shows a node's name and the fingerprint of its key to the user; returns whether the user confirms it."""
 
+UNSEEN = " made-for-its-card"
+"""This comment ends the line of a key that only OpenSSH's client relies on. The card may never have been written."""
 _FILE_IN_USE = threading.Lock()
 """Windows cannot replace a file while another thread reads it."""
 
@@ -53,8 +55,10 @@ class Trust:
             content = self.known_hosts.read_bytes()
             if (text := decode(content, str(self.known_hosts), lenient=True).plain) != content:
                 replace_file(self.known_hosts, text)
-        if node in self._pre_made and not self._read().keys_of(node):
-            self._remember(node, self._pre_made[node])
+        with self._lock:
+            lines = self._read_lines()
+            if node in self._pre_made and not KnownHosts.parse("\n".join(lines)).keys_of(node):
+                self._store("".join(f"{line}\n" for line in (*lines, f"{node} {self._pre_made[node].text}{UNSEEN}")))
 
     @contextmanager
     def calling(self, node: str) -> Iterator[None]:
@@ -103,12 +107,15 @@ class Trust:
                     self._write(node, offered)
 
     def _read(self) -> KnownHosts:
+        return KnownHosts.parse("\n".join(line for line in self._read_lines() if not line.endswith(UNSEEN)))
+
+    def _read_lines(self) -> list[str]:
         try:
             with _FILE_IN_USE:
                 data = self.known_hosts.read_bytes()
         except FileNotFoundError:
-            return KnownHosts()
-        return KnownHosts.parse(decode(data, str(self.known_hosts), lenient=True).text)
+            return []
+        return decode(data, str(self.known_hosts), lenient=True).text.splitlines()
 
     def _remember(self, node: str, key: HostKey) -> None:
         with self._lock:
@@ -116,7 +123,10 @@ class Trust:
 
     def _write(self, node: str, key: HostKey) -> None:
         """Call it with the lock held."""
-        text = self._read().add(node, key).text
+        lines = (line for line in self._read_lines() if not (line.startswith(f"{node} ") and line.endswith(UNSEEN)))
+        self._store(KnownHosts.parse("".join(f"{line}\n" for line in lines)).add(node, key).text)
+
+    def _store(self, text: str) -> None:
         with _FILE_IN_USE:
             self.known_hosts.touch(mode=0o600)
             replace_file(self.known_hosts, text.encode("utf-8", errors="surrogateescape"))

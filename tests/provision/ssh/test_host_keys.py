@@ -157,7 +157,22 @@ def test_the_pre_made_key_is_introduced_once(tmp_path: Path) -> None:
     trust.introduce("pi1")
     trust.introduce("pi1")
     trust.introduce("pi2")
-    assert file.read_text() == f"pi1 {key.text}\n"
+    assert file.read_text() == f"pi1 {key.text} made-for-its-card\n"
+
+
+@pytest.mark.parametrize("has_our_card", [True, False])
+def test_only_a_key_that_the_node_has_offered_binds_it(tmp_path: Path, has_our_card: bool) -> None:
+    file = tmp_path / "known_hosts"
+    cards = {"pi1": other_key(), "pi2": other_key()}
+    trust = made_trust(file, cards)
+    trust.introduce("pi1")
+    trust.introduce("pi2")
+    offered = cards["pi1"] if has_our_card else other_key()
+    trust.decide("pi1", offered)
+    trust.introduce("pi1")
+    assert file.read_text() == f"pi2 {cards['pi2'].text} made-for-its-card\npi1 {offered.text}\n"
+    with pytest.raises(TrustError):
+        trust.decide("pi1", other_key())
 
 
 def made_trust(file: Path, pre_made: Mapping[str, HostKey]) -> Trust:
