@@ -82,6 +82,10 @@ class Command:
         return not (self._channel.closed or self._channel.eof_received)
 
     @property
+    def has_ended(self) -> bool:
+        return bool(self._channel.exit_status_ready())
+
+    @property
     def complaint(self) -> str:
         """The end of its standard error."""
         return self._errors.decode(errors="replace").strip()

@@ -13,7 +13,7 @@ import secrets
 import shlex
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from itertools import chain
 from typing import Any
 
@@ -21,7 +21,7 @@ import paramiko
 
 from picluster.errors import AccessError, TrustError
 from picluster.provision.remote import COMMAND
-from picluster.provision.ssh.command import Command, LateError, Sudo, begin
+from picluster.provision.ssh.command import TAIL_BYTES, Command, LateError, Sudo, begin
 from picluster.provision.ssh.connect import Caller, Line, UnreachableError
 from picluster.provision.ssh.host_key_policies import host_key_of
 from picluster.provision.ssh.host_keys import RefusedError, Trust
@@ -64,8 +64,49 @@ def connect(
     raise failures[0] if len(failures) == 1 else AccessError("; ".join(str(failure) for failure in failures))
 
 
+class OpenCommand:
+    """A command whose input and output are bytes. Its methods raise AccessError if the connection is lost."""
+
+    def __init__(
+        self, command: Command, said: tuple[bytes, bytes], guard: Callable[[], AbstractContextManager[None]]
+    ) -> None:
+        self._command = command
+        self._pieces = chain((said,), command.heard())
+        self._guard = guard
+        self._errors = b""
+
+    def write(self, data: bytes) -> None:
+        """Raises BrokenPipeError if the command has ended."""
+        if self._command.has_ended:
+            raise BrokenPipeError
+        with self._guard():
+            self._command.write(data)
+
+    def close_input(self) -> None:
+        with self._guard():
+            self._command.close_input()
+
+    def read(self) -> Iterator[bytes]:
+        with self._guard():
+            for output, errors in self._pieces:
+                self._errors = (self._errors + errors)[-TAIL_BYTES:]
+                if output:
+                    yield output
+
+    def wait(self) -> tuple[int, bytes]:
+        """Skip the rest of its output. Returns its exit code, and the end of its standard error."""
+        for _ in self.read():
+            pass
+        with self._guard():
+            return self._command.code(), self._errors
+
+    def close(self) -> None:
+        with suppress(AccessError), self._guard():
+            self._command.close()
+
+
 class SshShell:
-    """An open login on one node. It does one thing at a time, but any thread may call `close`."""
+    """An open login on one node. It does one thing at a time, but any thread may call `open` and `close`."""
 
     def __init__(self, node: str, route: Route, line: Line, credentials: Credentials, patience: Patience) -> None:
         self._node, self._route, self._line = node, route, line
@@ -145,6 +186,17 @@ class SshShell:
             running.close()
             raise
         return self._finish(running, said, emit, None, "")
+
+    def open(self, command: str, *, root: bool) -> OpenCommand:
+        """Start a shell command beside whatever else runs on this login. Raises AccessError."""
+        with self._as_access_error():
+            if root and self._route.user != ROOT:
+                return OpenCommand(*self._begin(command, has_input=True), self._as_access_error)
+            return OpenCommand(self._command(command), (b"", b""), self._as_access_error)
+
+    @property
+    def is_open(self) -> bool:
+        return bool(self._line.transport.is_active())
 
     def _finish(
         self, running: Command, said: tuple[bytes, bytes], emit: Callable[[str], None], deadline_s: float | None, late: str

@@ -1,30 +1,108 @@
-"""Logs in on the machine with Docker that a word names."""
+"""Logs in on the machine with Docker that a word names. If that is one of the Pis, it does so as `picluster up` does."""
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING, cast
 
+from picluster.agent.commands.own_machine import own_node
 from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost, docker_host
 from picluster.core.console.dialogue import typed
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.console import has_keyboard
+from picluster.core.system.network.name_lookup import addresses_of
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import ORIGIN
+from picluster.provision.commands.chosen_nodes import target
+from picluster.provision.commands.console import Quiet
+from picluster.provision.commands.ssh_session import Session, WayIn
+from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.secrets import open_secrets
-from picluster.services.commands.in_container import ssh_words
+from picluster.provision.ssh.user_config import Configuration
+
+if TYPE_CHECKING:  # it loads paramiko
+    from picluster.provision.ssh.shell import SshShell
 
 
 def host_and_rest(word: str) -> tuple[str, str]:
-    """Of `me@oldpi:immich`. Raises PiclusterError."""
+    """Split a word such as `me@oldpi:immich`. Raises PiclusterError."""
     if (match := ORIGIN.fullmatch(word)) is None:
         raise PiclusterError(f"{word!r} names no machine. Write USER@HOST as for ssh, one of your Pis, or {THIS_MACHINE}")
     return match[1], match[2] or ""
 
 
-def logged_in(name: str, inventory: Inventory, path: Path) -> AbstractContextManager[DockerHost]:
-    node = inventory.node(name)
-    words = ssh_words(inventory, open_secrets(path), node) if node else [] if name == THIS_MACHINE else ["ssh", "--", name]
-    ask = partial(typed, f"Password for sudo on {name}: ", secret=True)
-    return docker_host(name, words, ask if has_keyboard() else None)
+def find_node(name: str, inventory: Inventory) -> Node | None:
+    """Return the node that `[USER@]HOST` leads to: by its name, its address, or another name for that address."""
+    if name == THIS_MACHINE:
+        return inventory.node(own_node(inventory))
+    host = name.rpartition("@")[2]
+    for node in inventory.nodes:
+        if host in (node.name, f"{node.name}.local") or (node.address and host == str(node.address)):
+            return node
+    configuration = Configuration.load()
+    wanted = configuration.jump(name)
+    routes = {node.name: configuration.routes(target(node))[0] for node in inventory.nodes}
+    # Behind another port or jump host, the same address may be another machine.
+    hosts = {node: route.host for node, route in routes.items() if (route.port, route.jumps) == (wanted.port, wanted.jumps)}
+    addresses = addresses_of([wanted.host, *hosts.values()])
+    wanted_addresses = set(addresses.get(wanted.host, ()))
+    return inventory.node(next((node for node in hosts if wanted_addresses & set(addresses.get(hosts[node], ()))), ""))
+
+
+@contextmanager
+def logged_in(name: str, inventory: Inventory, path: Path, session: Session | None = None) -> Iterator[DockerHost]:
+    """Log in, and ask for sudo's password now. A node shares the login of `session`. Raises PiclusterError."""
+    node = find_node(name, inventory)
+    with ExitStack() as logins:
+        if node is None:
+            ask = partial(typed, f"Password for sudo on {name}: ", secret=True)
+            words = [] if name == THIS_MACHINE else ["ssh", "--", name]
+            host = logins.enter_context(docker_host(name, words, ask if has_keyboard() else None))
+        else:
+            way = WayIn(inventory, open_secrets(path), Prompts(Quiet([node])))
+            host = _enter_node(name, node, way, session, logins)
+        host.check_docker()
+        yield host
+
+
+def _enter_node(name: str, node: Node, way: WayIn, session: Session | None, logins: ExitStack) -> DockerHost:
+    from picluster.apps.moves.system.node_host import NodeHost  # noqa: PLC0415  it loads paramiko
+
+    def ask_once() -> str:
+        return way.credentials.password(f"{node.access.user} on {node.name}, for sudo", ()).reveal()
+
+    if name == THIS_MACHINE:
+        host = logins.enter_context(docker_host(name, [], ask_once if has_keyboard() else None))
+        host.node = node.name
+        return host
+    login = logins.enter_context(closing(_NodeLogin(node, way, session)))
+    user = name.rpartition("@")[0]
+    host = NodeHost(node.name, login.get_shell, "" if user == way.configuration.routes(target(node))[0].user else user)
+    host.output("true")
+    if session is not None:
+        session.watcher.leave()
+    return host
+
+
+class _NodeLogin:
+    """It logs in anew if the connection has ended, so that a move can be undone after Ctrl-C has closed the session."""
+
+    def __init__(self, node: Node, way: WayIn, session: Session | None) -> None:
+        self._node = node
+        self._way = way
+        self._lock = threading.Lock()
+        self._own_logins = ExitStack()
+        self._shell = cast("SshShell", session.pool.shell(node)) if session else None
+
+    def get_shell(self) -> SshShell:
+        with self._lock:
+            if self._shell is None or not self._shell.is_open:
+                self._shell = cast("SshShell", self._own_logins.enter_context(closing(self._way.open(self._node))))
+            return self._shell
+
+    def close(self) -> None:
+        self._own_logins.close()

@@ -23,6 +23,20 @@ THIS_MACHINE = "localhost"
 PIECE_BYTES = 1 << 18
 NO_SUCH_FILE = re.compile(r"could not find the file|no such container:path|no (?:such )?file", re.IGNORECASE)
 CONTAINERS = 'ids=$(docker ps --all --quiet) || exit; [ -n "$ids" ] && docker container inspect $ids || [ -z "$ids" ]'
+PROGRAM_FOLDERS = (
+    "/usr/local/bin:/snap/bin:/var/packages/ContainerManager/target/usr/bin:/var/packages/Docker/target/usr/bin"
+)
+"""Docker may be in one of these, which the PATH of a command over SSH lacks, as on a Synology."""
+FIND_DOCKER = """socket=${XDG_RUNTIME_DIR:-/run/user/$(id -u)}/docker.sock
+if [ -S "$socket" ] && [ -n "$(PATH=$PATH:$HOME/bin docker --host "unix://$socket" ps --all --quiet)" ]; then echo rootless
+elif ! command -v docker >/dev/null; then echo missing; fi"""
+FIND_COMPOSE = """for words in 'docker compose' docker-compose; do
+    if $words version >/dev/null 2>&1; then echo "$words"; break; fi
+done"""
+
+
+def list_script_words(script: str, words: Sequence[str]) -> list[str]:
+    return ["sh", "-c", f"PATH=$PATH:{PROGRAM_FOLDERS}; {script}", "-", *words]
 
 
 class DockerHost:
@@ -30,6 +44,8 @@ class DockerHost:
 
     def __init__(self, name: str, ssh: Sequence[str]) -> None:
         self.name, self._ssh = name, tuple(ssh)
+        self.node = ""
+        """The name of its node, if it is one of the Pis."""
         self._sudo: tuple[str, ...] = ()
         self._password = b""
 
@@ -41,6 +57,27 @@ class DockerHost:
         elif "sudo" in answer and ask_password:
             self._sudo, self._password = ("sudo", "-k", "-S", "-p", ""), f"{ask_password()}\n".encode()
             self.output("true")
+
+    def check_docker(self) -> None:
+        """Refuse a machine whose apps cannot be reached as root."""
+        answer = self.output(FIND_DOCKER, as_login=True).split()
+        if "missing" in answer:
+            raise PiclusterError(
+                f"{self.name} has no program docker. If it is in an unusual folder, link it into /usr/local/bin"
+            )
+        if "rootless" in answer and not self.output("docker --host unix:///var/run/docker.sock ps --quiet 2>/dev/null || :"):
+            raise PiclusterError(
+                f"Docker on {self.name} is rootless, so its files have other owners than its containers see. "
+                "Add each app by its Compose file, and bring its data by a dump: picluster docs moving-in"
+            )
+
+    def find_compose(self) -> tuple[str, ...]:
+        """Return the words that start Compose. Debian 12 has it only as `docker-compose`."""
+        if words := self.output(FIND_COMPOSE).split():
+            return tuple(words)
+        raise PiclusterError(
+            f"{self.name} has no Compose, which services export needs. Run there: sudo apt install docker-compose"
+        )
 
     def output(self, script: str, *words: str, fed: bytes = b"", as_login: bool = False) -> str:
         return b"".join(self.stream(script, *words, fed=fed, as_login=as_login)).decode(errors="replace")
@@ -105,13 +142,14 @@ class DockerHost:
 
     def _check(self, code: int, errors: IO[bytes]) -> None:
         errors.seek(0)
+        self._raise_failure(code, errors.read())
+
+    def _raise_failure(self, code: int, errors: bytes) -> None:
         if code:
-            raise PiclusterError(
-                f"on {self.name}: {Done(code, '', errors.read().decode(errors='replace')).reason.rstrip('.')}"
-            )
+            raise PiclusterError(f"on {self.name}: {Done(code, '', errors.decode(errors='replace')).reason.rstrip('.')}")
 
     def _command(self, script: str, words: Sequence[str], as_login: bool) -> list[str]:
-        command = [*(() if as_login else self._sudo), "sh", "-c", script, "-", *words]
+        command = [*(() if as_login else self._sudo), *list_script_words(script, words)]
         return [*self._ssh, shlex.join(command)] if self._ssh else command
 
 

@@ -1,0 +1,56 @@
+"""Docker on one of the Pis, reached by the login that `picluster up` uses."""
+
+from __future__ import annotations
+
+import shlex
+import threading
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import contextmanager, suppress
+
+from picluster.apps.moves.system.docker_host import DockerHost, list_script_words
+from picluster.errors import AccessError, PiclusterError
+from picluster.provision.ssh.shell import OpenCommand, SshShell
+
+
+class NodeHost(DockerHost):
+    """`other_user` is the owner of the apps, if that is not the user who logs in."""
+
+    def __init__(self, node: str, get_shell: Callable[[], SshShell], other_user: str = "") -> None:
+        super().__init__(f"{other_user}@{node}" if other_user else node, ())
+        self.node = node
+        self._get_shell = get_shell
+        self._other_user = other_user
+
+    def stream(self, script: str, *words: str, fed: bytes = b"", as_login: bool = False) -> Generator[bytes, None, None]:
+        with self._open(script, words, as_login=as_login) as command:
+            threading.Thread(target=_write, args=(command, fed), daemon=True).start()
+            yield from command.read()
+            self._raise_failure(*command.wait())
+
+    @contextmanager
+    def fed(self, script: str, *words: str) -> Iterator[Callable[[bytes], object]]:
+        with self._open(script, words, as_login=False) as command:
+            with suppress(BrokenPipeError):  # its exit code tells the cause
+                yield command.write
+                command.close_input()
+            self._raise_failure(*command.wait())
+
+    @contextmanager
+    def _open(self, script: str, words: Sequence[str], *, as_login: bool) -> Iterator[OpenCommand]:
+        line = shlex.join(list_script_words(script, words))
+        if as_login and self._other_user:
+            line = shlex.join(["sudo", "-H", "-u", self._other_user, "sh", "-c", f"cd && exec {line}"])
+        try:
+            command = self._get_shell().open(line, root=not as_login or bool(self._other_user))
+        except AccessError as error:
+            raise PiclusterError(f"on {self.name}: {error}") from error
+        try:
+            yield command
+        finally:
+            command.close()
+
+
+def _write(command: OpenCommand, data: bytes) -> None:
+    with suppress(BrokenPipeError, AccessError):  # the reader finds the cause
+        command.write(data)
+        command.close_input()
