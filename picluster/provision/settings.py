@@ -64,7 +64,10 @@ class HostName:
         reason = self._reason(facts)
         if reason:
             diff = difference("/etc/hostname", _content(facts, "/etc/hostname"), f"{self.name}\n".encode())
-            yield Change(self.part, "host name", reason, (steps.SetHostName(self.name),), diff)
+            old_name = facts.host_name
+            meaning = f"its host name changes from {old_name} to {self.name}, so {old_name}.local stops answering"
+            step = steps.SetHostName(self.name)
+            yield Change(self.part, "host name", reason, (step,), diff, meaning="" if old_name == self.name else meaning)
 
     def _reason(self, facts: Facts) -> str:
         if facts.host_name != self.name:
