@@ -45,6 +45,8 @@ class Question:
     """Modules of the kernel; the answer names those that it lacks."""
     disks: tuple[str, ...] = ()
     """Serial numbers; the answer has all disks, and the content of these."""
+    ports: tuple[str, ...] = ()
+    """Numbers of TCP ports; the answer has the programs that listen there."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +97,18 @@ class DiskFact:
     """What is on it, for users; empty: nothing."""
     refusal: str = ""
     """Why it must not be formatted, such as `mounted at /mnt`; empty if it may be."""
+
+
+@dataclass(frozen=True, slots=True)
+class ListenerFact:
+    """A program that listens at a TCP port."""
+
+    address: str
+    port: str
+    program: str
+    unit: str = ""
+    container: str = ""
+    """The name of Docker's container that gets the connections."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,6 +190,7 @@ class Facts:
     missing_modules: tuple[str, ...] = ()
     """Modules that the running kernel neither has built in nor can load."""
     disks: tuple[DiskFact, ...] = ()
+    listeners: tuple[ListenerFact, ...] = ()
 
 
 def missing(facts: Facts, digests: Sequence[str]) -> tuple[str, ...]:
@@ -253,6 +268,7 @@ def read_facts(answer: Mapping[str, object]) -> Facts:
         groups={name: read.texts_of(f"groups.{name}", names) for name, names in read.table("groups").items()},
         missing_modules=read.texts("missing_modules"),
         disks=tuple(_disk(entry) for entry in read.objects("disks")),
+        listeners=tuple(_listener(entry) for entry in read.objects("listeners")),
     )
 
 
@@ -366,6 +382,10 @@ def _interface(read: _Reader) -> InterfaceFact:
 def _disk(read: _Reader) -> DiskFact:
     texts = (read.text("serial"), read.text("about"))
     return DiskFact(*texts, read.yes("ready"), read.text("content"), read.text("refusal"))
+
+
+def _listener(read: _Reader) -> ListenerFact:
+    return ListenerFact(*(read.text(member.name) for member in fields(ListenerFact)))
 
 
 def _agent(read: _Reader) -> AgentFact:

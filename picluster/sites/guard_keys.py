@@ -1,4 +1,4 @@
-"""Reads the keys `users` and `allow` of sites, and finds the ways around them."""
+"""Reads the keys `users`, `allow` and `https_only` of sites, and finds the ways around them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,11 @@ def read_path_and_guards(site: Site, section: Table) -> Site:
         section.add("users", "this is not the name of a list of users", 'Write a name such as users = "family"')
     if site.listen is not None and (path or users):
         section.add("listen", "plain TCP has neither paths nor a login", "Delete listen, or the path and users")
-    return replace(site, name=name, path=path, users=None if users == EVERYONE else users, allow=_read_allow(section))
+    https_only = section.flag("https_only", default=False)
+    if https_only and (site.listen is not None or "." not in name):
+        section.add("https_only", "only a site with a dot in its name, and without listen, has HTTPS", "Delete the line")
+    users = None if users == EVERYONE else users
+    return replace(site, name=name, path=path, users=users, allow=_read_allow(section), https_only=https_only)
 
 
 def _read_allow(section: Table) -> tuple[str, ...] | None:

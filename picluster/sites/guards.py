@@ -7,19 +7,22 @@ exempt from it. A name with paths refuses a request with `..`, which would lead 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from picluster.inventory.site_paths import EXACT, covers_path
+from picluster.sites import relay
 from picluster.sites.settings import Site
 
 DECODE = r"""regsub("%(25)+(?=[0-9a-f]{2})",%,gi),url_dec,regsub("\x5c",/,g)"""
 """These converters undo percent-encoding, also if repeated, and turn backslashes into slashes. A broken one fails."""
 DROP_PARAMETERS = 'regsub(";[^/]*",,g)'
 """Servlet containers ignore what follows a semicolon in a segment."""
+IS_HTTPS = "{ req.hdr(x-forwarded-proto) -m str https }"
+"""The door has set this header itself, also for a request that another node has passed on."""
 REFUSE = "http-request deny deny_status 400 if"
 
 
-def list_routing_rules(sites: Sequence[Site]) -> Iterator[str]:
+def list_routing_rules(sites: Sequence[Site], relayed: Collection[Site] = ()) -> Iterator[str]:
     """Yield the lines of the frontend that guard these sites, and then those that choose their backends."""
     for name in dict.fromkeys(site.name for site in sites):
         paths = [site for site in sites if site.name == name]
@@ -27,7 +30,10 @@ def list_routing_rules(sites: Sequence[Site]) -> Iterator[str]:
             yield f"{REFUSE} {_match_name(name)} {{ req.hdr_cnt(host) gt 1 }}"
         yield from _list_guard_rules(name, paths)
     for site in sorted(sites, key=lambda site: -len(site.path)):
-        yield f"use_backend {site.backend} if {_match_name(site.name)} {_match_literally(site.path)}".rstrip()
+        condition = f"{_match_name(site.name)} {_match_literally(site.path)}".rstrip()
+        if site in relayed:
+            yield relay.format_backend_rule(condition)
+        yield f"use_backend {site.backend} if {condition}"
 
 
 def list_tcp_rules(site: Site) -> Iterator[str]:
@@ -43,7 +49,7 @@ def _list_guard_rules(name: str, sites: Sequence[Site]) -> Iterator[str]:
         # A path that leads to another program hides that part of the site around it.
         for path in (site.path for site in sites if site.path):
             yield f"{REFUSE} {_match_name(name)} {{ {_format_path_test(path, 'var(txn.path)')} }} !{_match_literally(path)}"
-    for site in (site for site in sites if site.is_guarded):
+    for site in (site for site in sites if site.is_guarded or site.https_only):
         conditions = [_match_name(name)]
         if site.path:
             yield from (f"acl {site.backend}:path {test}" for test in _list_spelling_tests(site.path))
@@ -56,6 +62,8 @@ def _list_guard_rules(name: str, sites: Sequence[Site]) -> Iterator[str]:
         if site.allow is not None:
             yield from (f"acl {site.backend}:allowed src {network}" for network in site.allow)
             yield f"http-request deny if {condition}" + (f" !{site.backend}:allowed" if site.allow else "")
+        if site.https_only:
+            yield f"http-request redirect scheme https code 307 if {condition} !{IS_HTTPS}"
         if site.users:
             yield f"http-request auth realm {site.users} if {condition} !{{ http_auth({site.users}) }}"
 

@@ -9,12 +9,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.core.model.inventory import Inventory, IPAddress
+from picluster.core.model.service_notes import ports_stamp_path
 from picluster.core.unit_steps import UnitStep, format_step
 from picluster.services.name_records import is_pihole
-from picluster.sites import pihole_page
+from picluster.sites import pihole_page, relay
 from picluster.sites.backends import Server, servers
 from picluster.sites.guards import list_routing_rules, list_tcp_rules
-from picluster.sites.settings import HTTP_PORTS, Site, Sites
+from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, Site, Sites
 
 CONFIGURATION = "/etc/haproxy/haproxy.cfg"
 CERTIFICATES = "/etc/haproxy/sites"
@@ -126,6 +127,8 @@ def unit_settings() -> str:
     states that the old one knew. In a shutdown HAProxy answers until its address has been handed over."""
     save = SAVE_STATE.format(socket=SOCKET, state=STATE)
     lines = (
+        "[Unit]",
+        f"ConditionFileNotEmpty=!{ports_stamp_path(FRONT_DOOR)}",
         "[Service]",
         f"ConfigurationDirectory={CERTIFICATES.removeprefix('/etc/')} {USERLISTS.removeprefix('/etc/')}",
         f'Environment="CONFIG={CONFIGURATION} -f {USERLISTS}"',
@@ -153,16 +156,17 @@ def configuration(
     by_name = [site for site in sites.sites if site.listen is None]
     http, https = (_bind(inventory, address, port) for port in (HTTP, HTTPS))
     text += DOOR.format(http=http, https=https, certificates=CERTIFICATES, many=MANY_S, claims=f"'{CLAIMS}'")
-    text += "".join(f"    {rule}\n" for rule in list_routing_rules(by_name))
+    relayed = relay.list_relayed_sites(inventory, sites)
+    rules = (*(relay.list_arrival_rules(address) if relayed else ()), *list_routing_rules(by_name, relayed))
+    text += "".join(f"    {rule}\n" for rule in rules)
     text += "".join(f"{line}\n" for line in _first_page(address, handed_out or {}))
     for site in sites.sites:
-        own = (one.container for one in inventory.services if one.name == site.service and one.container)
-        source = next((container.door for container in own if site.port in container.door_ports), "")
+        source = relay.find_required_source(inventory, site)
         lines = list(_site(site, behind[site.key], _bind(inventory, address, site.listen or 0), source))
         if site.service in piholes and site.listen is None:
             lines.append(TO_PIHOLE_PAGE)
         text += "\n" + "".join(f"{line}\n" for line in lines)
-    return text
+    return text + relay.format_backend(address) if relayed else text
 
 
 def _with_pihole(inventory: Inventory, sites: Sites, address: IPAddress) -> Sites:
@@ -174,11 +178,21 @@ def _with_pihole(inventory: Inventory, sites: Sites, address: IPAddress) -> Site
     return sites
 
 
+def list_bound_addresses(inventory: Inventory, number: int) -> list[str]:
+    """Return the addresses at which the door has this port besides its floating one; none if it has all of them.
+
+    That is impossible if a container has the port at its own address.
+    """
+    taken = {port.at for service in inventory.services for port in service.ports if port.at and str(port) == str(number)}
+    fixed = (str(node.address) for node in inventory.nodes if node.address and node.address.version == 4)
+    return list(dict.fromkeys(["127.0.0.1", *(address for address in fixed if address not in taken)])) if taken else []
+
+
 def _bind(inventory: Inventory, address: IPAddress, number: int) -> str:
-    """All addresses of the node, unless a container has this port at its own. `transparent` binds an address that another
-    node holds."""
-    if any(port.at and str(port) == str(number) for service in inventory.services for port in service.ports):
-        return f"{f'[{address}]' if address.version == 6 else address}:{number},127.0.0.1:{number} transparent"
+    """`transparent` binds an address that another node has."""
+    if others := list_bound_addresses(inventory, number):
+        hosts = (f"[{address}]" if address.version == 6 else address, *others)
+        return f"{','.join(f'{host}:{number}' for host in hosts)} transparent"
     return f"[::]:{number} v4v6" if address.version == 6 else f":{number}"
 
 

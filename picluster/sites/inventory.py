@@ -16,6 +16,7 @@ from picluster.inventory.site_paths import split_site_key
 from picluster.inventory.site_users import name_userlist_file
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.name_records import is_pihole
+from picluster.sites import relay
 from picluster.sites.acme.section import read_domains, renewing_service
 from picluster.sites.backends import agent_port, candidates, servers
 from picluster.sites.guard_keys import check_guards, read_path_and_guards
@@ -30,11 +31,10 @@ from picluster.sites.haproxy import (
 )
 from picluster.sites.names import with_names
 from picluster.sites.pihole_page import with_page_rules
-from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, Site, Sites
+from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, UNIT, Site, Sites
 from picluster.sites.vpn.service import vpn_service, with_vpn_rules
 
 EXAMPLE = "photos.home"
-UNIT = "haproxy.service"
 DNS_PORT, HIGHEST_PORT = 53, 65_535
 
 
@@ -112,6 +112,7 @@ def _door(inventory: Inventory, sites: Sites, floating: FloatingAddress) -> Serv
         secrets=(
             *((f"{HANDED_OUT}/{name}", f"{SERVED}/{name}") for name in handed_out),
             *((f"{USERLISTS}/{name}.cfg", name_userlist_file(name)) for name in list_names),
+            *([(relay.KEY_FILE, relay.KEY_SECRET)] if relay.list_relayed_sites(inventory, sites) else []),
         ),
         certificates=tuple((f"{CERTIFICATES}/{name}.pem", f"sites/{name}.pem") for name in by_name),
         answers_at=str(floating.address),
@@ -305,7 +306,10 @@ PART = Section(
         "certificates": (),
         "certificates.*": ("provider", "email", "server", "resolvers", "options"),
         "sites": ("address",),
-        "sites.*": ("service", "port", "to", "sticky", "holder", "listen", "visitor_address", "https", "users", "allow"),
+        "sites.*": (
+            *("service", "port", "to", "sticky", "holder", "listen", "visitor_address", "https"),
+            *("users", "allow", "https_only"),
+        ),
     },
     kind=Sites,
     exported="sites",

@@ -9,6 +9,7 @@ from picluster.sites.acme.settings import Domain
 
 FRONT_DOOR = "front-door"
 """The name of the service."""
+UNIT = "haproxy.service"
 HTTP_PORTS = (80, 443)
 
 
@@ -39,6 +40,8 @@ class Site:
     """The name of the list of users who may log in. Without one, no password is asked for."""
     allow: tuple[str, ...] | None = None
     """The networks whose visitors are let in. None lets in everybody, and an empty list nobody."""
+    https_only: bool = False
+    """Whether a request by plain HTTP is redirected to HTTPS, before any password is asked for."""
 
     @property
     def key(self) -> str:
@@ -57,7 +60,7 @@ class Site:
     @property
     def url(self) -> str:
         return (
-            f"http://{self.name}{self.path.removesuffix(EXACT) or '/'}"
+            f"{'https' if self.https_only else 'http'}://{self.name}{self.path.removesuffix(EXACT) or '/'}"
             if self.listen is None
             else f"{self.name}:{self.listen}"
         )

@@ -161,6 +161,8 @@ class SitePlan:
             guards["allow"] = route.access.format_allow()
         elif any(access.allow is not None for access in outer):
             guards["allow"] = [EVERYONE]
+        if route.access.is_https_only or existing.get(route.key, {}).get("https_only"):
+            guards["https_only"] = True
         return guards
 
     def _keep_users(self, login: Login, existing: Mapping[str, Keys]) -> str:

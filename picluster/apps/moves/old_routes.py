@@ -44,6 +44,22 @@ def read_old_routes(
     )
 
 
+def is_label_proxy(container: OldContainer) -> bool:
+    """Tell whether the container is a proxy whose routes `read_old_routes` reads."""
+    return program_of(container.image) in ("traefik", "nginx-proxy") or "docker-proxy" in container.settings.splitlines()
+
+
+def find_proxy_doubt(
+    proxy: OldContainer, read_files: Callable[[str, str], Mapping[str, bytes]], machine_address: str
+) -> str:
+    """Say why this container may serve more than the routes that were read, or nothing."""
+    if program_of(proxy.image) == "traefik":
+        objection = read_traefik(proxy, partial(read_files, proxy.id), machine_address).objection
+    else:
+        objection = _find_caddy_objection([proxy]) and _find_nginx_objection([proxy])
+    return "not all that it serves is known" if objection else ""
+
+
 def choose_machine_address(addresses: Sequence[str], inventory: Inventory) -> str:
     """Return the first of a machine's IPv4 addresses that is in the network of the Pis, and does not float; or nothing."""
     floating = [floating.address for floating in inventory.configuration.addresses]

@@ -57,6 +57,8 @@ class Fate:
             sentence += ", which stays where it is"
         if access.login:
             sentence += ", with its login" if access.login.hashes else f", with your list of users {access.login.name}"
+        if access.is_https_only:
+            sentence += ", only by HTTPS"
         if access.allow is not None:
             sentence += f", only from {' and '.join(access.format_allow()) or 'no address'}"
         if self.outcome is Outcome.STAYS and (access.login or access.allow is not None):

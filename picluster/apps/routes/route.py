@@ -73,6 +73,8 @@ class Access:
     lost_effects: tuple[str, ...] = ()
     """What a site will not do, although it keeps no visitor out."""
     redirects_to_https: bool = False
+    is_https_only: bool = False
+    """Whether no request by plain HTTP gets as far as its login or its program."""
 
     def format_allow(self) -> list[str]:
         return [str(network.network_address if network.num_addresses == 1 else network) for network in self.allow or ()]
@@ -90,6 +92,7 @@ class Access:
             self.objection or other.objection or ("it has two different logins" if has_two_logins else ""),
             tuple(dict.fromkeys((*self.lost_effects, *other.lost_effects))),
             self.redirects_to_https or other.redirects_to_https,
+            self.is_https_only or other.is_https_only,
         )
 
 
@@ -105,6 +108,8 @@ class Route:
     proxy: str = TRAEFIK
     projects: frozenset[str] = frozenset()
     """The Compose projects that it may lead to."""
+    is_internal: bool = False
+    """Whether the proxy answers itself, as for its dashboard."""
 
     @property
     def key(self) -> str:
@@ -124,6 +129,7 @@ def merge_routes(routes: Sequence[Route]) -> Route:
     if any((route.access.login, route.access.allow) != (access.login, access.allow) for route in routes):
         access = access.combine(Access(lost_effects=("the way in that had fewer guards",)))
     merged = replace(routes[0], access=access, projects=frozenset().union(*(route.projects for route in routes)))
+    merged = replace(merged, is_internal=all(route.is_internal for route in routes))
     return merged.close("it leads to several places") if len({route.target for route in routes}) > 1 else merged
 
 

@@ -41,8 +41,6 @@ class Router:
     priority: int = 0
     entry_points: tuple[str, ...] = ()
     has_tls: bool = False
-    is_internal: bool = False
-    """Whether Traefik answers itself, as for its dashboard."""
     is_active: bool = True
     """Traefik ignores the routers of a stopped container."""
 
@@ -128,7 +126,6 @@ class RouterReader:
             priority=priority,
             entry_points=tuple(split_list(options.get("entrypoints", "").lower())),
             has_tls=has_option(options, "tls"),
-            is_internal=options.get("service", "").endswith("@internal"),
             is_active=source.container is None or source.container.is_running,
         )
 
@@ -147,7 +144,7 @@ class RouterReader:
 
     def _read_service(self, name: str, source: _Source) -> Route:
         if name.endswith("@internal"):
-            return Route("").close("it is a page of Traefik itself")
+            return Route("", is_internal=True).close("it is a page of Traefik itself")
         if not name and source.container and len(services := source.find("services")) == 1:
             [name] = services
         routes = []

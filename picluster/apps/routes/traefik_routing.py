@@ -69,7 +69,7 @@ def _build_tables(traefik: Traefik, routers: Sequence[Router], reader: RouterRea
         members = [
             replace(router, route=replace(router.route, access=access.combine(router.route.access)))
             for router in routers
-            if entry.name in (router.entry_points or defaults) and (entry.is_public or not router.is_internal)
+            if entry.name in (router.entry_points or defaults) and (entry.is_public or not router.route.is_internal)
         ]
         obstacle = "" if entry.is_public else f"its entry point {entry.name} is not open to all at Traefik's usual ports"
         has_tls = has_option(entry.options, "http.tls")
@@ -103,7 +103,7 @@ def _find_route(name: str, path: str, tables: Sequence[_Table], routers: Sequenc
         return route.close("it only redirects to HTTPS" if is_redirected else "Traefik has none of its entry points")
     route = merge_routes(ways).close(obstacles[0] if all(obstacles) else "")
     if route.access.redirects_to_https or not has_plain_way:
-        route = replace(route, access=route.access.combine(Access(lost_effects=("answering only by HTTPS",))))
+        route = replace(route, access=route.access.combine(Access(is_https_only=True)))
     return route
 
 

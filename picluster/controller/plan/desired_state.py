@@ -40,6 +40,7 @@ from picluster.provision.restarts import Effect
 from picluster.provision.settings import Clock, HostName, Packages
 from picluster.provision.steps import ChangeUnit, Run
 from picluster.services.install import desired_services
+from picluster.sites import taken_ports
 
 PARTS = ("system", "packages", "ssh", "network", "agent", "services", "cloud-init")
 """The values of `--only`."""
@@ -59,13 +60,14 @@ def wanted(inventory: Inventory, node: Node, material: Material, facts: Facts, *
         Clock("system", now_s),
         *_names(context),
         *_key(context),
+        *taken_ports.list_resources(context),
         *desired_services.conditions(context),
         Packages("packages", _packages(context), _wished(context)),
         *desired_services.files(context),
         *system.resources(context),
         *network.resources(context),
         *agent.resources(context),
-        *desired_services.handlers(context),
+        *taken_ports.keep_door_stopped(context, desired_services.handlers(context)),
         *_no_passwords(context),
         *_cloud_init(context),
     ]

@@ -21,6 +21,7 @@ from picluster.provision.software import wheels
 from picluster.provision.steps import InstallPackages, LoadImage, MakeEnvironment, Write
 from picluster.services.install import desired_services
 from picluster.services.install.service_resources import LEAVES
+from picluster.sites import taken_ports
 from picluster.volumes.install import volume_space
 
 SYSTEMS = ("debian", "raspbian", "ubuntu")
@@ -109,6 +110,7 @@ def notes(context: NodeContext) -> Iterator[str]:
         free = size(_free_for_volumes(context))
         yield f"volumes reserve {volume_space.spelled(missing)} on its card, which has {free} free"
     yield from desired_services.notes(context)
+    yield from taken_ports.list_notes(context)
     yield from wheels.notes(blob.name for blob in context.material.wheels)
 
 

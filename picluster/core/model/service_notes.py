@@ -30,6 +30,15 @@ def seed_note(service: str) -> str:
     return f"{service}.seeds"
 
 
+def ports_stamp(service: str) -> str:
+    """Name the stamp that has a text while the service leaves its ports on this node to another program."""
+    return f"{service}.ports-left"
+
+
+def ports_stamp_path(service: str) -> str:
+    return f"/var/lib/picluster/stamps/{ports_stamp(service)}"
+
+
 def exit_code(note: str) -> int | None:
     """From an `end_note`."""
     code = note.strip().partition(" ")[2]

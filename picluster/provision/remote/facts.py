@@ -1,6 +1,6 @@
 """Collects the fields of `provision.facts.Facts` with as little work as possible.
 
-Most come from files, including the kernel's. At most four programs run: dpkg for all packages, systemd for all units, `ip`
+Most come from files, including the kernel's. Usually four programs run: dpkg for all packages, systemd for all units, `ip`
 for all addresses, and timedatectl, unless systemd-timesyncd sets the clock. If one is missing, its facts are empty. apt and
 cloud-init are never started, since either takes longer than all the rest.
 """
@@ -20,6 +20,7 @@ from typing import Any
 
 from picluster.provision.remote.agent_status import ask_status
 from picluster.provision.remote.layers import stored_layers
+from picluster.provision.remote.listeners import list_listeners
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 from picluster.provision.remote.steps.disks import look_at_disks
@@ -70,6 +71,7 @@ def look(node: Node, question: dict[str, list[str]]) -> Fact:
         "groups": _chosen(question, "groups", node.groups_of),
         "missing_modules": [name for name in question.get("modules", ()) if lacks_module(node, name)],
         "disks": look_at_disks(node, question["disks"]) if question.get("disks") else [],
+        "listeners": list_listeners(node, question["ports"]) if question.get("ports") else [],
     }
 
 

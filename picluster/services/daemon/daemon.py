@@ -120,6 +120,8 @@ class World:
     """A property of a unit; None until systemd has answered."""
     own_note: Callable[[str], str] = lambda _service: ""
     """What a service that runs notes about itself."""
+    has_left_ports: Callable[[str], bool] = lambda _service: False
+    """Whether a service that runs everywhere leaves its ports here to another program."""
     is_card_full: Callable[[], bool] = lambda: False
     version: Callable[[str], tuple[int, str]] = lambda _service: (0, "")
     """The number and the digest of a service's installed version."""
@@ -434,6 +436,8 @@ class Executor:
         yield from (reason(Code.NO_DEVICE, device) for device in task.devices if not world.exists(device))
         for share in self._shares.missing(now_ns, task.shares, may_mount=not (self._maintenance or task.stopped)):
             yield reason(Code.NO_SHARE, share)
+        if not task.once and world.has_left_ports(task.name):
+            yield Reason(Code.PORTS_LEFT)
         if task.image and not world.exists(task.image):
             yield Reason(Code.NO_IMAGE)
         if task.memory_mb > world.memory_mb:

@@ -11,7 +11,7 @@ from pathlib import Path
 from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd, is_agent
 from picluster.agent.system.lease_record import read_leases
 from picluster.agent.system.service_processes import ServiceProcesses
-from picluster.core.model.service_notes import NOTE_BYTES, note_path
+from picluster.core.model.service_notes import NOTE_BYTES, note_path, ports_stamp_path
 from picluster.core.model.services import LEASES
 from picluster.core.portable.line_writer import LineWriter
 from picluster.core.signal_orders import Order
@@ -77,6 +77,7 @@ def run_executor() -> None:
             own_note=own_note,
             detail=systemd.detail,
             end_wait=partial(end_wait, log=log),
+            has_left_ports=partial(card.ask, has_left_ports, unknown=False),
             is_card_full=partial(card.ask, is_card_full, unknown=False),
             version=partial(card.ask, reported_version, unknown=(0, "")),
             file_system=partial(card.ask, Shares().file_system, unknown="unknown"),
@@ -114,6 +115,13 @@ def exists(card: CardReader, path: str) -> bool:
     """A file is not missing until the card has said so. Devices are listed in memory."""
     look = os.path.exists
     return look(path) if path.startswith("/dev/") else card.ask(look, path, unknown=True)
+
+
+def has_left_ports(service: str) -> bool:
+    try:
+        return Path(ports_stamp_path(service)).stat().st_size > 0
+    except OSError:
+        return False
 
 
 def own_note(service: str) -> str:

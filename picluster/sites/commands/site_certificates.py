@@ -14,7 +14,7 @@ from picluster.errors import PiclusterError
 from picluster.provision.secrets import open_secrets, place_of
 from picluster.sites.acme.settings import PEER_KEY_SECRET, Domain, credentials_file, is_within, read_credentials
 from picluster.sites.certificates.renewal import Store
-from picluster.sites.commands.site_users import prepare_userlists
+from picluster.sites.commands.site_users import prepare_relay_key, prepare_userlists
 from picluster.sites.settings import Sites
 
 if TYPE_CHECKING:  # its library takes a moment to load
@@ -51,6 +51,7 @@ def store_of(path: Path, inventory: Inventory) -> Store:
 def prepare_certificates(path: Path, inventory: Inventory, say: Callable[[str], None]) -> None:
     """Put into the cluster's secrets what the nodes need for HTTPS and for logins. Raises PiclusterError."""
     prepare_userlists(path, inventory, say)
+    prepare_relay_key(path, inventory)
     if filed := _filed_sites(path, inventory):
         certificates_of(path, inventory).refresh(filed, say)
     domains, key = _public_domains(inventory), place_of(path) / PEER_KEY_SECRET

@@ -26,6 +26,7 @@ from picluster.inventory.site_users import (
     parse_users,
 )
 from picluster.provision.secrets import PRIVATE, open_secrets, place_of
+from picluster.sites import relay
 from picluster.sites.settings import Sites
 
 COST = 5
@@ -49,6 +50,14 @@ def prepare_userlists(path: Path, inventory: Inventory, say: Callable[[str], Non
             elif problem := find_hash_problem(password_hash):
                 raise PiclusterError(f"HAProxy cannot check the hash of {user} in {file}, since {problem}. Run: {command}")
         _write_secret(place_of(path) / name_userlist_file(list_name), format_userlist(list_name, hashes))
+
+
+def prepare_relay_key(path: Path, inventory: Inventory) -> None:
+    """Raises PiclusterError."""
+    sites = inventory.setting(Sites)
+    file = place_of(path) / relay.KEY_SECRET
+    if sites and relay.list_relayed_sites(inventory, sites) and not file.exists():
+        _write_secret(file, relay.format_key_file(os.urandom(24)))
 
 
 def store_site_password(path: Path, login: str, *, asks: bool) -> Path:

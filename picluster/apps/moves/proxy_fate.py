@@ -1,0 +1,147 @@
+"""Decides whether the proxy of Docker's apps is still needed when some of these move, and says what that means."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol, runtime_checkable
+
+from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.apps.routes.route import ContainerTarget, Route
+from picluster.core.model.inventory import Inventory
+from picluster.core.texts.amounts import listed
+from picluster.inventory.apps import services_named
+
+HTTP_PORTS = (80, 443)
+
+
+class Site(Protocol):
+    """The part of `picluster.sites.settings.Site` that matters here. This package may not import that one."""
+
+    key: str
+    service: str | None
+    host: str | None
+    port: int
+    allow: tuple[str, ...] | None
+
+
+@runtime_checkable
+class Sites(Protocol):
+    sites: Sequence[Site]
+
+
+def publishes_web_ports(container: OldContainer) -> bool:
+    return any(port.number in HTTP_PORTS for port in container.published)
+
+
+def find_sites_address(inventory: Inventory) -> str:
+    return next((service.answers_at for service in inventory.services if service.answers_at), "")
+
+
+@dataclass(frozen=True)
+class ProxyFate:
+    """The proxy of one machine, and the apps that leave that machine or return to it."""
+
+    inventory: Inventory
+    machine: str
+    address: str
+    has_door: bool
+    """Whether the machine is a Pi on which the front door should run."""
+    projects: Sequence[OldProject]
+    routes: Sequence[Route]
+    moving: Mapping[str, str]
+    """The names of those apps, by the names of their containers."""
+    proxies: Sequence[OldContainer]
+    """The containers that stay and have port 80 or 443, or had it until a move stopped them."""
+    doubt: str = ""
+    """Why the proxy may have further routes."""
+
+    @property
+    def names(self) -> str:
+        return listed([proxy.name for proxy in self.proxies])
+
+    @property
+    def has_app_at_web_ports(self) -> bool:
+        containers = (container for project in self.projects for container in project.containers)
+        return any(container.name in self.moving and publishes_web_ports(container) for container in containers)
+
+    @property
+    def frees_ports(self) -> bool:
+        """Whether the front door gets the ports once the apps have stopped."""
+        return self.has_door and (not self.find_need() if self.proxies else self.has_app_at_web_ports)
+
+    def find_need(self) -> str:
+        """Say why the proxy has to stay after the move, or nothing."""
+        sites = self._list_sites()
+        proxy_ports = {(self.address, port) for port in HTTP_PORTS}
+        needed = [key for key, site in sites.items() if (site.host, site.port) in proxy_ports]
+        for route in (route for route in self.routes if not route.is_internal):
+            site = sites.get(route.key)
+            if containers := self._list_containers(route):
+                stays = any(container.is_running and container.name not in self.moving for container in containers)
+                is_needed = stays and not (site and site.host)
+            else:
+                is_needed = site is None
+            needed += [route.key] if is_needed else []
+        return f"it is needed for {listed(sorted(set(needed)))}" if needed else self.doubt
+
+    def list_apps_behind(self) -> set[str]:
+        names = (container.name for route in self.routes for container in self._list_containers(route))
+        return {self.moving[name] for name in names if name in self.moving}
+
+    def describe_move(self) -> Iterator[str]:
+        if not any(proxy.is_running for proxy in self.proxies):
+            return
+        if self.frees_ports:
+            yield f"  {self.names} stops for good with its last route, and the sites then answer at {self._place} too"
+        elif keys := [site.key for site in self._list_sites_of(self.moving.values())]:
+            reason = f", since {self.find_need()}" if self.has_door else ""
+            yield f"! {self.names} keeps its ports on {self.machine}{reason}"
+            yield self._advise_on_names(keys)
+
+    def describe_export(self, *, has_returned: bool) -> Iterator[str]:
+        """`has_returned` tells whether the proxy has just got its ports back from the front door."""
+        is_serving = has_returned or any(proxy.is_running for proxy in self.proxies)
+        routed = {
+            route.key
+            for route in self.routes
+            if any(container.name in self.moving for container in self._list_containers(route))
+        }
+        exported = self._list_sites_of(self.moving.values())
+        door = find_sites_address(self.inventory)
+        for site in exported:
+            if is_serving and site.key in routed:
+                yield f"  {self.names} has the route {site.key} at {self._place}. At {door} that site no longer answers"
+            else:
+                yield (
+                    f"! {site.key} is dead, since no proxy on {self.machine} has a route for it. Publish its port there, "
+                    f'and replace service and port by to = "{self.address or "ADDRESS"}:PORT" in [sites."{site.key}"]'
+                )
+        served = {
+            route.key for route in self.routes if all(container.is_running for container in self._list_containers(route))
+        }
+        others = [key for key, site in self._list_sites().items() if site not in exported and key not in served]
+        if has_returned and others:
+            yield self._advise_on_names(others)
+
+    @property
+    def _place(self) -> str:
+        return self.address or f"the address of {self.machine}"
+
+    def _advise_on_names(self, keys: Sequence[str]) -> str:
+        door = find_sites_address(self.inventory)
+        return f"! {listed(keys)} will answer at {door}, and not at {self._place}. Change that in your home's DNS"
+
+    def _list_sites(self) -> dict[str, Site]:
+        sites = next((setting for setting in self.inventory.settings if isinstance(setting, Sites)), None)
+        return {site.key: site for site in sites.sites if site.allow != ()} if sites else {}
+
+    def _list_sites_of(self, apps: Collection[str]) -> list[Site]:
+        services = {service.name for app in apps for service in services_named(self.inventory, app)}
+        return [site for site in self._list_sites().values() if site.service in services]
+
+    def _list_containers(self, route: Route) -> list[OldContainer]:
+        """Return the containers that the route may lead to."""
+        name = route.target.container.name if isinstance(route.target, ContainerTarget) else ""
+        projects = (project for project in self.projects if project.name in route.projects)
+        return [container for project in projects for container in project.containers if name in ("", container.name)]

@@ -1,0 +1,114 @@
+"""The front door leaves a node out while another program has its ports there, such as the proxy of Docker's apps.
+
+A stamp on the node says so. While it has a text, systemd does not start HAProxy, and the node reports that it cannot run the
+front door, so the sites' address stays away. Otherwise HAProxy would take the ports at a boot, before Docker has started;
+and Docker forwards a published port at all addresses of its machine, also at floating ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass, fields, replace
+
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.service_notes import ports_stamp
+from picluster.provision import steps
+from picluster.provision.facts import Facts, ListenerFact, Question
+from picluster.provision.node_context import NodeContext, services_of
+from picluster.provision.plan import Change
+from picluster.provision.resources import Resource
+from picluster.provision.restarts import NOWHERE, RUNNING
+from picluster.services.install.desired_services import PART
+from picluster.services.install.service_resources import LIST, Everywhere, listed
+from picluster.sites.haproxy import list_bound_addresses
+from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, UNIT
+
+STAMP = ports_stamp(FRONT_DOOR)
+PORTS = tuple(map(str, HTTP_PORTS))
+ALL_ADDRESSES = ("0.0.0.0", "*", "[::]")  # noqa: S104  as ss writes them
+
+
+def find_rivals(listeners: Collection[ListenerFact], inventory: Inventory, units: Iterable[str] = ()) -> list[ListenerFact]:
+    """Return the listeners that keep HAProxy from its ports. Those of services, and of `units`, are left to `up`."""
+    managed = {*units, *(service.unit for service in inventory.services)}
+    shared_ports = {listener.port for listener in listeners if listener.unit == UNIT}
+
+    def is_in_the_way(listener: ListenerFact) -> bool:
+        bound = list_bound_addresses(inventory, int(listener.port))
+        return listener.address in (*ALL_ADDRESSES, *bound) or not (bound or listener.address.startswith("["))
+
+    others = (listener for listener in listeners if listener.unit not in managed and listener.port not in shared_ports)
+    return list(filter(is_in_the_way, others))
+
+
+def describe_rivals(rivals: Iterable[ListenerFact]) -> str:
+    ports: dict[str, dict[str, None]] = {}
+    for rival in sorted(rivals, key=lambda rival: int(rival.port)):
+        name = f"Docker's container {rival.container}" if rival.container else rival.unit or rival.program
+        ports.setdefault(name, {})[rival.port] = None
+    return ", and ".join(f"{name} has port{'s' * (len(ports[name]) > 1)} {' and '.join(ports[name])}" for name in ports)
+
+
+def advise_on_rivals(rivals: Iterable[ListenerFact]) -> str:
+    names = " ".join(sorted({rival.container for rival in rivals if rival.container}))
+    action = f"run docker update --restart=no {names} && docker stop {names} there" if names else "switch that program off"
+    return f"When nothing needs it any more, {action}. Then run picluster up"
+
+
+def list_resources(context: NodeContext) -> Iterator[Resource]:
+    if any(service.answers_at for service in services_of(context.inventory, context.node)):
+        yield TakenPorts(describe_rivals(_find_node_rivals(context)))
+
+
+def list_notes(context: NodeContext) -> Iterator[str]:
+    if context.facts.stamps.get(STAMP) and (rivals := _find_node_rivals(context)):
+        yield f"the front door leaves it out, since {describe_rivals(rivals)}"
+
+
+def keep_door_stopped(context: NodeContext, handlers: Iterable[Resource]) -> Iterator[Resource]:
+    """Replace the handlers that would start the front door on a node that it leaves out."""
+    is_left_out = bool(_find_node_rivals(context))
+    for handler in handlers:
+        if is_left_out and isinstance(handler, Everywhere) and handler.service == FRONT_DOOR:
+            yield WaitingUnit(**{field.name: getattr(handler, field.name) for field in fields(handler)})
+        else:
+            yield handler
+
+
+def _find_node_rivals(context: NodeContext) -> list[ListenerFact]:
+    installed_units = (entry.partition(" ")[2] for entry in listed(context.facts))
+    return find_rivals(context.facts.listeners, context.inventory, installed_units)
+
+
+@dataclass(frozen=True, slots=True)
+class TakenPorts:
+    conflict: str
+    """Says who has the ports. It is empty if they are free."""
+
+    @property
+    def question(self) -> Question:
+        return Question(stamps=(STAMP, LIST), ports=PORTS)
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        if bool(self.conflict) == bool(facts.stamps.get(STAMP)):
+            return
+        stamp = (steps.Stamp(STAMP, self.conflict),)
+        if self.conflict:
+            meaning = f"{self.conflict}. It goes on serving, and the front door and its address leave this Pi out meanwhile"
+            yield Change(PART, "front door", "its ports are taken", stamp, meaning=meaning)
+        else:
+            yield Change(PART, "front door", "its ports are free now", stamp, meaning="the front door answers here too")
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingUnit(Everywhere):
+    """A unit of the front door that is installed and enabled, so that it can start as soon as the ports are free."""
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        # The installation of its package starts HAProxy, with a configuration that has no ports.
+        stop = steps.ChangeUnit(self.name, state="stopped")
+        reason = "waits for its ports"
+        if noted := next(self._noted(facts), None):
+            yield replace(noted, reason=reason, steps=(stop, *noted.steps))
+        elif self.name == UNIT and facts.units.get(UNIT, NOWHERE).active in RUNNING:
+            yield Change(self.part, UNIT.removesuffix(".service"), reason, (stop,))
