@@ -15,7 +15,9 @@ from picluster.core.model.service_notes import end_note, note_path
 from picluster.core.model.services import Check, Service
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
-from picluster.services.program_log import COPY_LOGS, LINES, SEARCHED_LINES, as_journal, program_lines
+from picluster.services.logs.places import log_path
+from picluster.services.logs.remote.reader import read_program_lines
+from picluster.services.program_log import COPY_LOGS, LINES, SEARCHED_LINES, program_lines
 from picluster.services.system.health_checks import problem_of
 from picluster.services.updates.system.data import written_since
 from picluster.services.updates.trial import Trial, UnitState
@@ -170,10 +172,10 @@ def journal_since(
     unit: str, since_s: float, until_s: float = 0.0, *, is_final: bool = True, shown: int = LINES
 ) -> tuple[str, ...]:
     """The last lines of its program. If it wrote none, only the final reading has those of systemd and Podman."""
-    most = f"--lines={SEARCHED_LINES if is_final else 300}"
+    most = SEARCHED_LINES if is_final else 300
     options: tuple[str, ...] = (
         f"--since=@{since_s:.6f}",
-        most,
+        f"--lines={most}",
         "--output=short-unix",
         "--no-hostname",
         "--no-pager",
@@ -186,8 +188,10 @@ def journal_since(
         journal = run("journalctl", f"--unit={unit}", "--all", *options, kind=ProvisionError)
     except ProvisionError as error:
         return (str(error),)
-    with suppress(FileNotFoundError):
-        log = Path(COPY_LOGS, unit).read_text(encoding="utf-8", errors="replace")
-        journal = "\n".join((journal, *as_journal(log, since_s, until_s)))
-    lines = [plain_line(line) for line in journal.split("\n") if line]
+    log = Path(log_path(service_of(unit))) if service_of(unit) else Path(COPY_LOGS, unit)
+    try:
+        logged = read_program_lines(log, most, since_s, until_s)
+    except OSError as error:
+        return (f"its log cannot be read: {error}",)
+    lines = [plain_line(line) for line in (*journal.split("\n"), *logged) if line]
     return tuple(program_lines(lines, only_own=not is_final, most=shown))
