@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
+from picluster.core.app_marks import advise_on_absence, describe_absence
 from picluster.core.conditions.condition import Condition, Kind
 from picluster.core.conditions.older_copies import ACCEPT, find_older_copy
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
@@ -80,6 +81,9 @@ def failure(service: ServiceView, snapshot: ClusterSnapshot) -> Condition | None
     match snapshot.availability_of(service):
         case Availability.FULL:
             return None
+        case Availability.STOPPED if service.absence:
+            text = f"{subject} {describe_absence(service.absence)}"
+            return Condition(Kind.SERVICE_STOPPED, WARNING, subject, text, *advise_on_absence(service.absence))
         case Availability.STOPPED:
             command = f"picluster services start {service.name}"
             return Condition(
