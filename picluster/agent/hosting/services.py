@@ -634,6 +634,7 @@ class LocalServices:
             start_ms=self.rehearsals.ready_ms(service.app_name),
             used_mb=self._used_mb.get(service.name, 0),
             may_pause=service.name in self._pausable,
+            app=service.app,
         )
 
 

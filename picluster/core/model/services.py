@@ -251,7 +251,7 @@ class Rehearsal:
     since_s: int = 0
     """The age of the first of these."""
     ready_ms: int = 0
-    """From its start until all main parts answered."""
+    """From its start until all parts answered."""
     cause: str = ""
     """Why it has failed, or was skipped."""
     part: str = ""
@@ -270,6 +270,10 @@ class Rehearsal:
     """Whether the node has changed since."""
     is_asked: bool = False
     """Whether a user waits for another one."""
+    blames_node: bool = False
+    """Whether the node lacks something that the start needs, such as a free port. No other node has to confirm that."""
+    excused: tuple[str, ...] = ()
+    """The services that were not started, since they did not work on the holder either."""
 
     def later(self, passed_s: int) -> Rehearsal:
         return replace(self, age_s=self.age_s + passed_s, since_s=self.since_s + passed_s)
