@@ -1,0 +1,17 @@
+"""A folder's mark counts only on the file system on which the folder was."""
+
+import pytest
+
+from picluster.volumes.rules.admission import Verdict, admit
+from picluster.volumes.rules.folders import Folder, FolderNeed, folder_need, folder_source
+
+
+@pytest.mark.parametrize(
+    ("was_on", "is_on", "verdict"),
+    [("/mnt", "/mnt", Verdict.START), ("", "/mnt", Verdict.START), ("/mnt", "/", Verdict.WAIT), ("/", "/mnt", Verdict.ASK)],
+)
+def test_a_marked_folder_on_another_disk_does_not_start(was_on, is_on, verdict):
+    folder = Folder("id", mount=is_on, is_filled=True)
+    need = FolderNeed("id", was_on)
+    source = folder_source("pi1", "/mnt/data", folder, need)
+    assert admit(None, folder_need("pi1", folder, need), [source]).verdict is verdict
