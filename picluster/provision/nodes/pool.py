@@ -127,6 +127,14 @@ class NodePool:
             self.hang_up(name)
         self.prompts.close()
 
+    def reopen(self) -> bool:
+        """Allow new connections after Ctrl-C, for work that has to be undone. Returns whether the pool was closed."""
+        with self._lock:
+            was_closed = self._closed
+            self._closed = False
+        self.prompts.reopen()
+        return was_closed
+
     def __enter__(self) -> Self:
         return self
 

@@ -82,6 +82,9 @@ class Prompts:
             if refusal is not error:
                 raise
 
+    def reopen(self) -> None:
+        self._closed = False
+
     def close(self) -> None:
         """Refuse present and later questions, since no thread serves them any more; other items stay for `next`."""
         self._closed = True
