@@ -21,7 +21,12 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     if not apps_of(inventory) or root.findings.mistakes:
         return inventory
     from picluster.apps.compose.inventory_text import write_app  # noqa: PLC0415  as above
+    from picluster.services.links.calls import list_links  # noqa: PLC0415  as above
 
+    for link in (link for link in list_links(inventory) if not link.works):
+        problem = f"{link.caller.name} cannot reach {link.target}, since links need IPv4 and the usual network of containers"
+        fix = f"Publish that port of {link.callee.app}, and call it at its floating address"
+        root.findings.warn(("apps", link.caller.app, "compose"), problem, fix)
     settings = (
         replace(setting, sections=write_app(setting)) if isinstance(setting, AppSource) else setting
         for setting in inventory.settings
@@ -48,6 +53,9 @@ PART = Section(
             "rehearse",
             "from",
             "without",
+            "old_address",
+            "old_ports",
+            "calls",
             "priority",
             "services",
         ),

@@ -13,6 +13,9 @@ from picluster.inventory.apps import Weight, apps_of
 
 DATABASES = ("postgres", "postgis", "pgvector", "timescaledb", "mariadb", "mysql", "mongo", "influxdb", "couchdb")
 """Names of images."""
+PROXIES = ("caddy", "nginx-proxy-manager", "npmplus", "swag", "nginx", "haproxy")
+TUNNELS = ("cloudflared", "tailscale", "newt", "ngrok", "frpc", "rathole", "zrok")
+"""These programs bring visitors over a connection that they open themselves."""
 FREE_MB = {"jellyfin": 2_148}
 """Programs that do not start with less free space: jellyfin/jellyfin, StorageHelper.cs."""
 COMMON_DEVICES = ("", "disk", "fuse", "kmsg", "log", "net", "null", "random", "shm", "stderr", "stdout", "urandom", "zero")
@@ -104,15 +107,29 @@ def _lack_of_room(services: Sequence[Service]) -> str:
 
 
 def is_reached(inventory: Inventory, parts: Sequence[Service]) -> bool:
-    """From outside, or by a container that is, such as the owner's own proxy."""
+    """Tell whether an app has a use: visitors reach it, also by way of another app, or it calls one."""
+    if any(_is_open(part) or (part.container and part.container.network.links.calls) for part in parts):
+        return True
+    return any(_leads_to(service, part) for service in inventory.services for part in parts)
 
-    def is_open(service: Service) -> bool:
-        published = service.container.network.unmanaged_ports if service.container else ()
-        return service.is_used_by_clients or any(not ports.is_loopback for ports in published)
 
-    addresses = {part.container.network.address for part in parts if part.container}
-    doors = (service.container for service in inventory.services if service.container and is_open(service))
-    return any(map(is_open, parts)) or any(host.address in addresses for door in doors for host in door.network.hosts)
+def _is_open(service: Service) -> bool:
+    if service.is_used_by_clients or service.container is None:
+        return service.is_used_by_clients
+    published = service.container.network.unmanaged_ports
+    return any(not ports.is_loopback for ports in published) or program_of(service.container.image) in TUNNELS
+
+
+def _leads_to(caller: Service, callee: Service) -> bool:
+    """A proxy may have its routes in a database, so it counts without naming the callee. So does a server at its address."""
+    if caller.container is None or callee.container is None:
+        return False
+    network = caller.container.network
+    joined = {shared for shared, _ in network.links.names}
+    names = {name for shared, name in callee.container.network.links.names if shared in joined}
+    is_neighbour = bool(names) or any(host.address == callee.container.network.address for host in network.hosts)
+    may_forward = caller.address == callee.address or program_of(caller.container.image) in (*PROXIES, *TUNNELS)
+    return (is_neighbour and may_forward and _is_open(caller)) or any(host in names for host, _ in network.links.calls)
 
 
 def _obstacle(inventory: Inventory, services: Sequence[Service]) -> str:

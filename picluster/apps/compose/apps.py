@@ -14,10 +14,10 @@ from typing import Any
 
 from picluster.apps.compose.draft import ServiceDraft, Target, Volume
 from picluster.apps.compose.file_servers import find_clashes
-from picluster.apps.compose.network import add_docker_names, add_peers
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, images_beside, project_beside
 from picluster.apps.compose.site_ports import door_ports
 from picluster.apps.compose.stack import Imported
+from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
 from picluster.core.model.containers import (
     Container,
     Seed,
@@ -88,8 +88,8 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
     expanded = {kind: value for kind, value in content.items() if kind != "apps"}
     origins: dict[KeyPath, KeyPath] = {}
     apps: list[AppSource] = []
+    _link_drafts(drafts, root.findings.source)
     for draft in drafts:
-        _meet_neighbours(draft, drafts)
         _warn_of_idle_shares(draft)
         _warn_of_clashing_exports(draft, apps)
         data = _place_data(draft)
@@ -114,8 +114,7 @@ def _find_fixed_addresses(content: Mapping[str, Any]) -> Iterator[str]:
     """Yield the addresses that the inventory itself gives to containers. Their sections are checked later."""
     for outer in (content, *_list_sections(content, "apps")):
         for section in _list_sections(outer, "services"):
-            if isinstance(options := section.get("options"), list):
-                yield read_options(Container(""), [str(word) for word in options]).network.address
+            yield _preview_changes(Container(""), section).network.address
 
 
 def _list_sections(outer: Mapping[str, Any], kind: str) -> list[Mapping[str, Any]]:
@@ -135,7 +134,7 @@ def _read_app(
     ip_address = _written_address(address, content)
     own_ports = ":" not in ip_address
     target = Target(name, "", is_app=True, own_ports=own_ports, shares=shares, container_address=addresses)
-    site_ports = tuple(port for service, port in _sites(content) if service.partition("/")[0] == name)
+    site_ports = tuple((service, port) for service, port in _sites(content) if service.partition("/")[0] == name)
     target = replace(target, main=table.text("main", '"server"') or "", site_ports=site_ports)
     target = replace(target, images=images_beside(table.findings.source), part_images=_part_images(keys))
     if any("network" in part or "options" in part for part in _list_sections(keys, "services")):
@@ -211,30 +210,25 @@ def _written_address(address: str, content: Mapping[str, Any]) -> str:
     return next((str(section.get("address")) for section in sections if isinstance(section, dict)), address)
 
 
-def _meet_neighbours(draft: _Draft, drafts: Sequence[_Draft]) -> None:
-    """Gives it the names of the apps in its networks. Those at its address are always on its node; the others are reached
-    at their published ports."""
-    names: dict[tuple[str, str], str] = {}
-    docker_names: dict[tuple[str, str], str] = {}
-    for other in (other for other in drafts if other is not draft and other.imported.networks & draft.imported.networks):
-        if other.address == draft.address:
-            names |= other.imported.hosts
-            docker_names |= other.imported.docker_names
-        elif other.imported.published_hosts and ":" not in other.ip_address:
-            names = dict.fromkeys(other.imported.published_hosts, other.ip_address) | names
-            published = {other.imported.hosts[host] for host in other.imported.published_hosts}
-            docker_names |= {
-                host: other.ip_address for host, address in other.imported.docker_names.items() if address in published
-            }
-        elif names_one_of(draft.imported, {alias for _, alias in (*other.imported.hosts, *other.imported.docker_names)}):
-            problem = f"{draft.name} is in its network, but has another address and so cannot reach it by name"
-            other.table.warn("address", problem, f'Write address = "{draft.address}", or publish a port as in "8080:8080"')
-    if names:
-        for service in draft.imported.services:
-            add_peers(service, names)
-            add_docker_names(service, docker_names)
-        notes = tuple(note for note in draft.imported.changed if note not in draft.imported.unreachable_notes)
-        draft.imported = replace(draft.imported, changed=notes)
+def _link_drafts(drafts: Sequence[_Draft], inventory_path: str) -> None:
+    apps = []
+    for draft in drafts:
+        changes = draft.keys["services"] if isinstance(draft.keys.get("services"), dict) else {}
+        parts = zip(draft.imported.names, draft.imported.services, strict=True)
+        containers = {service.name: _preview_changes(service.container, changes.get(part)) for part, service in parts}
+        apps.append(
+            LinkedApp(draft.name, draft.imported, draft.address, draft.ip_address, read_link_keys(draft.table), containers)
+        )
+    link_apps(apps, inventory_path)
+
+
+def _preview_changes(container: Container, keys: object) -> Container:
+    """Return the container with the options and variables of a section, which is checked later."""
+    if isinstance(keys, dict) and isinstance(options := keys.get("options"), list):
+        container = read_options(container, [str(word) for word in options])
+    if isinstance(keys, dict) and isinstance(variables := keys.get("environment"), dict):
+        container = replace(container, environment=tuple(variables.items()))
+    return container
 
 
 def names_one_of(imported: Imported, hosts: Collection[str]) -> bool:

@@ -21,7 +21,6 @@ from picluster.core.model.containers import (
     Spelling,
 )
 from picluster.core.model.services import STOP_S, Check, Service
-from picluster.errors import Mistake
 from picluster.inventory.apps import LONGEST_NAME, part_name
 from picluster.inventory.service_spec import START_S, MountSpec, ServiceSpec
 from picluster.inventory.toml.positions import KeyPath
@@ -85,8 +84,8 @@ class Target:
     neighbours: Mapping[tuple[str, str], str] = field(default_factory=dict)
     """The addresses of the containers of other files, by Docker's name of a network, and their host name in it. A
     network without a name stands for any that the file declares."""
-    site_ports: Collection[int] = ()
-    """Ports to which the front door forwards. It runs on other nodes too, so the loopback is not enough for them."""
+    site_ports: Collection[tuple[str, int]] = ()
+    """The keys `service` and `port` of its sites. The front door runs on other nodes too, so the loopback is not enough."""
     images: Mapping[str, str] = field(default_factory=dict)
     """The list of images, with what they declare."""
     part_images: Mapping[str, str] = field(default_factory=dict)
@@ -240,8 +239,6 @@ class Stack:
         """Those that lead nowhere."""
         self.networks: set[str] = set()
         """Docker's names of the networks that other compose files may use too."""
-        self.unreachable_notes: list[Mistake] = []
-        """The notes that hold only while no other file uses these networks."""
         self.joined: dict[str, str] = {}
         """For services in the network of another one, the name of that one in the compose file."""
         self.replaced: dict[str, str] = {}
@@ -286,6 +283,12 @@ class Stack:
         whole = self.target.name
         wanted = part_name(whole, name, self.target.main) if self.target.is_app else joined(whole, "" if alone else name)
         self.names[name] = unused(wanted, {*self.target.services, *self.names.values()})
+
+    def list_site_ports(self, service: str) -> list[int]:
+        """Return the ports of the sites that name this service of the inventory, and not only its app."""
+        app = self.target.name
+        spellings = [f"{app}/{part}" for part, name in self.names.items() if name == service]
+        return [port for named, port in self.target.site_ports if named in spellings]
 
     def beside_inventory(self, path: str) -> str:
         """Where a file of the compose file's folder is, seen from the inventory; one that is elsewhere is copied."""

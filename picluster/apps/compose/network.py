@@ -5,7 +5,7 @@ a fixed address, and the names of all others in its /etc/hosts; that of an app a
 one file follow the same floating address, so they are always on the same node.
 
 A container of an app gets only the names of those that share a network with it, and exchanges packets with no others
-(the step `network-hook` of `picluster-step`).
+(the step `network-hook` of `picluster-step`). For the containers of other apps, see `picluster.services.links`.
 """
 
 from __future__ import annotations
@@ -72,10 +72,9 @@ def _read_declared(top: Section, stack: Stack) -> tuple[dict[str, str], set[str]
         old_form = network.section("external").text("name") if network.is_section("external") else ""
         named[key] = network.text("name") or old_form or (key if is_external else f"{stack.project}_{key}")
         stack.networks.add(named[key])
-        if is_external and not stack.target.neighbours:
+        if is_external and not stack.target.neighbours and not stack.target.is_app:
             fix = "Give both the same floating address, or write the other's address and a port instead"
-            note = stack.notes.change if stack.target.is_app else stack.notes.leave
-            stack.unreachable_notes.append(note(network.path, "containers of other compose files have no names here", fix))
+            stack.notes.leave(network.path, "containers of other compose files have no names here", fix)
         if network.text("driver") in OWN_ADDRESSES:
             problem, in_home = "containers get no addresses of their own in your home", {*in_home, key}
             stack.notes.leave(network.at("driver"), problem, "Use the floating address")

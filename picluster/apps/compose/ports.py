@@ -62,7 +62,8 @@ def _read_port(stack: Stack, draft: ServiceDraft, path: KeyPath, words: tuple[st
         stack.notes.change(path, "Compose would choose one of these ports", f"It is {outer[0]} now")
         outer = outer[:1]
     draft.published.update({(port, protocol): number for number, port in zip(outer, inner, strict=True)})
-    if host in LOOPBACK and len(outer) == 1 and protocol == "tcp" and outer[0] in stack.target.site_ports:
+    is_for_site = (stack.target.name, outer[0]) in stack.target.site_ports or outer[0] in stack.list_site_ports(draft.name)
+    if host in LOOPBACK and len(outer) == 1 and protocol == "tcp" and is_for_site:
         host = ""
     if host in LOOPBACK or len(inner) > MOST or protocol not in ("tcp", "udp"):
         if host in LOOPBACK:

@@ -66,8 +66,6 @@ class Imported:
     without_socket: tuple[str, ...]
     """The services that had Docker's socket."""
     weighed: tuple[tuple[Weight, str], ...]
-    unreachable_notes: tuple[Mistake, ...]
-    """The notes that hold only while no other file uses its networks."""
     docker_names: Mapping[tuple[str, str], str]
     """The same as `hosts`, for names such as `notes-app-1`."""
     exports: Mapping[str, str]
@@ -134,7 +132,6 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         tuple(published_hosts(by_name, stack)),
         tuple(stack.without_socket),
         tuple(notes.weighed),
-        tuple(stack.unreachable_notes),
         list_docker_names(stack),
         stack.exports,
     )

@@ -172,6 +172,20 @@ class Host:
     address: str
 
 
+@dataclass(frozen=True, slots=True)
+class Links:
+    """What connects a container to those of other apps (`picluster.services.links`). No unit or version depends on it."""
+
+    names: tuple[tuple[str, str], ...] = ()
+    """The networks that it shares with other apps, with each name that it has there."""
+    calls: tuple[tuple[str, int], ...] = ()
+    """The hosts of other apps that its settings name, each with a port or 0."""
+    old_address: str = ""
+    """The address of the machine on which Docker ran it."""
+    old_ports: tuple[int, ...] = ()
+    """The TCP ports that it had in that machine's network, without declaring them."""
+
+
 class NetworkMode(enum.Enum):
     BRIDGE = "bridge"
     """The container has a network of its own."""
@@ -206,6 +220,7 @@ class Network:
     """Whether the container may reach only the containers among its `hosts`."""
     unmanaged_ports: tuple[PortRange, ...] = ()
     """Ports besides those of the service, such as ports on the loopback. No check and no site uses them."""
+    links: Links = Links()
 
     @property
     def all_hosts(self) -> tuple[Host, ...]:

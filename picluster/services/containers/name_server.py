@@ -35,6 +35,9 @@ def add_name_server(container: Container) -> Container:
     records = (f"{host.name}:{host.address}" for host in network.all_hosts)
     settings = {NAMES: " ".join(filter(HOST.fullmatch, records)), UPSTREAM: " ".join(network.dns_servers)}
     annotations = [(name, value) for name, value in settings.items() if value]
+    if not any(option.startswith("ndots:") for option in network.dns_options):
+        # As with Docker, `notes` is the container of another app, also if the search domain has a site notes.home.
+        network = replace(network, dns_options=(*network.dns_options, "ndots:0"))
     return replace(
         container, annotations=(*annotations, *container.annotations), network=replace(network, dns_servers=(ADDRESS,))
     )

@@ -48,4 +48,5 @@ ALIASES = {
 }
 IMPLIED_HOSTS = "--annotation=picluster.implied-hosts="
 IMPLIED_ADDRESS = "--annotation=picluster.implied-address="
-"""The inventory of a node has these two fields as annotations, since picluster 0.5.0 would refuse a new key."""
+LINKS = "--annotation=picluster.links="
+"""The inventory of a node has these fields as annotations, since picluster 0.5.0 would refuse a new key."""

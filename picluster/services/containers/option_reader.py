@@ -6,6 +6,7 @@ This is the only code that takes Podman's words apart. `picluster.services.conta
 from __future__ import annotations
 
 import csv
+import ipaddress
 import json
 import re
 from collections import deque
@@ -20,6 +21,7 @@ from picluster.core.model.containers import (
     Container,
     Device,
     Host,
+    Links,
     Network,
     NetworkMode,
     PodmanOption,
@@ -31,7 +33,7 @@ from picluster.core.model.containers import (
 )
 from picluster.services.containers import limits
 from picluster.services.containers.name_server import INTERNAL
-from picluster.services.containers.option_names import ALIASES, IMPLIED_ADDRESS, IMPLIED_HOSTS, KNOWN, SWITCHES
+from picluster.services.containers.option_names import ALIASES, IMPLIED_ADDRESS, IMPLIED_HOSTS, KNOWN, LINKS, SWITCHES
 
 PORTS = re.compile(
     r"(?:(?:(?:\[(?P<ipv6>[0-9a-fA-F.]*:[0-9a-fA-F:.]*)\]|(?P<ipv4>[0-9.]+)):)?(?P<outer>[0-9-]*):)?"
@@ -55,7 +57,7 @@ def read_options(container: Container, words: Sequence[str]) -> Container:
 
 
 def read_spelling(words: Sequence[str]) -> Spelling:
-    return Spelling(tuple(word for word in words if not word.startswith((IMPLIED_HOSTS, IMPLIED_ADDRESS))))
+    return Spelling(tuple(word for word in words if not word.startswith((IMPLIED_HOSTS, IMPLIED_ADDRESS, LINKS))))
 
 
 def _split_options(words: Sequence[str]) -> Iterator[PodmanOption]:
@@ -95,7 +97,7 @@ def _apply_option(container: Container, option: PodmanOption) -> Container:
         return _set_field(container, "network.mode", NetworkMode.NONE)
     if option.name == "--annotation" and value.partition("=")[0] == INTERNAL:
         return _set_field(container, "network.is_internal", value=True)
-    if str(option).startswith((IMPLIED_HOSTS, IMPLIED_ADDRESS)):
+    if str(option).startswith((IMPLIED_HOSTS, IMPLIED_ADDRESS, LINKS)):
         return replace(container, network=_read_implied(container.network, str(option)))
     if option.name.startswith("--health") and option.name[2:] in KNOWN:
         return _extend_field(container, "podman_health", [option])
@@ -110,9 +112,24 @@ def _apply_option(container: Container, option: PodmanOption) -> Container:
 
 
 def _read_implied(network: Network, word: str) -> Network:
+    if word.startswith(LINKS):
+        return replace(network, links=_parse_links(word.removeprefix(LINKS)))
     if word.startswith(IMPLIED_ADDRESS):
         return replace(network, address=word.removeprefix(IMPLIED_ADDRESS), is_address_implied=True)
     return replace(network, implied_hosts=tuple(map(_parse_host, word.removeprefix(IMPLIED_HOSTS).split())))
+
+
+def _parse_links(text: str) -> Links:
+    try:
+        fields = json.loads(text)
+        return Links(
+            tuple((str(network), str(name)) for network, name in fields.get("names", ())),
+            tuple((str(host), int(port)) for host, port in fields.get("calls", ())),
+            str(ipaddress.IPv4Address(fields["old_address"])) if "old_address" in fields else "",
+            tuple(map(int, fields.get("old_ports", ()))),
+        )
+    except (AttributeError, TypeError) as error:
+        raise ValueError("these are no links") from error
 
 
 def _set_field(container: Container, field: str, value: Any) -> Container:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from picluster.core.model.containers import Container, NetworkMode, Port
+import json
+from dataclasses import asdict
+
+from picluster.core.model.containers import Container, Links, NetworkMode, Port
 from picluster.core.model.services import Check, CheckKind
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.toml.writer import write_section
+from picluster.services.containers.option_names import LINKS
 from picluster.services.containers.podman_command import spell_options, write_implied_options
 
 
@@ -44,7 +48,11 @@ def _collect_keys(spec: ServiceSpec) -> dict[str, object]:
         "start_s": spec.start_s,
         "watch_s": spec.watch_s,
         "ports_at": "address" if spec.has_ports_at_address else "node",
-        "options": (*write_implied_options(container.network), *spell_options(container)),
+        "options": (
+            *write_implied_options(container.network),
+            *_write_links(container.network.links),
+            *spell_options(container),
+        ),
         "environment": dict(container.environment),
         "app": spec.app,
         "seeds": {f"{seed.volume}/{seed.path}": seed.source + (":ro" if seed.read_only else "") for seed in spec.seeds},
@@ -57,6 +65,11 @@ def _collect_keys(spec: ServiceSpec) -> dict[str, object]:
         "dhcp_range": spec.dhcp_range,
         "door_ports": [str(number) for number in spec.door_ports],
     }
+
+
+def _write_links(links: Links) -> list[str]:
+    fields = {name: value for name, value in asdict(links).items() if value}
+    return [LINKS + json.dumps(fields, separators=(",", ":"))] if fields else []
 
 
 def _write_port(port: Port) -> str:

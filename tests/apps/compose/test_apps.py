@@ -246,14 +246,6 @@ def test_a_circle_is_a_mistake(desk, text):
     assert "in a circle" in desk.write({"news/compose.yml": text}).mistake()
 
 
-def test_apps_at_one_address_know_each_other_in_a_shared_network(desk):
-    file = "services: {%s: {image: a, networks: [both]}}\nnetworks: {both: {external: true}}"
-    desk.write({"news/compose.yml": file % "web", "proxy/compose.yml": file % "nginx"})
-    services = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "news"').services()
-    address = services["news-web"].container.network.address
-    assert f"--add-host=web:{address}" in write_options(services["proxy-nginx"].container)
-
-
 def test_a_client_uses_the_network_of_its_tunnel(desk):
     file = "services: {client: {image: a, network_mode: 'service:vpn'}, vpn: {image: b, ports: ['8080:8080']}}"
     client = desk.write({"news/compose.yml": file}).services()["news-client"]
@@ -262,17 +254,6 @@ def test_a_client_uses_the_network_of_its_tunnel(desk):
 
 def test_an_edit_of_the_inventory_leaves_the_app_as_it_is_written(desk):
     assert APP in with_node(desk.path.read_text(), str(desk.path), "pi4", {})
-
-
-def test_apps_at_different_addresses_know_each_other_by_their_published_ports(desk):
-    file = "services: {%s: {image: a, networks: [both], ports: [%s]}}\nnetworks: {both: {external: true}}"
-    desk.write({"news/compose.yml": file % ("web", "'8080:8080'"), "proxy/compose.yml": file % ("nginx", "'81:80'")})
-    services = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "192.168.1.61"').services()
-    assert "--add-host=web:192.168.1.60" in write_options(services["proxy-nginx"].container)
-    assert not [option for option in write_options(services["news-web"].container) if "nginx" in option]
-    assert desk.warnings() == ""
-    desk.write({"news/compose.yml": file.replace("image: a", "image: a, command: [--to=nginx]") % ("web", "'8080:8080'")})
-    assert "apps.proxy.address: news is in its network, but" in desk.warnings()
 
 
 def test_two_apps_that_mount_one_folder_are_told_that_each_has_its_own(desk):

@@ -159,15 +159,6 @@ def test_the_only_container_of_an_app_knows_its_own_names(tmp_path):
     assert f" --ip={network.address} --add-host=web:{network.address} " in unit_text(service, service.container, "id")
 
 
-@pytest.mark.parametrize("address", ["news", "192.168.1.61"])
-def test_another_app_in_the_network_knows_the_name_that_compose_gives(tmp_path, address):
-    text = "services: {%s: {image: a, ports: [%s]}}\nnetworks: {default: {name: common}}"
-    desk = Desk(tmp_path).write({"news/compose.yml": text % ("web", 81), "proxy/compose.yml": text % ("caddy", 80)})
-    desk.keys(f'[apps.proxy]\ncompose = "proxy"\naddress = "{address}"\n')
-    hosts = {host.name: host.address for host in desk.services()["proxy-caddy"].container.network.all_hosts}
-    assert hosts["news-web-1"] == hosts["web"]
-
-
 @pytest.mark.parametrize("line", ['network = "host"', 'options = ["--network=lan"]'])
 def test_a_container_that_the_owner_connects_otherwise_gets_no_fixed_address(tmp_path, line):
     desk = desk_with(tmp_path, "restart: always").keys(f"[apps.news.services.web]\n{line}")

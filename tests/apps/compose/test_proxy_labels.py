@@ -120,7 +120,7 @@ def test_an_app_behind_the_owners_proxy_gets_its_address(desk, capsys):
     desk.write({"stacks/proxy/compose.yml": file % "caddy: {image: caddy, ports: ['80:80']"})
     assert main(["services", "add", "./stacks", "--yes"]) == 0
     assert capsys.readouterr().out.splitlines()[-1].startswith("✓ app can fail over")
-    assert "wiki" in [host.name for host in desk.services()["proxy-caddy"].container.network.hosts]
+    assert desk.services()["app-wiki"].address == desk.services()["proxy-caddy"].address
 
 
 def test_a_folder_and_a_volume_of_one_name_stay_apart(desk):

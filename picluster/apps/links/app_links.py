@@ -1,0 +1,148 @@
+"""Gives the containers of all apps their `Links`, whenever the inventory is read."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from picluster.apps.compose.draft import ServiceDraft
+from picluster.apps.compose.network import add_docker_names, add_peers
+from picluster.apps.compose.project import Folder
+from picluster.apps.compose.stack import Imported
+from picluster.apps.links.mentions import find_mentions, guess_ports, name_port_owner
+from picluster.core.model.containers import Container, Links
+from picluster.inventory.value_reader import Table, quoted
+from picluster.services.containers.name_server import GATEWAY
+from picluster.services.links.peers import DOCKER_GATEWAY
+
+CALL = re.compile(r"\w[\w.-]*(?::[1-9]\d{0,4})?", re.ASCII)
+PortOwners = dict[int, frozenset[str]]
+
+
+@dataclass(frozen=True, slots=True)
+class LinkKeys:
+    """The keys of an app that are about its links."""
+
+    old_address: str
+    old_ports: tuple[int, ...]
+    calls: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class LinkedApp:
+    name: str
+    imported: Imported
+    address: str
+    """The name of its floating address."""
+    ip_address: str
+    keys: LinkKeys
+    containers: Mapping[str, Container]
+    """By service, its container with the options and variables that the inventory adds."""
+
+    @property
+    def hosts(self) -> dict[tuple[str, str], str]:
+        return {**self.imported.hosts, **self.imported.docker_names}
+
+
+def read_link_keys(table: Table) -> LinkKeys:
+    old_address = table.text("old_address", '"192.168.1.20"') or ""
+    try:
+        ipaddress.IPv4Address(old_address or 0)
+    except ValueError:
+        table.add("old_address", f"{quoted(old_address)} is not an IPv4 address", 'Write one such as "192.168.1.20"')
+    old_ports = table.names("old_ports", '["8123"]') or ()
+    if not all(re.fullmatch(r"[1-9][0-9]{0,4}", port) and int(port) < 65_536 for port in old_ports):
+        table.add("old_ports", "these have to be numbers of ports", 'Write ["8123"], or delete the line')
+        old_ports = ()
+    if old_ports and not old_address:
+        table.warn("old_ports", "they have no effect without old_address", "Delete the line")
+    calls = table.names("calls", '["mosquitto:1883"]') or ()
+    for call in (call for call in calls if not CALL.fullmatch(call)):
+        table.add("calls", f"{quoted(call)} is not a host", 'Write it as the app does, such as "mosquitto:1883"')
+    return LinkKeys(old_address, tuple(map(int, old_ports)), tuple(calls))
+
+
+def link_apps(apps: Sequence[LinkedApp], inventory_path: str) -> None:
+    """Change the drafts of their services. Two files with the same project name do not share its default network."""
+    users = Counter(network for app in apps for network in {network for network, _ in app.imported.hosts})
+    shared_networks = {network for app in apps for network in app.imported.networks if users[network] > 1}
+    if not shared_networks and not any(app.keys.old_address for app in apps):
+        return
+    home = Folder(Path(inventory_path).resolve().parent)
+    for app in apps:
+        others = [other for other in apps if other is not app]
+        other_hosts = [host for other in others for host in other.hosts if host[0] in shared_networks]
+        old_ports = _collect_old_ports(others)
+        services = {service.name: service for service in app.imported.services}
+        first_on_node = next((service for service in services.values() if service.host_network), None)
+        for service in services.values():
+            owner = services.get(service.network.owner, service)
+            reachable_names = {alias for network, alias in other_hosts if network in owner.networks} - owner.peers.keys()
+            machines = _add_machine_names(old_ports, owner, app.keys.old_address)
+            text = "\n".join(_list_settings(app, service, home)) if reachable_names or machines else ""
+            names = (host for host, address in app.hosts.items() if address == service.network.address)
+            links = Links(
+                tuple(host for host in names if host[0] in shared_networks),
+                _find_calls(text, reachable_names, machines),
+                app.keys.old_address,
+                app.keys.old_ports if service is first_on_node else (),
+            )
+            service.network = replace(service.network, links=links)
+            _add_fixed_hosts(app, service, others)
+
+
+def _collect_old_ports(apps: Sequence[LinkedApp]) -> dict[str, PortOwners]:
+    """Return the ports that the apps had at each old address."""
+    machines: dict[str, PortOwners] = {}
+    for app in (app for app in apps if app.keys.old_address):
+        for service in app.imported.services:
+            for number in (*(port.number for port in service.ports), *app.keys.old_ports):
+                machines.setdefault(app.keys.old_address, {}).setdefault(number, name_port_owner(app.name, service.image))
+    return machines
+
+
+def _add_machine_names(
+    old_ports: Mapping[str, PortOwners], service: ServiceDraft, old_address: str
+) -> dict[str, PortOwners]:
+    """A container also knew its machine as its gateway, and by its `extra_hosts`."""
+    machines = dict(old_ports)
+    if old_address in old_ports:
+        machines |= dict.fromkeys((GATEWAY, DOCKER_GATEWAY), old_ports[old_address])
+    return machines | {host.name: machines[host.address] for host in service.network.hosts if host.address in machines}
+
+
+def _list_settings(app: LinkedApp, service: ServiceDraft, home: Folder) -> Iterator[str]:
+    """Mounted folders can be large, so only `services add` searches them. It writes what it finds into the key `calls`."""
+    variables = service.environment | service.passwords | dict(app.containers[service.name].environment)
+    yield from (f"{name}={value}" for name, value in variables.items())
+    yield " ".join(service.plain_command)
+    yield from (app.imported.files.get(source) or home.text(source) or "" for source in service.files.values())
+    yield from (app.imported.secrets.get(name, "") for name in service.secrets.values())
+    yield from app.keys.calls
+
+
+def _find_calls(text: str, names: Collection[str], machines: Mapping[str, PortOwners]) -> tuple[tuple[str, int], ...]:
+    calls: set[tuple[str, int]] = set()
+    for mention in find_mentions(text, {*names, *machines}):
+        ports = guess_ports(mention, text, machines[mention.host]) if mention.host in machines else [mention.port]
+        calls.update((mention.host, port) for port in ports)
+    return tuple(sorted(calls - {(host, 0) for host, port in calls if port}))
+
+
+def _add_fixed_hosts(app: LinkedApp, service: ServiceDraft, others: Sequence[LinkedApp]) -> None:
+    """A container without a name server gets no tunnel either. Its /etc/hosts has those that it reaches without one."""
+    container = app.containers[service.name]
+    if container.has_prepared_network and "none" not in container.network.dns_servers:
+        return
+    for other in sorted(others, key=lambda other: other.address != app.address):
+        if not other.imported.networks & app.imported.networks:
+            continue
+        if other.address == app.address:
+            add_peers(service, other.imported.hosts)
+            add_docker_names(service, other.imported.docker_names)
+        elif ":" not in other.ip_address:
+            add_peers(service, dict.fromkeys(other.imported.published_hosts, other.ip_address))

@@ -1,0 +1,63 @@
+"""Finds host names and addresses in settings of any format. A link works whether it is found or not: this is for plans."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+
+from picluster.inventory.survival import program_of
+
+WORD = re.compile(r"(?:(?<=//)|(?<![\w./$-]))([\w.-]++)(?::(\d{1,5})\b|(?![=:@]|[\"']\s*:))")
+"""A word that is no key and no part of a path, with its port."""
+OTHER_KEY = re.compile(
+    r"(?:user|(?<!host)(?<!host_)name|pass|password|title|db|database|type|driver|engine|topic|id| -[ut])"
+    r"[\"']?[\s=:]+[\"']?$",
+    re.IGNORECASE,
+)
+"""The end of a key whose value is no host, as in POSTGRES_USER=postgres."""
+SCHEME = re.compile(r"(\w+)://(?:[^/\s]*@)?$")
+USUAL_PORTS = {"http": 80, "https": 443, "mqtt": 1883, "redis": 6379, "postgres": 5432, "postgresql": 5432, "mysql": 3306}
+CONTEXT_LENGTH = 120
+
+
+@dataclass(frozen=True, slots=True)
+class Mention:
+    host: str
+    port: int
+    """It is 0 if the text does not tell."""
+    key_words: frozenset[str] = frozenset()
+    """The words before it on its line, in lower case."""
+
+
+def find_mentions(text: str, hosts: Collection[str]) -> Iterator[Mention]:
+    present = {host for host in hosts if host in text}
+    for line in text.splitlines() if present else ():
+        if line.lstrip().startswith(("#", ";", "//")) or not any(host in line for host in present):
+            continue
+        for match in (match for match in WORD.finditer(line) if match[1] in present):
+            before = line[max(0, match.start() - CONTEXT_LENGTH) : match.start()]
+            scheme = SCHEME.search(before)
+            port = int(match[2] or 0) or (USUAL_PORTS.get(scheme[1], 0) if scheme else 0)
+            is_address = match[1].replace(".", "").isdecimal()
+            is_other_value = OTHER_KEY.search(before) or line.startswith("/", match.end())
+            if port < 65_536 and (port or scheme or is_address or not is_other_value):
+                yield Mention(match[1], port, frozenset(re.findall(r"[a-z]+", before.lower())))
+
+
+def name_port_owner(app: str, image: str) -> frozenset[str]:
+    """Return the words by which a key may refer to a container."""
+    return frozenset(re.findall(r"[a-z]+", f"{app} {program_of(image)}"))
+
+
+def guess_ports(mention: Mention, text: str, owners: Mapping[int, frozenset[str]]) -> list[int]:
+    """Return the ports of a machine that the mention of its address may mean. `owners` has `name_port_owner` for each.
+
+    Without a port, a key such as MQTT_HOST may tell, or a number elsewhere in the text. Otherwise it may mean any.
+    """
+    if mention.port:
+        return [mention.port] if mention.port in owners else []
+    usual_ports = {USUAL_PORTS.get(word) for word in mention.key_words}
+    by_key = [port for port, words in owners.items() if port in usual_ports or words & mention.key_words]
+    numbers = set(re.findall(r"(?<![\w.])\d+(?![\w.])", text))
+    return by_key or [port for port in owners if str(port) in numbers] or list(owners)

@@ -1,0 +1,6 @@
+"""Links: how the containers of one app reach those of another, on whichever nodes the two run.
+
+peers     which names a container knows, and which old addresses are translated for it
+calls     which apps use these, and so belong together
+install   the file from which `picluster-links` sets this up on a node
+"""

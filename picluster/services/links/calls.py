@@ -1,0 +1,106 @@
+"""Finds which apps call each other, and which of them therefore move together."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
+from picluster.services.links.peers import (
+    MovedPort,
+    can_translate,
+    find_network_owner,
+    get_links,
+    get_network,
+    list_moved_ports,
+    list_old_addresses,
+    list_peers,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """The settings of a container name one of another app."""
+
+    caller: Service
+    callee: Service
+    host: str
+    """The name or address in the caller's settings. It is the same under Docker and on the Pis."""
+    port: int
+    """It is 0 if the settings have a name without a port."""
+    protocol: str = "tcp"
+    works: bool = True
+    """Whether the Pis have a way for it."""
+
+    @property
+    def target(self) -> str:
+        return f"{self.host}:{self.port}" if self.port else self.host
+
+
+def list_links(inventory: Inventory) -> list[Link]:
+    moved_ports = list_moved_ports(inventory)
+    callers = (service for service in inventory.services if get_links(service).calls)
+    return [link for caller in callers for link in _find_links(inventory, caller, moved_ports)]
+
+
+def _find_links(inventory: Inventory, caller: Service, moved_ports: Sequence[MovedPort]) -> Iterator[Link]:
+    owner = find_network_owner(inventory, caller)
+    peers = {name: peer for peer in list_peers(inventory, owner) for name in peer.names}
+    addresses = {host.name: host.address for host in get_network(owner).hosts}
+    for host, number in get_links(caller).calls:
+        if peer := peers.get(host):
+            has_all_ports = peer.address == get_network(peer.service).address
+            has_port = not number or any(port.number == port.inside == number for port in peer.service.ports)
+            yield Link(caller, peer.service, host, number, works=bool(peer.address) and (has_all_ports or has_port))
+        for port in moved_ports:
+            is_called = number in port.numbers and addresses.get(host, host) in list_old_addresses(caller, port)
+            if is_called and port.service.app != caller.app:
+                yield Link(caller, port.service, host, number, port.protocol, can_translate(owner))
+
+
+def list_called_apps(inventory: Inventory, app: str) -> list[str]:
+    """Name the other apps that the settings of this one lead to."""
+    return sorted({link.callee.app for link in list_links(inventory) if link.caller.app == app})
+
+
+def form_groups(
+    inventory: Inventory, apps: Sequence[str], together: Iterable[Collection[str]] = ()
+) -> list[tuple[str, ...]]:
+    """Sort the apps into groups that have to move together: by links, by common volumes, and by the sets in `together`.
+
+    In a group, an app comes after those that it calls, unless they call each other.
+    """
+    calls = {(link.caller.app, link.callee.app) for link in list_links(inventory)}
+    volume_users: dict[str, set[str]] = {}
+    for service in inventory.services:
+        for volume in service.volumes:
+            volume_users.setdefault(volume.name, set()).add(service.app)
+    groups = {app: frozenset([app]) for app in apps}
+    for related in (*calls, *volume_users.values(), *together):
+        merged = frozenset(member for app in related for member in groups.get(app, ()))
+        groups.update(dict.fromkeys(merged, merged))
+    return [_sort_by_calls([app for app in groups if app in group], calls) for group in dict.fromkeys(groups.values())]
+
+
+def _sort_by_calls(apps: Sequence[str], calls: Collection[tuple[str, str]]) -> tuple[str, ...]:
+    visited: set[str] = set()
+
+    def visit(app: str) -> Iterator[str]:
+        if app not in visited:
+            visited.add(app)
+            for callee in (other for other in apps if (app, other) in calls):
+                yield from visit(callee)
+            yield app
+
+    return tuple(member for app in apps for member in visit(app))
+
+
+def describe_cut_links(inventory: Inventory, leaving: Collection[str]) -> list[str]:
+    """Return a sentence for each link that breaks if only these apps leave the Pis."""
+    sentences = (
+        f"{link.caller.app} calls {link.callee.app} at {link.target}, which fails while only one of them is on the Pis"
+        for link in list_links(inventory)
+        if (link.caller.app in leaving) != (link.callee.app in leaving)
+    )
+    return list(dict.fromkeys(sentences))

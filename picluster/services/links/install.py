@@ -1,0 +1,95 @@
+"""Installs the links of a node's containers. They are in no unit and no version, so a change of them restarts nothing.
+
+The script `picluster/services/systemd/picluster-links` applies them, and describes their file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
+from picluster.provision import steps
+from picluster.provision.facts import Facts, Question
+from picluster.provision.node_context import NodeContext
+from picluster.provision.plan import Change
+from picluster.provision.resources import Resource, TextFile
+from picluster.provision.restarts import Effect
+from picluster.services.containers.name_server import HOST, has_name_server
+from picluster.services.links.peers import (
+    MovedPort,
+    can_translate,
+    find_held_address,
+    get_network,
+    list_moved_ports,
+    list_old_addresses,
+    list_peers,
+)
+
+PART = "services"
+SCRIPT_NAME = "picluster-links"
+SCRIPT = f"/usr/local/libexec/{SCRIPT_NAME}"
+LINKS = "/var/lib/picluster/links"
+
+
+@dataclass(frozen=True, slots=True)
+class LinkFile(TextFile):
+    """A file that is compared by its digest. A node that never had links does not get it."""
+
+    is_needed: bool = True
+
+    @property
+    def question(self) -> Question:
+        return Question(secrets=(self.path,))
+
+    def changes(self, facts: Facts) -> Iterator[Change]:
+        if self.is_needed or self.path in facts.files:
+            yield from (replace(change, diff="") for change in TextFile.changes(self, facts))
+
+
+def list_link_resources(context: NodeContext, services: Sequence[Service]) -> Iterator[Resource]:
+    if not any(service.app for service in services):
+        return
+    text = format_links(context.inventory, services)
+    links = LinkFile(PART, LINKS, text.encode(), is_needed=bool(text))
+    yield LinkFile(PART, SCRIPT, context.material.units[SCRIPT_NAME].encode(), 0o755, is_needed=bool(text))
+    yield links
+    yield Effect(PART, "links between apps", "have changed", "links", (links,), (steps.Run(SCRIPT, "update"),))
+
+
+def list_link_modules(inventory: Inventory, services: Sequence[Service]) -> tuple[str, ...]:
+    """Name the modules of the kernel that the links of these services need."""
+    has_tunnels = any(peer.tunnel_end for service in services for peer in list_peers(inventory, service))
+    return ("vxlan",) if has_tunnels else ()
+
+
+def format_links(inventory: Inventory, services: Sequence[Service]) -> str:
+    """Return the file for a node with these services. Most lines are the same for many of them, and are written once."""
+    moved_ports = list_moved_ports(inventory)
+    users: dict[str, list[str]] = {}
+    for service in filter(can_translate, services):
+        for line in (*_format_peers(inventory, service), *_format_ports(service, moved_ports)):
+            users.setdefault(line, []).append(service.name)
+    return "".join(f",{','.join(names)}, {line}\n" for line, names in users.items())
+
+
+def _format_peers(inventory: Inventory, service: Service) -> Iterator[str]:
+    peers = [peer for peer in list_peers(inventory, service) if peer.address] if has_name_server(service) else []
+    if any(peer.tunnel_end for peer in peers):
+        yield f"tunnel {get_network(service).address} {find_held_address(inventory, service)}"
+    for peer in peers:
+        names = (name for name in peer.names if HOST.fullmatch(f"{name}:{peer.address}"))
+        yield " ".join(("peer", peer.address, peer.tunnel_end or "-", *names))
+        # A published port needs no tunnel, so it also works where a kernel or a firewall allows none.
+        for port in peer.service.ports if peer.tunnel_end and not get_network(service).is_internal else ():
+            if port.number == port.inside:
+                yield f"port {peer.address} {peer.tunnel_end} {port.protocol} dport {port.number}"
+
+
+def _format_ports(service: Service, moved_ports: Sequence[MovedPort]) -> Iterator[str]:
+    """An app that has not moved yet still answers at its old address. Those that wait too will move with it."""
+    for port in moved_ports:
+        if service.is_held or not port.service.is_held:
+            old_addresses = ",".join(list_old_addresses(service, port))
+            yield f"port {old_addresses} {port.new_address} {port.protocol} dport {port.format_numbers()}"
