@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.core.timed_commands import TimedCommand
 from picluster.errors import Mistake
 from picluster.inventory.groups import group_of
 from picluster.inventory.service_spec import ServiceSpec
@@ -89,6 +90,9 @@ class AppSource:
     """The folders of file servers that its Compose file names, by their mount points."""
     sections: str = ""
     """All that it stands for, as text for nodes and people."""
+    timers: tuple[TimedCommand, ...] = ()
+    log_allowances_mb: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """How much of their logs the nodes keep, for the services whose Compose file says so."""
 
     def place_of(self, data: DataFolder) -> str:
         """Where Docker has this data."""

@@ -32,6 +32,7 @@ from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import Table, quoted, suggestion
 from picluster.services.containers.inventory import IMAGE
 from picluster.services.containers.option_reader import read_options
+from picluster.services.timers.inventory import read_timers
 from picluster.volumes.inventory import is_path
 
 KEEP = "10 s"
@@ -420,4 +421,8 @@ def _app(draft: _Draft, sections: Sections, specs: tuple[ServiceSpec, ...], data
         posixpath.normpath(draft.keys["compose"]),
         {path: keys for path, keys in sections.items() if path[0] != "services"},
         imported.exports,
+        timers=read_timers(draft.table, dict(zip(imported.names, specs, strict=True))),
+        log_allowances_mb={
+            service.name: service.log_allowance_mb for service in imported.services if service.log_allowance_mb is not None
+        },
     )

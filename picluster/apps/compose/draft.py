@@ -156,6 +156,7 @@ class ServiceDraft:
     check: Check | None = None
     restart: str = ""
     memory_mb: int = 0
+    log_allowance_mb: int | None = None
     start_s: int = START_S
     stop_s: int = STOP_S
     spelling: Spelling = field(default_factory=Spelling)
