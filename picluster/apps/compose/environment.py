@@ -59,7 +59,11 @@ def has_secret(text: str, variables: Mapping[str, str]) -> bool:
 
 
 def read_environment(section: Section, draft: ServiceDraft, stack: Stack) -> None:
-    """Of the files first, since `environment` has the last word."""
+    _sort(section, draft, stack, collect_variables(section, stack))
+
+
+def collect_variables(section: Section, stack: Stack) -> dict[str, str | None]:
+    """Return the variables of `env_file`, and over them those of `environment`. None stands for a value from the shell."""
     found: dict[str, str | None] = {}
     for item in section.items("env_file"):
         path = item if isinstance(item, str) else item.text("path") or ""
@@ -74,7 +78,7 @@ def read_environment(section: Section, draft: ServiceDraft, stack: Stack) -> Non
     for name, value in section.pairs("environment").items():
         # Compose looks into the .env of an included file only for the names in a list.
         found[name] = section.variables.get(name) if value is None and section.is_list("environment") else value
-    _sort(section, draft, stack, found)
+    return {name: stack.notes.variables.get(name) if value is None else value for name, value in found.items()}
 
 
 def _read_file(
@@ -101,9 +105,8 @@ def _read_file(
 
 def _sort(section: Section, draft: ServiceDraft, stack: Stack, found: Mapping[str, str | None]) -> None:
     secrets: dict[str, str] = {}
-    for name, given in found.items():
+    for name, value in found.items():
         path = (*section.at("environment"), name)
-        value = given if given is not None else stack.notes.variables.get(name)
         if value is None:
             fix = f"Add a line {name}=… to .env, or to the service's environment"
             stack.notes.leave(path, "Compose takes its value from your shell", fix)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 
@@ -157,7 +157,7 @@ def _merged(base: Any, over: Any, path: KeyPath) -> Any:
     if over is None:
         return base
     if key in BY_NAME and len(path) == 3:
-        base, over = _by_name(base), _by_name(over)
+        base, over = convert_to_mapping(base), convert_to_mapping(over)
     if isinstance(base, dict) and isinstance(over, dict):
         whole = dict(base)
         for name, value in over.items():
@@ -172,7 +172,18 @@ def _merged(base: Any, over: Any, path: KeyPath) -> Any:
     return list({_identity(item, by_target=key in BY_TARGET): item for item in items}.values())
 
 
-def _by_name(value: object) -> object:
+def remove_services(document: Document, names: Collection[str]) -> Document:
+    """Return the document without these services. The others no longer wait for them."""
+    services: Any = document.content["services"]
+    kept = {name: service for name, service in services.items() if name not in names}
+    for name, service in kept.items():
+        if isinstance(service, dict) and isinstance(awaited := convert_to_mapping(service.get("depends_on")), dict):
+            kept[name] = service | {"depends_on": {other: how for other, how in awaited.items() if other not in names}}
+    return replace(document, content={**document.content, "services": kept})
+
+
+def convert_to_mapping(value: object) -> object:
+    """Convert a list of `NAME=VALUE` or `NAME`. Any other value stays as it is."""
     if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
         return value
     return {name: text if equals else None for name, equals, text in (item.partition("=") for item in value)}

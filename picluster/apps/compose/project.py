@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import os
 import posixpath
 import stat
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -14,7 +15,7 @@ from pathlib import Path
 from picluster.apps.compose.document import LARGEST, Document, parse_document
 from picluster.apps.compose.draft import Target
 from picluster.apps.compose.environment import LITERAL, READABLE, UNSET
-from picluster.apps.compose.merging import whole_document
+from picluster.apps.compose.merging import remove_services, whole_document
 from picluster.apps.compose.section import HOME_FOLDERS
 from picluster.apps.compose.stack import Imported, convert
 from picluster.apps.compose.variables import parse_environment_file
@@ -108,6 +109,16 @@ class ComposeProject:
         self.variables = self.variables_in([".env"], required=False)
         self.names = self._merged_files()
         self.whole = whole_document(self.names, self, {**HOME_FOLDERS, **self.variables})
+        self.left_out: tuple[str, ...] = ()
+
+    def leave_out(self, names: Collection[str]) -> ComposeProject:
+        """Return the project without these of its services."""
+        if not names:
+            return self
+        project = copy.copy(self)
+        project.whole = remove_services(self.whole, names)
+        project.left_out = (*self.left_out, *names)
+        return project
 
     def document(self, path: str) -> Document:
         file, is_first, self._has_first = self.files.place(path), not self._has_first, True

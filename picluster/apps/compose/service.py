@@ -101,12 +101,12 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     if section.text("network_mode") == "host":
         draft.network = Network(NetworkMode.HOST)
     section.own(*WITHOUT_NEED)
-    _read_command(section, draft, stack)
+    read_command(section, draft, stack)
     read_ports(section, draft, stack)
     read_mounts(section, draft, stack)
     _read_files(section, draft, stack)
     read_environment(section, draft, stack)
-    _read_devices(section, draft)
+    read_devices(section, draft)
     read_options(section, draft, stack)
     read_resources(section, draft)
     read_order(name, section, draft, stack)
@@ -121,7 +121,7 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     section.finish(LEFT)
 
 
-def _read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
+def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     for key in ("entrypoint", "command"):
         words = list(section.texts(key))
         if key in section and not any(words) and len(words) < 2:
@@ -261,7 +261,7 @@ def _is_binary(path: str, stack: Stack) -> bool:
     return stack.files.text(path) is None or (b"\0" in content and not content.startswith((BOM_UTF16_LE, BOM_UTF16_BE)))
 
 
-def _read_devices(section: Section, draft: ServiceDraft) -> None:
+def read_devices(section: Section, draft: ServiceDraft) -> None:
     for item in section.items("devices"):
         if isinstance(item, str):
             device = parse_device(item)

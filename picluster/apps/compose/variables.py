@@ -134,6 +134,32 @@ def parse_raw_file(text: str) -> dict[str, str | None]:
     return found
 
 
+def set_variables(text: str, values: Mapping[str, str]) -> str:
+    """Return the text of a file such as `.env` with these values, each in its old line if it has one. Raises ValueError."""
+    missing = dict(values)
+    at = 0
+    while (at := _next_statement(text, at)) < len(text):
+        line = _assignment(text, at)
+        statement = line[0]
+        if line["name"] in values:
+            missing.pop(line["name"], None)
+            statement = _write_assignment(line["name"], values[line["name"]]) + "\n" * statement.endswith("\n")
+            text = text[:at] + statement + text[line.end() :]
+        at += len(statement)
+    if text and not text.endswith("\n"):
+        text += "\n"
+    return text + "".join(f"{_write_assignment(name, value)}\n" for name, value in missing.items())
+
+
+def _write_assignment(name: str, value: str) -> str:
+    if re.fullmatch(r"[\w.,:/@+=-]*", value):
+        return f"{name}={value}"
+    if value.isprintable() and not set(value) & set("'\\"):
+        return f"{name}='{value}'"
+    escaped = re.sub(r'["\\$]', r"\\\g<0>", value).replace("\n", "\\n").replace("\r", "\\r")
+    return f'{name}="{escaped}"'
+
+
 def _next_statement(text: str, at: int) -> int:
     skipped = NOTHING.match(text, at)
     return skipped.end() if skipped else at

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from picluster.core.model.containers import Port
@@ -26,6 +27,7 @@ class OldMount:
     """The disk, share or driver that Docker mounts at `source`, and only while a container runs."""
     volume: str = ""
     """Docker's name of the volume."""
+    volume_options: tuple[tuple[str, str], ...] = field(default=(), repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +48,7 @@ class OldContainer:
     id: str
     name: str
     part: str
-    """Its service in the Compose file."""
+    """Its service in the Compose file, or else its name."""
     image: str
     """As the file names it."""
     image_id: str
@@ -68,6 +70,8 @@ class OldContainer:
     networks: tuple[OldNetwork, ...] = ()
     network_owner: str = ""
     """The ID or name of the container whose network it uses."""
+    links: tuple[tuple[str, str], ...] = ()
+    """The containers that `--link` names, each with its alias."""
     variables: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     """All its variables, also those of its image. They may be secret."""
     arguments: tuple[str, ...] = field(default=(), repr=False)
@@ -82,11 +86,20 @@ class OldContainer:
 @dataclass(frozen=True, slots=True)
 class OldProject:
     name: str
-    """Empty for the containers that Compose has not made."""
+    """A container of `docker run` is a project of its own, together with those that it is tied to."""
     folder: str
     files: tuple[str, ...]
     """From that folder."""
     containers: tuple[OldContainer, ...]
+    environment_files: tuple[str, ...] = ()
+    """The files of `--env-file`."""
+    is_compose: bool = True
+
+    def only(self, parts: Collection[str]) -> OldProject:
+        return replace(self, containers=tuple(container for container in self.containers if container.part in parts))
+
+    def find_container(self, name_or_id: str) -> OldContainer | None:
+        return next((old for old in self.containers if name_or_id in (old.name, old.id, old.id[:12])), None)
 
     def container(self, part: str) -> OldContainer | None:
         return next((container for container in self.containers if container.part == part), None)
@@ -104,11 +117,37 @@ def projects_in(containers: Iterable[Mapping[str, Any]], volumes: Volumes) -> li
     for container in containers:
         if _label(container, "oneoff") != "True":
             groups.setdefault(_label(container, "project"), []).append(container)
-    return [_project(name, groups[name], volumes) for name in sorted(groups)]
+    loose = [_container(container, volumes) for container in groups.pop("", ())]
+    projects = {name: _project(name, group, volumes) for name, group in groups.items()}
+    for project in _group_loose_containers(loose):
+        name = project.name
+        while name in projects:
+            name += "-container"
+        projects[name] = replace(project, name=name)
+    return [projects[name] for name in sorted(projects)]
+
+
+def _group_loose_containers(containers: Sequence[OldContainer]) -> Iterator[OldProject]:
+    """`--link`, `--volumes-from` and `--network container:` tie containers together. The outermost names the group."""
+    everything = OldProject("", "", (), tuple(sorted(containers, key=lambda container: container.name)), is_compose=False)
+    groups = {container.part: frozenset([container.part]) for container in everything.containers}
+    used = set()
+    for container in containers:
+        lenders = (entry.partition(":")[0] for entry in container.inspected["HostConfig"].get("VolumesFrom") or ())
+        for reference in (container.network_owner, *lenders, *(name for name, _ in container.links)):
+            if other := everything.find_container(reference):
+                used.add(other.part)
+                group = groups[container.part] | groups[other.part]
+                groups |= dict.fromkeys(group, group)
+    for group in dict.fromkeys(groups.values()):
+        yield replace(everything.only(group), name=re.sub(r"[^a-z0-9_-]", "-", min(group - used or group).lower()))
 
 
 def _label(container: Mapping[str, Any], name: str) -> str:
-    return str((container["Config"].get("Labels") or {}).get(LABEL + name, ""))
+    """An image that Compose has built passes three labels on to containers of `docker run`. These do not count."""
+    labels = container["Config"].get("Labels") or {}
+    names = {key.removeprefix(LABEL) for key in labels if key.startswith(LABEL)}
+    return "" if names == {"project", "service", "version"} else str(labels.get(LABEL + name, ""))
 
 
 def _project(name: str, containers: Sequence[Mapping[str, Any]], volumes: Volumes) -> OldProject:
@@ -116,7 +155,8 @@ def _project(name: str, containers: Sequence[Mapping[str, Any]], volumes: Volume
     folder, files = _label(newest, "project.working_dir"), _label(newest, "project.config_files").split(",")
     relative = (posixpath.relpath(posixpath.join(folder, file), folder) for file in files if file and folder)
     members = sorted((_container(container, volumes) for container in containers), key=lambda member: member.name)
-    return OldProject(name, folder, tuple(relative), tuple(members))
+    environment_files = filter(None, _label(newest, "project.environment_file").split(","))
+    return OldProject(name, folder, tuple(relative), tuple(members), tuple(environment_files))
 
 
 def _container(container: Mapping[str, Any], volumes: Volumes) -> OldContainer:
@@ -129,7 +169,7 @@ def _container(container: Mapping[str, Any], volumes: Volumes) -> OldContainer:
     return OldContainer(
         container["Id"],
         container["Name"].lstrip("/"),
-        _label(container, "service"),
+        _label(container, "service") or container["Name"].lstrip("/"),
         settings["Image"],
         container["Image"],
         bool(state["Running"]),
@@ -145,6 +185,7 @@ def _container(container: Mapping[str, Any], volumes: Volumes) -> OldContainer:
         ports=read_ports(open_ports or requested_ports),
         networks=tuple(_read_networks(container)),
         network_owner=network_mode.partition("container:")[2],
+        links=tuple(_read_links(container)),
         variables=read_variables(settings),
         arguments=tuple(container.get("Args") or ()),
         process_id=state.get("Pid", 0),
@@ -168,6 +209,14 @@ def read_ports(bindings_by_port: Mapping[str, Any]) -> tuple[Port, ...]:
             address = "" if address in ("0.0.0.0", "::") else address  # noqa: S104
             ports.append(Port(int(number) if number.isdecimal() else 0, int(inside), protocol or "tcp", address))
     return tuple(dict.fromkeys(ports))
+
+
+def _read_links(container: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """The default bridge has them as `/db:/web/alias`, and other networks as `db:alias`."""
+    endpoints = ((container.get("NetworkSettings") or {}).get("Networks") or {}).values()
+    for link in sorted({link for place in (container["HostConfig"], *endpoints) for link in place.get("Links") or ()}):
+        name, _, alias = link.partition(":")
+        yield name.lstrip("/"), posixpath.basename(alias or name)
 
 
 def _read_networks(container: Mapping[str, Any]) -> Iterator[OldNetwork]:
@@ -200,4 +249,4 @@ def _read_mount(mount: Mapping[str, Any], container: Mapping[str, Any], volumes:
         subpath = (request.get("VolumeOptions") or {}).get("Subpath")
         if subpath and posixpath.normpath(request["Target"]) == target:
             source = posixpath.join(source, subpath)
-    return OldMount(source, target, True, mount["RW"], mounted_from, mount["Name"])
+    return OldMount(source, target, True, mount["RW"], mounted_from, mount["Name"], tuple(options.items()))

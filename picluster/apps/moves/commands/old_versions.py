@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import tomllib
 from contextlib import closing, suppress
 from pathlib import Path
 
 from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.apps.moves.settings.docker_services import IMAGE_ID
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.saved_images import save_image
 from picluster.core.console.dialogue import show_message
@@ -31,12 +33,17 @@ def pin_images(path: Path, inventory: Inventory, app: AppSource, host: DockerHos
         TomlEditor(document.text),
         {one.name: one.container.image for one in inventory.services if one.container},
     )
+    changes = tomllib.loads(document.text)["apps"][app.name].get("services", {})
     taken = {image for name, image in references.items() if name not in app.parts.values() and image in images.notes}
     for part, name in app.parts.items():
         if (container := project.container(part)) is None or part in app.without:
             continue
         whole, tagged = references[name], references[name].partition("@")[0]
-        if not tagged.startswith(BUILT) and _plain(tagged) != _plain(container.image):
+        if not (tagged.startswith(BUILT) or IMAGE_ID.fullmatch(container.image)) and _plain(tagged) != _plain(
+            container.image
+        ):
+            if "image" in changes.get(part, ()) and whole == tagged:
+                continue  # the inventory names another image on purpose, such as one for the Pis' processor
             problem = f"{part} of {app.name} runs {container.image} on {host.name}, and would get {tagged}"
             raise PiclusterError(f"{problem}. A move is no update: write the same image, and update it afterwards")
         if whole == full_reference(container.image) != tagged:
@@ -59,10 +66,14 @@ def _plain(image: str) -> Reference:
 def _digest(images: ContainerImages, tagged: str, host: DockerHost, container: OldContainer, path: Path) -> str:
     """The registry's; or else the image is saved beside the inventory."""
     reference, names = Reference.read(tagged), host.image(container.image_id).get("RepoDigests") or ()
-    for digest in (name.partition("@")[2] for name in names if _plain(name).name == reference.name):
+    digests = [name.partition("@")[2] for name in names if _plain(name).name == reference.name]
+    if not digests and not tagged.startswith(BUILT):
+        # In containerd's store the ID is the digest of the index, and an image loses its RepoDigests with its tag.
+        digests = [container.image_id]
+    for digest in digests:
         with suppress(ImageError):
-            images.registry.document(reference, digest)
-            return str(digest)
+            if b'"schemaVersion"' in images.registry.document(reference, digest):  # elsewhere it names the configuration
+                return str(digest)
     known = path.with_suffix(".images") / f"{container.image_id.removeprefix('sha256:')}.manifest"
     if not known.exists():
         show_message(f"no registry has the image that {container.name} runs; taking it from {host.name}")

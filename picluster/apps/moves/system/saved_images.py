@@ -1,4 +1,4 @@
-"""Takes an image that no registry has from Docker, into a directory with its parts under their digests."""
+"""Takes an image that no registry has from Docker, into a directory of parts by digest, and gives it back."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import json
 import posixpath
 import tarfile
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import IO
 
@@ -35,6 +35,42 @@ def save_image(archive: Iterable[bytes], directory: Path) -> str:
             raise PiclusterError(f"the output of docker save is not understood: {error!r}") from None
     manifest = {"schemaVersion": 2, "mediaType": MANIFEST_TYPES[0], "config": configuration, "layers": layers}
     return str(_kept(io.BytesIO(json.dumps(manifest).encode()), directory, "manifest.v1+json")["digest"])
+
+
+def list_image_ids(directory: Path, digest: str) -> list[str]:
+    """Return the IDs that Docker may have for a saved image. They differ with containerd's store."""
+    earlier = [file.stem for file in directory.glob("*.manifest") if file.read_text(encoding="ascii") == digest]
+    return [f"sha256:{image_id}" for image_id in (*earlier, _list_parts(directory, digest)[0])]
+
+
+def pack_image(directory: Path, digest: str, name: str) -> Iterator[bytes]:
+    """Yield the input of `docker load` for a saved image. Raises PiclusterError."""
+    parts = _list_parts(directory, digest)
+    listing = json.dumps([{"Config": parts[0], "RepoTags": [name], "Layers": parts[1:]}]).encode()
+    yield from _pack_file("manifest.json", io.BytesIO(listing))
+    for part in dict.fromkeys(parts):
+        try:
+            with (directory / part).open("rb") as file:
+                yield from _pack_file(part, file)
+        except OSError as error:
+            raise PiclusterError(f"a part of {name} cannot be read: {error}. Restore the folder {directory}") from error
+    yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def _list_parts(directory: Path, digest: str) -> list[str]:
+    """Return the file names of the configuration and of each layer."""
+    manifest = json.loads((directory / digest.removeprefix("sha256:")).read_bytes())
+    return [part["digest"].removeprefix("sha256:") for part in (manifest["config"], *manifest["layers"])]
+
+
+def _pack_file(name: str, file: IO[bytes]) -> Iterator[bytes]:
+    header = tarfile.TarInfo(name)
+    header.size = file.seek(0, io.SEEK_END)
+    file.seek(0)
+    yield header.tobuf()
+    while piece := file.read(PIECE_BYTES):
+        yield piece
+    yield bytes(-header.size % tarfile.BLOCKSIZE)
 
 
 def _member(saved: tarfile.TarFile, name: str) -> IO[bytes]:

@@ -1,0 +1,41 @@
+"""Finds the containers of a Compose project that only manage Docker, such as Watchtower. The app runs without them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+from picluster.apps.compose.apps import DOCKER_TOOLS
+from picluster.apps.compose.project import ComposeProject
+from picluster.apps.compose.section import Notes, Section
+from picluster.inventory.survival import program_of
+
+SOCKET_PROXIES = ("docker-socket-proxy", "socket-proxy")
+COMPANIONS = (*SOCKET_PROXIES, "acme-companion", "letsencrypt-nginx-proxy-companion")
+"""These programs serve a tool, and are left out with it."""
+
+
+def find_tools(images: Mapping[str, str], parts_with_socket: Collection[str]) -> dict[str, str]:
+    """Return for each tool why it cannot run on nodes. Both the result and `images` are by service of the Compose file."""
+    programs = {part: program_of(image) for part, image in images.items()}
+    has_socket_proxy = any(program in SOCKET_PROXIES for program in programs.values())
+    tools = {
+        part: f"{program} needs Docker's socket, and nodes have none. Instead, use {DOCKER_TOOLS[program]}"
+        for part, program in programs.items()
+        if program in DOCKER_TOOLS and (has_socket_proxy or part in parts_with_socket)
+    }
+    return tools | {part: f"it serves {min(tools)}" for part, program in programs.items() if tools and program in COMPANIONS}
+
+
+def leave_out_tools(project: ComposeProject) -> tuple[ComposeProject, list[str]]:
+    """Return the project without its tools, and a line about each. A project that has nothing else stays whole."""
+    services = Section(Notes(project.whole, project.variables), project.whole.content).sections("services")
+    images = {part: section.text("image") or "" for part, section in services.items()}
+    tools = find_tools(images, [part for part, section in services.items() if _mounts_socket(section)])
+    if len(tools) == len(services):
+        return project, []
+    return project.leave_out(tools), [f"{part} is left out: {reason}." for part, reason in tools.items()]
+
+
+def _mounts_socket(service: Section) -> bool:
+    mounts = (item if isinstance(item, str) else item.text("source") or "" for item in service.items("volumes"))
+    return any("docker.sock" in mount for mount in mounts)

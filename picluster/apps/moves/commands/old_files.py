@@ -1,0 +1,271 @@
+"""Gets Compose files that say what Docker runs: the owner's, with Docker's values where they differ, or new ones."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, cast
+
+from picluster.apps.compose.draft import joined, project_name
+from picluster.apps.compose.project import NAMES, ComposeProject
+from picluster.apps.compose.variables import parse_environment_file, set_variables
+from picluster.apps.moves.commands.old_settings import (
+    check_movable,
+    describe_differences,
+    describe_unknown_settings,
+    fetch_facts,
+    find_differences,
+    find_old_tools,
+    open_content,
+    open_project,
+)
+from picluster.apps.moves.commands.old_versions import BUILT
+from picluster.apps.moves.projects import OldProject
+from picluster.apps.moves.settings.comparison import DockerFacts
+from picluster.apps.moves.settings.compose_text import write_compose_text
+from picluster.apps.moves.settings.corrections import Correction
+from picluster.apps.moves.settings.docker_services import IMAGE_ID, convert_project
+from picluster.apps.moves.settings.lost_variables import infer_variables
+from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost
+from picluster.apps.moves.system.fetched_folder import FetchedFolder, find_manager_mount
+from picluster.core.model.encoding import decode
+from picluster.errors import PiclusterError
+
+
+@dataclass(frozen=True, slots=True)
+class OldFiles:
+    compose: ComposeProject
+    facts: DockerFacts
+    """Its project has only the containers that move."""
+    built_images: Mapping[str, str]
+    """The names for images that Docker has built, by service of the file."""
+    notes: tuple[str, ...]
+
+
+class FileFetcher:
+    """Each project gets a new folder beside the inventory. No file of the owner's is changed."""
+
+    def __init__(self, host: DockerHost, projects: list[OldProject], inventory_folder: Path) -> None:
+        self._host = host
+        self._projects = projects
+        self._inventory_folder = inventory_folder
+        self.folders: dict[str, Path] = {}
+        """The folders that were created, by app."""
+
+    def fetch(self, project: OldProject, name: str) -> OldFiles:
+        """`name` is that of the app. Raises PiclusterError."""
+        tools = find_old_tools(project)
+        moving = project.only({container.part for container in project.containers} - set(tools))
+        if not moving.containers:
+            raise PiclusterError(next(iter(tools.values())))
+        check_movable(moving)
+        facts = fetch_facts(self._host, moving)
+        notes: list[str] = []
+        compose = self._open_in_place(facts)
+        if compose is None:
+            copy = _Copy(self._create_folder(project, name, facts.home), facts)
+            compose = copy.make()
+            notes = copy.notes
+        idle_parts = [part for part in _find_idle_parts(compose, facts) if part not in tools]
+        notes += [f"{part} is left out, since Docker does not run it" for part in idle_parts]
+        notes += [f"{part} is left out, and stays with Docker. {reason}" for part, reason in tools.items()]
+        compose = compose.leave_out([*idle_parts, *tools])
+        facts = replace(facts, project=moving.only(_list_active_parts(compose, facts)))
+        lines = (*describe_unknown_settings(name, facts.project), *(f"{name}: {note}." for note in notes))
+        return OldFiles(compose, facts, _name_built_images(name, compose, facts), lines)
+
+    def _open_in_place(self, facts: DockerFacts) -> ComposeProject | None:
+        """On this machine the app uses the owner's own files, if these say all that Docker runs."""
+        project = facts.project
+        if self._host.name != THIS_MACHINE or not project.files:
+            return None
+        with suppress(PiclusterError):  # root may be able to read them, and else the copy has the same mistake
+            compose = ComposeProject(Path(project.folder, project.files[0]))
+            is_whole = compose.names == list(project.files) and not _find_project_variables(compose, facts)
+            if is_whole and not _find_orphans(compose, facts) and not find_differences(compose, facts):
+                return compose
+        return None
+
+    def _create_folder(self, project: OldProject, name: str, home: str) -> FetchedFolder:
+        folder = self._inventory_folder / name
+        if self._host.name == THIS_MACHINE and folder.exists():
+            folder = folder.with_name(f"{name}-moved")
+        if folder.exists():
+            raise PiclusterError(f"its files would go into {folder}, which exists. Move that away")
+        self.folders[name] = folder
+        return FetchedFolder(folder, self._host, project, home, find_manager_mount(self._host, project, self._projects))
+
+
+class _Copy:
+    """The files of one project in their new folder."""
+
+    def __init__(self, files: FetchedFolder, facts: DockerFacts) -> None:
+        self._files = files
+        self._facts = facts
+        self._file = files.path / NAMES[0]
+        self._docker_content = convert_project(facts.project, facts.images)
+        self.notes: list[str] = []
+
+    def make(self) -> ComposeProject:
+        names = self._facts.project.files
+        if names and self._files.is_file(names[0]):
+            self._fetch_files([name for name in names if self._files.is_file(name)])
+            self._recover_variables()
+        else:
+            self._write_new_file()
+        self._set_variables(_find_project_variables(self._open(), self._facts))
+        for _ in range(2):  # the removal of a variable may uncover one of an `env_file`
+            self._correct()
+        compose = self._open()
+        if differences := find_differences(compose, self._facts):
+            problem = f"Docker differs from its file in {describe_differences(differences)}"
+            raise PiclusterError(f"{problem}. Write into the file what should run, and run docker compose up -d there")
+        return compose
+
+    def _open(self) -> ComposeProject:
+        return ComposeProject(self._file, self._files)
+
+    def _fetch_files(self, names: list[str]) -> None:
+        """The first file has to be in the project's folder, at which the relative paths of all files start."""
+        if "/" in names[0]:
+            content = self._files.place(names[0]).read_bytes()
+            name = posixpath.basename(names[0])
+            names[0] = f"first-{name}" if name in names else name
+            self._files.write(names[0], content)
+        self._file = self._files.path / names[0]
+        self._select_files(names)
+
+    def _select_files(self, names: list[str]) -> None:
+        if len(names) > 1 or self._open().names != names:
+            with suppress(PiclusterError):  # the first file alone may have no services
+                if self._open().names == names:
+                    return
+            self._set_variables({"COMPOSE_FILE": ":".join(names)})
+
+    def _recover_variables(self) -> None:
+        """A file of `--env-file` may serve many projects, so only the variables that this one names are taken."""
+        compose = self._open()
+        given: dict[str, str | None] = {}
+        for path in self._facts.project.environment_files:
+            with suppress(ValueError):  # it has been edited since, and the containers still have the values
+                given |= parse_environment_file(self._files.peek(path), {}, given)
+        words = set(re.findall(r"\w+", str(compose.whole.content)))
+        variables = {name: value for name, value in given.items() if name in words and value is not None}
+        variables |= infer_variables(_get_services(compose), compose.variables | variables, self._facts.project)
+        if changed := {name: value for name, value in variables.items() if compose.variables.get(name) != value}:
+            self._set_variables(changed)
+            self.notes.append(f"{self._files.path.name}/.env gets Docker's values of {', '.join(changed)}")
+
+    def _write_new_file(self) -> None:
+        project = self._facts.project
+        content = {"services": dict[str, Any]()}
+        correction = Correction(content, {}, open_content(content, self._facts), self._docker_content)
+        for container in project.containers:
+            correction.add_service(container)
+        self._write(correction, "")
+        cause = f"{posixpath.join(project.folder, project.files[0])} is gone" if project.files else "it has no Compose file"
+        self.notes.append(f"{cause}, so {self._files.path.name}/{self._file.name} is written from what Docker runs")
+
+    def _correct(self) -> None:
+        compose = self._open()
+        differences = find_differences(compose, self._facts)
+        orphans = _find_orphans(compose, self._facts)
+        if not differences and not orphans:
+            return
+        reader = open_project(compose, self._facts)
+        correction = Correction(compose.whole.content, compose.variables, reader, self._docker_content)
+        for container in self._facts.project.containers:
+            if container.part in orphans:
+                correction.add_service(container)
+            elif container.part in differences:
+                correction.correct(container, differences[container.part])
+        earlier = self._file.read_bytes()
+        original = f"{self._file.name}.original"
+        if not self._file.with_name(original).exists():
+            self._files.write(original, earlier)
+        self._write(correction, decode(earlier, str(self._file)).text)
+        taken = describe_differences({**differences, **{part: ["all settings"] for part in orphans}})
+        merged = f"includes {', '.join(compose.names[1:])}, and " if compose.names[1:] else ""
+        file = f"{self._files.path.name}/{self._file.name}"
+        self.notes.append(f"{file} {merged}gets Docker's values for {taken}. Your text is kept as {original}")
+
+    def _write(self, correction: Correction, earlier_text: str) -> None:
+        self._files.write(self._file.name, write_compose_text(correction.content, earlier_text).encode())
+        self._set_variables(correction.new_variables)
+        self._select_files([self._file.name])
+
+    def _set_variables(self, variables: Mapping[str, str]) -> None:
+        if not variables:
+            return
+        file = self._files.place(".env")
+        try:
+            text = decode(file.read_bytes(), str(file)).text if file.exists() else ""
+            self._files.write(".env", set_variables(text, variables).encode())
+        except (OSError, ValueError) as error:
+            raise PiclusterError(f"its .env cannot be changed: {error}. Correct that file") from error
+
+
+def _get_services(compose: ComposeProject) -> dict[str, Any]:
+    return cast("dict[str, Any]", compose.whole.content["services"])
+
+
+def _list_wanted_parts(project: OldProject) -> list[str]:
+    """Return the services that run. If the whole project is stopped, return all that have a container."""
+    running = [container.part for container in project.containers if container.is_running]
+    return running or [container.part for container in project.containers]
+
+
+def _list_profiles(compose: ComposeProject) -> list[str]:
+    return compose.variables.get("COMPOSE_PROFILES", "").replace(",", " ").split()
+
+
+def _list_active_parts(compose: ComposeProject, facts: DockerFacts) -> list[str]:
+    """Return the services that `docker compose up` would start."""
+    chosen = _list_profiles(compose)
+    profiles = {part: section.texts("profiles") for part, section in open_project(compose, facts).services.items()}
+    return [part for part, names in profiles.items() if not names or {"*", *names}.intersection(chosen)]
+
+
+def _find_orphans(compose: ComposeProject, facts: DockerFacts) -> list[str]:
+    """Return the services that run, although the file lacks them."""
+    running = (container.part for container in facts.project.containers if container.is_running)
+    return [part for part in running if part not in _get_services(compose)]
+
+
+def _find_project_variables(compose: ComposeProject, facts: DockerFacts) -> dict[str, str]:
+    """Return the variables that `.env` needs in place of the options `--project-name` and `--profile`."""
+    variables = {}
+    name = compose.variables.get("COMPOSE_PROJECT_NAME") or compose.whole.content.get("name") or compose.folder.name
+    if project_name(str(name)) != facts.project.name:
+        variables["COMPOSE_PROJECT_NAME"] = facts.project.name
+    services = open_project(compose, facts).services
+    inactive = services.keys() - _list_active_parts(compose, facts)
+    if profiles := [services[part].texts("profiles")[0] for part in _list_wanted_parts(facts.project) if part in inactive]:
+        variables["COMPOSE_PROFILES"] = ",".join(dict.fromkeys([*_list_profiles(compose), *profiles]))
+    return variables
+
+
+def _find_idle_parts(compose: ComposeProject, facts: DockerFacts) -> list[str]:
+    """Return the services that have no container, or were stopped by hand, and that no other one needs."""
+    services = open_project(compose, facts).services
+    needed = _list_wanted_parts(facts.project)
+    # Without such a policy, a container may have ended by itself.
+    needed += [old.part for old in facts.project.containers if old.restart not in ("always", "unless-stopped")]
+    for section in (services[part] for part in needed if part in services):  # the list grows meanwhile
+        others = [link.partition(":")[0] for link in (*section.texts("links"), *section.texts("volumes_from"))]
+        others += [*section.sections("depends_on"), (section.text("network_mode") or "").partition("service:")[2]]
+        needed += [other for other in others if other not in needed]
+    return [part for part in _list_active_parts(compose, facts) if part not in needed]
+
+
+def _name_built_images(name: str, compose: ComposeProject, facts: DockerFacts) -> dict[str, str]:
+    services = open_project(compose, facts).services
+    return {
+        part: f"{BUILT}{joined(name, part)}:built"
+        for part, section in services.items()
+        if facts.project.container(part) and ("build" in section or IMAGE_ID.fullmatch(section.text("image") or ""))
+    }

@@ -1,0 +1,70 @@
+"""Prepares a machine with Docker for an app that the Pis give to it: its folder, its images and its containers' names."""
+
+from __future__ import annotations
+
+import posixpath
+from pathlib import Path
+
+from picluster.apps.compose.project import project_beside
+from picluster.apps.compose.section import Notes, Section
+from picluster.apps.moves.projects import OldProject
+from picluster.apps.moves.settings.docker_services import IMAGE_ID
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.apps.moves.system.saved_images import list_image_ids, pack_image
+from picluster.core.console.dialogue import show_message
+from picluster.core.model.inventory import Inventory
+from picluster.inventory.apps import AppSource
+from picluster.services.commands.container_images import container_images
+
+PULL = 'docker image inspect "$1" >/dev/null 2>&1 || docker pull --quiet "$1"'
+FIND_IMAGE = 'for image; do docker image inspect "$image" >/dev/null 2>&1 && echo "$image" && break; done; :'
+
+
+def choose_export_folder(host: DockerHost, app: AppSource, project: OldProject | None) -> str:
+    """Return the project's old folder, or one in the login's home. Those of Portainer and CasaOS belong to root."""
+    if project and project.folder and host.output('[ ! -w "$1" ] || echo yes', project.folder, as_login=True):
+        return project.folder
+    return app.name
+
+
+def prepare_docker(
+    path: Path, inventory: Inventory, app: AppSource, host: DockerHost, project_name: str, suffix: str
+) -> None:
+    """Let Compose create the app there with the images of the Pis, since its data may not open with others.
+
+    A stopped container of `docker run` that the app replaces gets the suffix. Raises PiclusterError.
+    """
+    compose = project_beside(str(path), app.compose)
+    sections = Section(Notes(compose.whole, compose.variables), compose.whole.content).sections("services")
+    images = {service.name: service.container.image for service in inventory.services if service.container}
+    notes = container_images(path, show_message).notes
+    for part, service_name in app.parts.items():
+        tagged, _, digest = images[service_name].partition("@")
+        if digest := digest or notes.get(tagged, ""):
+            image = _bring_image(host, path.with_suffix(".images"), tagged, digest)
+            written = sections[part].text("image")
+            # The second name is that of docker-compose 1.
+            for name in [written] if written else [f"{project_name}{sign}{part}".lower() for sign in "-_"]:
+                if "@" not in name and not IMAGE_ID.fullmatch(name):
+                    host.output('docker tag "$1" "$2"', image, name)
+    project = host.project(project_name)
+    for container in project.only(app.parts).containers if project and not project.is_compose else ():
+        if not container.is_running:
+            host.output('docker rename "$1" "$2"', container.id, f"{container.name}.{suffix}")
+
+
+def _bring_image(host: DockerHost, directory: Path, tagged: str, digest: str) -> str:
+    """Return a name by which Docker has the image. `directory` has the images that came from no registry."""
+    if not (directory / digest.removeprefix("sha256:")).exists():
+        owner, last = posixpath.split(tagged)
+        image = f"{owner}/{last.partition(':')[0]}@{digest}"
+        host.output(PULL, image)
+        return image
+    if image_id := host.output(FIND_IMAGE, *list_image_ids(directory, digest)).strip():
+        return image_id
+    show_message(f"no registry has {tagged}; sending it to {host.name}")
+    name = tagged if ":" in posixpath.basename(tagged) else f"{tagged}:latest"
+    with host.fed("docker load --quiet >/dev/null") as write:
+        for piece in pack_image(directory, digest, name):
+            write(piece)
+    return name

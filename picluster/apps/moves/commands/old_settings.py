@@ -1,0 +1,158 @@
+"""Compares what Docker runs with an app's Compose file, before a move stops anything.
+
+`services add` makes the two equal, and records digests of Docker's settings among the secrets. So `up` can tell an edit
+that the owner has made since, which is wanted, from a change in Docker, which the move would lose.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import tomllib
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+import yaml
+
+from picluster.apps.compose.document import Document
+from picluster.apps.compose.project import ComposeProject, Folder, project_beside
+from picluster.apps.docker_tools import find_tools
+from picluster.apps.moves.projects import OldProject
+from picluster.apps.moves.settings.comparison import DockerFacts, Setting, Settings, SettingsReader
+from picluster.apps.moves.settings.docker_services import Content, convert_project, list_unknown_settings
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.errors import PiclusterError
+from picluster.inventory.apps import AppSource
+from picluster.inventory.files import read_document
+from picluster.provision.secrets import place_of
+
+Digests = dict[str, dict[str, str]]
+"""For each service of the Compose file, the digests of its settings by their names."""
+MOST_NAMED = 8
+
+
+def fetch_facts(host: DockerHost, project: OldProject) -> DockerFacts:
+    images = {image_id: host.image(image_id) for image_id in {container.image_id for container in project.containers}}
+    return DockerFacts(project, images, host.output('printf %s "$HOME"', as_login=True))
+
+
+def open_content(content: Content, facts: DockerFacts) -> SettingsReader:
+    """Return a reader for a Compose file that uses no variables and no other files."""
+    return SettingsReader(Document("Docker", dict(content.items()), yaml.MappingNode("", [])), {}, Folder(Path()), facts)
+
+
+def open_project(project: ComposeProject, facts: DockerFacts) -> SettingsReader:
+    return SettingsReader(project.whole, project.variables, project.files, facts)
+
+
+def read_docker_settings(facts: DockerFacts) -> dict[str, Settings]:
+    reader = open_content(convert_project(facts.project, facts.images), facts)
+    return {container.part: reader.read(container) for container in facts.project.containers}
+
+
+def find_differences(project: ComposeProject, facts: DockerFacts) -> dict[str, list[Setting]]:
+    """Return the settings that differ, for each service that both the file and Docker have."""
+    reader = open_project(project, facts)
+    docker_settings = read_docker_settings(facts)
+    differences = {
+        container.part: reader.find_differences(container, docker_settings[container.part])
+        for container in facts.project.containers
+        if container.part in reader.services
+    }
+    return {part: settings for part, settings in differences.items() if settings}
+
+
+def describe_differences(differences: Mapping[str, Iterable[object]]) -> str:
+    """No value is shown, since any may be a secret."""
+    descriptions = []
+    for part, settings in differences.items():
+        names = list(map(str, settings))
+        rest = f" and {len(names) - MOST_NAMED} more settings" if len(names) > MOST_NAMED else ""
+        descriptions.append(f"{', '.join(names[:MOST_NAMED])}{rest} of {part}")
+    return "; ".join(descriptions)
+
+
+def find_old_tools(project: OldProject) -> dict[str, str]:
+    """Return what `find_tools` does, for the containers that Docker has."""
+    with_socket = [
+        container.part
+        for container in project.containers
+        if any("docker.sock" in mount.source for mount in container.mounts)
+    ]
+    return find_tools({container.part: container.image for container in project.containers}, with_socket)
+
+
+def check_movable(project: OldProject) -> None:
+    """Raise PiclusterError if a move could not stop these containers and start them again, or would lose one."""
+    for container in project.containers:
+        if container.inspected["HostConfig"].get("AutoRemove"):
+            raise PiclusterError(
+                f"Docker deletes {container.name} when it stops, so there is no way back. Run it without --rm"
+            )
+        if "com.docker.swarm.task.id" in container.labels:
+            raise PiclusterError(f"Swarm would start {container.name} again. Run it with docker compose")
+        if len(project.only([container.part]).containers) > 1:
+            fix = f"Run docker compose up -d --scale {container.part}=1 there"
+            raise PiclusterError(f"Docker has several containers for {container.part}, and the Pis would run one. {fix}")
+
+
+def digest_settings(facts: DockerFacts) -> Digests:
+    docker_settings = read_docker_settings(facts)
+    digests = {}
+    for container in facts.project.containers:
+        values = {str(setting): repr(value) for setting, value in docker_settings[container.part].items()}
+        digests[container.part] = {name: hashlib.sha256(value.encode()).hexdigest() for name, value in values.items()}
+    return digests
+
+
+def locate_record(path: Path, app_name: str) -> Path:
+    return place_of(path) / f"{app_name}.docker.json"
+
+
+def _read_record(path: Path, app_name: str) -> Digests:
+    """An app has no record if its key `from` was written by hand, or by picluster 0.5.0."""
+    file = locate_record(path, app_name)
+    try:
+        return {part: dict(digests) for part, digests in json.loads(file.read_bytes()).items()}
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError, TypeError, AttributeError) as error:
+        raise PiclusterError(f"{file} cannot be read: {error}. Delete it") from error
+
+
+def check_settings(path: Path, app: AppSource, host: DockerHost, project: OldProject) -> list[str]:
+    """Raise PiclusterError if Docker runs something that the app would lose. Return lines about the edits since `add`.
+
+    `path` is that of the inventory, and `project` has all its containers, also those that stay.
+    """
+    record = _read_record(path, app.name)
+    left_out = tomllib.loads(read_document(path).text)["apps"][app.name].get("leave_out", ())
+    expected = {*app.parts, *record, *left_out, *find_old_tools(project)}
+    for container in project.containers:
+        if container.is_running and container.part not in expected:
+            fix = f'Add it to the Compose file, or add "{container.part}" to leave_out in [apps.{app.name}]'
+            raise PiclusterError(f"Docker runs {container.name} too, and the Pis would not. {fix}")
+    facts = fetch_facts(host, project.only(app.parts))
+    check_movable(facts.project)
+    compose = project_beside(str(path), app.compose)
+    digests = digest_settings(facts)
+    edits: dict[str, list[str]] = {}
+    losses: dict[str, list[str]] = {}
+    for part, settings in find_differences(compose, facts).items():
+        for name in (str(setting) for setting in settings if setting.key != "image"):  # `pin_images` compares that
+            is_edit = part in record and record[part].get(name) == digests[part].get(name)
+            (edits if is_edit else losses).setdefault(part, []).append(name)
+    if losses:
+        fix = f"Make them equal; or run picluster services remove {app.name}, and add it again to take Docker's values"
+        raise PiclusterError(f"Docker differs from {compose.path} in {describe_differences(losses)}. {fix}")
+    lines = [f"{app.name} moves with the edits of {describe_differences(edits)}"] if edits else []
+    return [*lines, *describe_unknown_settings(app.name, facts.project)]
+
+
+def describe_unknown_settings(app_name: str, project: OldProject) -> list[str]:
+    return [
+        f"! {app_name}: the Pis run {container.part} without these settings of Docker: {', '.join(names)}. "
+        f"If it needs one, write Podman's option into options of [apps.{app_name}.services.{container.part}]"
+        for container in project.containers
+        if (names := list_unknown_settings(container))
+    ]

@@ -1,0 +1,118 @@
+"""Finds images and databases that the processor of the Pis cannot use, before anything is copied."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from picluster.apps.moves.folders import parts_with_data
+from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.apps.moves.settings.comparison import DockerFacts
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.core.console.dialogue import show_message
+from picluster.core.model.inventory import Inventory
+from picluster.errors import PiclusterError, ProvisionError
+from picluster.inventory.apps import AppSource
+from picluster.inventory.survival import program_of
+from picluster.provision.node_context import services_of
+from picluster.services.commands.container_images import container_images
+from picluster.services.containers.image import ARCHITECTURES, Reference, chosen_manifest, read_architecture, read_layers
+from picluster.services.containers.image_choice import ContainerImages
+
+POSTGRES = ("postgres", "postgresql", "postgis", "pgvector", "pgvecto-rs", "timescaledb")
+NARROW = ("arm", "armhf", "386", "i386")
+INTEL = ("amd64", "386", "i386")
+"""Both lists have the names of Docker and of Debian."""
+USUAL_ARCHITECTURE = "arm64"
+
+
+def _is_postgres(container: OldContainer) -> bool:
+    """An image that is built on the official one has its variables, whatever its name is."""
+    is_server = "PG_MAJOR" in container.variables and "postgres" in container.arguments[:1]
+    return is_server or program_of(container.image) in POSTGRES
+
+
+def is_data_unfit(container: OldContainer, old_architecture: str, new_architecture: str) -> bool:
+    """Tell whether the container's files do not open on the new processor, since its words have another width."""
+    is_bound = _is_postgres(container) or program_of(container.image) == "mongo"
+    return is_bound and (old_architecture in NARROW) != (new_architecture in NARROW)
+
+
+def warn_of_indexes(app_name: str, container: OldContainer, old_architecture: str, new_architecture: str) -> list[str]:
+    """The type `char` has a sign on x86 and none on ARM. Before version 18, the indexes of pg_trgm depend on that."""
+    version = container.variables.get("PG_MAJOR", "")
+    is_affected = _is_postgres(container) and not (version.isdecimal() and int(version) >= 18)
+    if not is_affected or (old_architecture in INTEL) == (new_architecture in INTEL):
+        return []
+    problem = f"on {new_architecture}, PostgreSQL's trigram indexes from {old_architecture} miss rows with non-ASCII text"
+    command = """sh -c 'reindexdb --all -U "${POSTGRES_USER:-postgres}"'"""
+    return [f"! {app_name}: {problem}. After the move, run picluster exec {app_name}/{container.part} {command}"]
+
+
+def _describe_unfit_data(app_name: str, part: str, old_architecture: str, new_architecture: str) -> str:
+    fix = f'Write without = ["{part}"] in [apps.{app_name}], and use a dump: picluster docs moving-in'
+    return f"the files of {part} are from {old_architecture}, and do not open on {new_architecture}. {fix}"
+
+
+def warn_of_processors(app_name: str, facts: DockerFacts) -> Iterator[str]:
+    """Yield what `services add` can say without a Pi or a registry. It assumes the usual system of a Pi."""
+    for container in facts.project.containers:
+        image = facts.images[container.image_id]
+        architecture = image["Architecture"]
+        if architecture != USUAL_ARCHITECTURE and not image.get("RepoDigests"):
+            problem = f"the image of {container.part} is for {architecture}, and comes from no registry"
+            fix = _explain_image(app_name, container.part)
+            yield f"! {app_name}: {problem}. Pis with {USUAL_ARCHITECTURE} cannot run it. {fix}"
+        if is_data_unfit(container, architecture, USUAL_ARCHITECTURE):
+            yield f"! {app_name}: {_describe_unfit_data(app_name, container.part, architecture, USUAL_ARCHITECTURE)}"
+        else:
+            yield from warn_of_indexes(app_name, container, architecture, USUAL_ARCHITECTURE)
+
+
+def _explain_image(app_name: str, part: str) -> str:
+    return f"Name an image for their processor as image in [apps.{app_name}.services.{part}]"
+
+
+def check_processors(
+    path: Path, inventory: Inventory, app: AppSource, host: DockerHost, project: OldProject, architectures: Mapping[str, str]
+) -> list[str]:
+    """Raise PiclusterError if one of the app's nodes cannot use an image or its data. Return the warnings.
+
+    `path` is that of the inventory, and `architectures` are by node. Call this after `pin_images`.
+    """
+    images = container_images(path, show_message)
+    parts = {name: part for part, name in app.parts.items()}
+    uses = {
+        (parts[service.name], service.container.image, architectures[node.name])
+        for node in inventory.nodes
+        for service in services_of(inventory, node)
+        if service.name in parts and service.container and architectures.get(node.name) in ARCHITECTURES
+        if all(node.name in volume.nodes for volume in service.volumes)
+    }
+    warnings = []
+    for part, image, architecture in sorted(uses):
+        if not _runs_on(images, image, architecture):
+            problem = f"the Pis cannot run the image of {part}, since {image} is not made for {architecture}"
+            raise PiclusterError(f"{problem}. {_explain_image(app.name, part)}")
+        container = project.container(part)
+        if container and part in parts_with_data(inventory, app):
+            old_architecture = host.image(container.image_id)["Architecture"]
+            if is_data_unfit(container, old_architecture, architecture):
+                raise PiclusterError(_describe_unfit_data(app.name, part, old_architecture, architecture))
+            warnings += warn_of_indexes(app.name, container, old_architecture, architecture)
+    return warnings
+
+
+def _runs_on(images: ContainerImages, image: str, architecture: str) -> bool:
+    """Raises ImageError if the registry does not say."""
+    reference = Reference.read(image)
+    platforms = ARCHITECTURES[architecture]
+    manifest = images.registry.document(reference, reference.digest or images.notes.get(image) or reference.tag)
+    try:
+        if chosen_manifest(manifest, platforms):
+            return True
+    except ProvisionError:
+        return False
+    configuration = read_layers(manifest)[0]
+    images.registry.fetch(reference, configuration, lambda _size: None)
+    return read_architecture(b"".join(images.registry.blob(configuration).pieces())) == platforms[0][0]

@@ -1,0 +1,1 @@
+"""Compares the settings of Docker's containers with their Compose files, and corrects the files."""

@@ -1,0 +1,265 @@
+"""Reads a service of a Compose file into settings that are equal whenever Docker would create the same container.
+
+Both the owner's file and the one from `convert_project` are read here, with the readers of the translator where it keeps
+all of a key's meaning. The defaults of the image are filled in.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from operator import attrgetter
+from typing import Any
+
+from picluster.apps.compose.amounts import file_mode, seconds
+from picluster.apps.compose.document import Document
+from picluster.apps.compose.draft import Files, ServiceDraft, Stack, Target
+from picluster.apps.compose.environment import collect_variables
+from picluster.apps.compose.mounts import PROPAGATION
+from picluster.apps.compose.options import read_options
+from picluster.apps.compose.resources import LIMITS, read_resources
+from picluster.apps.compose.section import Notes, Section
+from picluster.apps.compose.service import read_command, read_devices
+from picluster.apps.moves.projects import LABEL, OldContainer, OldProject, read_variables
+from picluster.apps.moves.settings.docker_services import HEALTH_TIMES, IMAGE_ID, LONG_ID, SHORT_ID, Images, is_usual_name
+from picluster.services.containers.image import Reference
+from picluster.services.containers.inventory import full_reference
+from picluster.services.containers.limits import megabytes
+from picluster.services.containers.option_reader import parse_port_numbers
+
+FIELDS = {
+    "init": "has_init",
+    "tty": "has_terminal",
+    "stdin_open": "keeps_input_open",
+    "read_only": "is_read_only",
+    "privileged": "is_privileged",
+    "oom_score_adj": "oom_score_adjustment",
+    "uts": "namespaces.uts",
+    "userns_mode": "namespaces.user",
+    "dns": "network.dns_servers",
+    "dns_search": "network.dns_search",
+    **{key: f"limits.{field}" for key, field in LIMITS.items()},
+}
+UNORDERED_FIELDS = {
+    "group_add": "groups",
+    "annotations": "annotations",
+    "tmpfs": "tmpfs",
+    "sysctls": "sysctls",
+    "ulimits": "ulimits",
+    "extra_hosts": "network.hosts",
+    "dns_opt": "network.dns_options",
+}
+"""These two tables have fields of `Container`, by their keys in a Compose file."""
+UNSUPPORTED_KEYS = ("pid", "domainname", "cpu_quota", "cpu_period", "cgroup_parent", "runtime")
+"""The translator warns of these keys, so it only matters whether the file has them."""
+ANONYMOUS = "a volume without a name"
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Setting:
+    key: str
+    """The key of a service in a Compose file."""
+    name: str = ""
+    """The name of a variable or a label, or the target of a mount."""
+
+    def __str__(self) -> str:
+        nouns = {"environment": "variable", "labels": "label", "volumes": "mount"}
+        return f"the {nouns[self.key]} {self.name}" if self.name else self.key
+
+
+Settings = dict[Setting, object]
+
+
+@dataclass(frozen=True, slots=True)
+class DockerFacts:
+    """What Docker and its machine say about a project."""
+
+    project: OldProject
+    images: Images
+    home: str
+    """The folder that `~` stands for."""
+
+
+class SettingsReader:
+    """Mistakes in the file are left for the translator. The methods raise InventoryError only if it is too large."""
+
+    def __init__(self, document: Document, variables: Mapping[str, str], files: Files, facts: DockerFacts) -> None:
+        self._facts = facts
+        self._stack = Stack(Notes(document, variables), files, Target(facts.project.name, "", is_app=True))
+        top = Section(self._stack.notes, document.content)
+        self._declared = {kind: top.sections(kind) for kind in ("volumes", "networks")}
+        self.services = top.sections("services")
+
+    def read(self, container: OldContainer) -> Settings:
+        """Return the settings of the container's service."""
+        section = self.services[container.part]
+        image_settings = self._facts.images[container.image_id].get("Config") or {}
+        values = self._read_typed_keys(section, image_settings) | self._read_other_keys(section, container)
+        values["healthcheck"] = _read_health_check(section.section("healthcheck"), image_settings.get("Healthcheck") or {})
+        if container.host_network or container.network_owner or values["uts"]:
+            del values["hostname"]  # Docker fills in that of the machine, or of the other container
+        settings: Settings = {Setting(key): value for key, value in values.items() if value}
+        for name, value in {**read_variables(image_settings), **collect_variables(section, self._stack)}.items():
+            value_in_effect = read_variables(image_settings).get(name) if value is None else value
+            if value_in_effect is not None and not name.startswith("COMPOSE_"):  # `.env` may be an `env_file` too
+                settings[Setting("environment", name)] = value_in_effect
+        labels = {**(image_settings.get("Labels") or {}), **section.pairs("labels")}
+        settings |= {Setting("labels", name): value or "" for name, value in labels.items() if not name.startswith(LABEL)}
+        mounts: dict[str, object] = dict.fromkeys(map(posixpath.normpath, image_settings.get("Volumes") or ()), ANONYMOUS)
+        mounts.update(map(self._read_mount, section.items("volumes")))
+        return settings | {Setting("volumes", target): mount for target, mount in mounts.items()}
+
+    def find_differences(self, container: OldContainer, docker_settings: Settings) -> list[Setting]:
+        section = self.services[container.part]
+        settings = self.read(container)
+        explained = {Setting("volumes", target) for target in _list_shared_files(section)}
+        if "volumes_from" in section:
+            mounts = (setting for setting in docker_settings if setting.key == "volumes")
+            explained.update(mount for mount in mounts if settings.get(mount, ANONYMOUS) == ANONYMOUS)
+        if ("build" in section and "image" not in section) or IMAGE_ID.fullmatch(container.image):
+            explained.add(Setting("image"))
+        if not container.is_running and container.restart == "no":
+            explained.add(Setting("restart"))  # an earlier move has switched it off
+        if container.network_owner and (section.text("network_mode") or "").startswith(("service:", "container:")):
+            explained.add(Setting("networks"))  # Docker keeps the owner's ID, even after that was created anew
+        compared = {*settings, *docker_settings} - explained
+        return sorted(setting for setting in compared if settings.get(setting) != docker_settings.get(setting))
+
+    def find_target(self, mount: object) -> str:
+        """Return the path in the container for an item of `volumes`, as the file has it."""
+        items = Section(self._stack.notes, {"volumes": [mount]}).items("volumes")
+        return next((self._read_mount(item)[0] for item in items), "")
+
+    def find_docker_name(self, kind: str, key: str) -> str:
+        """Return Docker's name of one of the file's `volumes` or `networks`."""
+        usual_name = f"{self._facts.project.name}_{key}"
+        section = self._declared[kind].get(key)
+        if section is None:
+            return usual_name
+        if section.is_section("external"):
+            return section.text("name") or section.section("external").text("name") or key
+        return section.text("name") or (key if section.flag("external") else usual_name)
+
+    def _read_typed_keys(self, section: Section, image_settings: Mapping[str, Any]) -> dict[str, object]:
+        draft = ServiceDraft("")
+        read_command(section, draft, self._stack)
+        read_devices(section, draft)
+        read_options(section, draft, self._stack)
+        read_resources(section, draft)
+        container = draft.container
+        limits = container.limits
+        image_command = () if container.entrypoint else tuple(image_settings.get("Cmd") or ())
+        image_entrypoint = tuple(image_settings.get("Entrypoint") or ())
+        return {
+            **{key: attrgetter(field)(container) for key, field in FIELDS.items()},
+            **{key: sorted(set(map(repr, attrgetter(field)(container)))) for key, field in UNORDERED_FIELDS.items()},
+            "entrypoint": image_entrypoint if container.entrypoint is None else container.entrypoint,
+            "command": container.command or image_command,
+            "user": container.user or image_settings.get("User"),
+            "working_dir": posixpath.normpath(container.working_directory or image_settings.get("WorkingDir") or "/"),
+            "stop_signal": container.stop_signal or image_settings.get("StopSignal"),
+            "hostname": "" if SHORT_ID.fullmatch(container.network.hostname) else container.network.hostname,
+            "cap_add": sorted({name.upper().removeprefix("CAP_") for name in container.added_capabilities}),
+            "cap_drop": sorted({name.upper().removeprefix("CAP_") for name in container.dropped_capabilities}),
+            # Docker adds options for SELinux by itself.
+            "security_opt": sorted({option for option in container.security_options if not option.startswith("label=")}),
+            "devices": sorted({*draft.devices, *map(repr, container.devices)}),
+            "ipc": "" if container.namespaces.ipc in ("private", "shareable") else container.namespaces.ipc,
+            "shm_size": container.shared_memory_mb or 64,
+            "mem_reservation": draft.memory_mb,
+            "memswap_limit": 0 if limits.memory_and_swap_mb == 2 * limits.memory_mb else limits.memory_and_swap_mb,
+            "pids_limit": max(0, limits.processes),
+            "cpus": round(limits.cpus, 3),
+        }
+
+    def _read_other_keys(self, section: Section, container: OldContainer) -> dict[str, object]:
+        name = section.text("container_name") or ""
+        restart = (section.text("restart") or "no").lower().removesuffix(":0")
+        return {
+            **{key: section.text(key) not in (None, "", "0", "runc") for key in UNSUPPORTED_KEYS},
+            "image": Reference.read(full_reference(section.text("image") or "")),
+            "container_name": "" if is_usual_name(name, self._facts.project, container.part) else name,
+            "restart": {"unless-stopped": "always", "false": "no"}.get(restart, restart),
+            "stop_grace_period": int(seconds(section.text("stop_grace_period") or "10s") or 0),
+            "ports": [] if container.host_network else sorted(set(_read_ports(section))),
+            "networks": section.text("network_mode") or sorted(self._read_networks(section, container)),
+        }
+
+    def _read_networks(self, section: Section, container: OldContainer) -> Iterator[tuple[str, list[str], str]]:
+        implied = {container.name, container.part, section.text("hostname")}
+        networks = section.sections("networks") or {"default": Section(section.notes, {})}
+        for key, network in networks.items():
+            aliases = {alias for alias in network.texts("aliases") if alias not in implied}
+            aliases = {alias for alias in aliases if not is_usual_name(alias, self._facts.project, container.part)}
+            yield self.find_docker_name("networks", key), sorted(aliases), network.text("ipv4_address") or ""
+
+    def _read_mount(self, item: str | Section) -> tuple[str, object]:
+        """Return its target, and what is mounted there."""
+        if isinstance(item, str):
+            source, target, modes = [*item.split(":"), ""][:3] if ":" in item else ["", item, ""]
+            kind = "bind" if source.startswith(("/", ".", "~")) else "volume"
+            flags = modes.split(",")
+            subpath = ""
+        else:
+            source, target, kind = (item.text(key) or "" for key in ("source", "target", "type"))
+            flags = ["ro" * item.flag("read_only"), item.section("bind").text("propagation") or ""]
+            subpath = item.section("volume").text("subpath") or ""
+        target = posixpath.normpath(target)
+        flags = sorted({"ro", *PROPAGATION}.intersection(flags) - {"rprivate"})
+        if kind == "tmpfs" and isinstance(item, Section):
+            options = item.section("tmpfs")
+            return target, (kind, megabytes(options.text("size") or ""), file_mode(options.text("mode") or ""))
+        if kind == "bind":
+            source = self._facts.home + source[1:] if source.startswith("~") else source
+            return target, (posixpath.normpath(f"/{posixpath.join(self._facts.project.folder, source).lstrip('/')}"), flags)
+        volume = self.find_docker_name("volumes", source)
+        if not source or LONG_ID.fullmatch(volume):
+            return target, ANONYMOUS
+        return target, (volume, self._find_file_server(source), subpath, flags)
+
+    def _find_file_server(self, volume: str) -> str | None:
+        """Docker keeps a volume as it was created, whatever the file says by now."""
+        if volume not in self._declared["volumes"]:
+            return None
+        options = self._declared["volumes"][volume].section("driver_opts")
+        return options.text("device") if (options.text("type") or "").startswith(("nfs", "cifs", "smb")) else None
+
+
+def _list_shared_files(section: Section) -> Iterator[str]:
+    """Yield the paths of its `configs` and `secrets`, which Docker shows as mounts."""
+    for kind, folder in (("configs", "/"), ("secrets", "/run/secrets")):
+        for item in section.items(kind):
+            yield posixpath.join(folder, item if isinstance(item, str) else item.text("target") or item.text("source") or "")
+
+
+def _read_ports(section: Section) -> Iterator[tuple[str, str, int, str]]:
+    for item in section.items("ports"):
+        if isinstance(item, str):
+            numbers, _, protocol = item.partition("/")
+            address, outside, inside = ["", "", *numbers.rsplit(":", 2)][-3:]
+        else:
+            address, outside, inside, protocol = (
+                item.text(key) or "" for key in ("host_ip", "published", "target", "protocol")
+            )
+        address = "" if address == "0.0.0.0" else address.strip("[]")  # noqa: S104  an address to read
+        outer = parse_port_numbers(outside) or ()
+        inner = parse_port_numbers(inside) or ()
+        for position, port in enumerate(inner):
+            published = str(outer[position]) if len(outer) == len(inner) else outside.lstrip("0")
+            yield address, published, port, protocol.lower() or "tcp"
+
+
+def _read_health_check(section: Section, image_check: Mapping[str, Any]) -> object:
+    test = list(section.texts("test"))
+    if test and not section.is_list("test"):
+        test.insert(0, "CMD-SHELL")
+    test = test or image_check.get("Test") or ["NONE"]
+    if section.flag("disable") or test[0] == "NONE":
+        return None
+    times_s = [
+        round(seconds(section.text(key) or "") or image_check.get(name, 0) / 1e9, 3)
+        for name, key in HEALTH_TIMES.items()
+        if key != "start_interval"  # nodes do not use it, and Docker before 25 drops it
+    ]
+    return test, times_s, section.text("retries") or str(image_check.get("Retries", 0))

@@ -1,0 +1,138 @@
+"""Changes the content of a Compose file to what Docker runs, and leaves all else as it is written."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from picluster.apps.compose.draft import unused
+from picluster.apps.compose.environment import is_secret
+from picluster.apps.compose.merging import convert_to_mapping
+from picluster.apps.moves.projects import OldContainer
+from picluster.apps.moves.settings.comparison import Setting, SettingsReader
+from picluster.apps.moves.settings.docker_services import Content, escape_dollars
+from picluster.apps.moves.settings.lost_variables import list_variable_names
+
+RELATED_KEYS = {
+    "networks": ("networks", "network_mode"),
+    "entrypoint": ("entrypoint", "command"),
+    "command": ("entrypoint", "command"),
+}
+DEPLOY_KEYS = {
+    "mem_limit": ("limits", "memory"),
+    "cpus": ("limits", "cpus"),
+    "pids_limit": ("limits", "pids"),
+    "mem_reservation": ("reservations", "memory"),
+}
+"""These keys have a second spelling below `deploy.resources`."""
+
+
+class Correction:
+    """`content` is the corrected file, and `new_variables` has the passwords that it expects in `.env`."""
+
+    def __init__(
+        self, content: Mapping[Any, Any], variables: Mapping[str, str], reader: SettingsReader, docker_content: Content
+    ) -> None:
+        text = json.dumps(content, default=str)  # unlike a deep copy, this parts what anchors have shared
+        self.content: Content = json.loads(text)
+        self.new_variables: dict[str, str] = {}
+        self._taken_names = {*variables, *list_variable_names(text)}
+        self._reader = reader
+        self._docker_content = docker_content
+
+    def add_service(self, container: OldContainer) -> None:
+        service = dict(self._docker_content["services"][container.part])
+        self.content["services"][container.part] = service
+        if "environment" in service:
+            service["environment"] = {name: self._write_variable(container, name) for name in service["environment"]}
+        if "volumes" in service:
+            service["volumes"] = [self._adopt_mount(mount) for mount in service["volumes"]]
+        self._adopt_networks(service)
+
+    def correct(self, container: OldContainer, differences: Sequence[Setting]) -> None:
+        service = self.content["services"][container.part]
+        docker_service = self._docker_content["services"][container.part]
+        for key in dict.fromkeys(setting.key for setting in differences):
+            names = [setting.name for setting in differences if setting.key == key]
+            if key in ("environment", "labels"):
+                self._correct_pairs(container, key, names)
+            elif key == "volumes":
+                kept = [mount for mount in service.get(key) or () if self._reader.find_target(mount) not in names]
+                added = [mount for mount in docker_service.get(key, ()) if self._reader.find_target(mount) in names]
+                service[key] = [*kept, *map(self._adopt_mount, added)]
+            else:
+                _copy_key(key, docker_service, service)
+            if key == "networks":
+                self._adopt_networks(service)
+
+    def _correct_pairs(self, container: OldContainer, key: str, names: Sequence[str]) -> None:
+        service = self.content["services"][container.part]
+        values = container.labels if key == "labels" else container.variables
+        written = convert_to_mapping(service.get(key))
+        pairs = written if isinstance(written, dict) else {}
+        has_variable_names = any("$" in name for name in pairs)  # these work only in a list
+        # No key takes away a variable that an `env_file` gives.
+        has_surplus = key == "environment" and any(name not in values and name not in pairs for name in names)
+        if has_surplus:
+            service.pop("env_file", None)
+        if has_surplus or has_variable_names:
+            pairs = {name: value for name, value in pairs.items() if "$" not in name}
+            docker_names = self._docker_content["services"][container.part].get(key, ())
+            names = [*names, *(name for name in docker_names if name not in pairs)]
+        for name in names:
+            if name not in values:
+                pairs.pop(name, None)
+            else:
+                pairs[name] = escape_dollars(values[name]) if key == "labels" else self._write_variable(container, name)
+        service[key] = pairs
+
+    def _write_variable(self, container: OldContainer, name: str) -> str:
+        """A password goes into `.env`, unless other containers would get it from there."""
+        value = container.variables[name]
+        environment_files = (str((service or {}).get("env_file")) for service in self.content["services"].values())
+        if not is_secret(name, value) or any(re.search(r"(?<![\w-])\.env", files) for files in environment_files):
+            return value.replace("$", "$$")
+        variable = re.sub(r"\W|^\d", "_", name, flags=re.ASCII)
+        while variable in self._taken_names or self.new_variables.setdefault(variable, value) != value:
+            variable = f"DOCKER_{variable}"
+        return f"${{{variable}}}"
+
+    def _adopt_mount(self, mount: str | Content) -> str | Content:
+        source = mount.partition(":")[0] if isinstance(mount, str) else mount.get("source", "")
+        if source not in self._docker_content["volumes"]:
+            return mount
+        key = self._choose_key("volumes", source)
+        self.content["volumes"][key] = self._docker_content["volumes"][source]
+        return key + mount.removeprefix(source) if isinstance(mount, str) else mount | {"source": key}
+
+    def _adopt_networks(self, service: Content) -> None:
+        networks = {}
+        for docker_key, endpoint in service.pop("networks", {}).items():
+            key = self._choose_key("networks", docker_key)
+            self.content["networks"].setdefault(key, self._docker_content["networks"][docker_key])
+            networks[key] = endpoint
+        if networks:
+            service["networks"] = networks
+
+    def _choose_key(self, kind: str, docker_key: str) -> str:
+        """Return the file's key for a volume or a network, or a free one."""
+        declaration = self._docker_content[kind][docker_key]
+        self.content[kind] = self.content.get(kind) or {}
+        for key, written in self.content[kind].items():
+            if written == declaration or self._reader.find_docker_name(kind, key) == declaration["name"]:
+                return str(key)
+        return unused(docker_key, self.content[kind])
+
+
+def _copy_key(key: str, docker_service: Content, service: Content) -> None:
+    for related in RELATED_KEYS.get(key, (key,)):
+        if related in docker_service:
+            service[related] = docker_service[related]
+        else:
+            service.pop(related, None)
+    if key in DEPLOY_KEYS:
+        group, name = DEPLOY_KEYS[key]
+        resources = (service.get("deploy") or {}).get("resources") or {}
+        (resources.get(group) or {}).pop(name, None)
