@@ -1,0 +1,152 @@
+"""Surveys a machine with Docker for `picluster services add --from`."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+from picluster.apps.commands.add_app import PROXIES, Known
+from picluster.apps.compose.draft import joined
+from picluster.apps.compose.mounts import SYSTEM
+from picluster.apps.compose.project import OUTSIDE, ComposeProject
+from picluster.apps.moves.commands.old_files import FileFetcher, OldFiles
+from picluster.apps.moves.commands.old_settings import digest_settings, locate_record
+from picluster.apps.moves.commands.processors import warn_of_processors
+from picluster.apps.moves.commands.survey import Proposal, Survey
+from picluster.apps.moves.crontabs import READ_CRONTABS, offer_timers
+from picluster.apps.moves.old_routes import choose_machine_address, read_old_routes
+from picluster.apps.moves.projects import OldProject
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.core.model.containers import is_within
+from picluster.errors import PiclusterError
+from picluster.inventory.apps import apps_of
+from picluster.inventory.survival import program_of
+from picluster.services.containers.limits import megabytes
+
+MEASURE = r"""for path; do
+    case $(findmnt --noheadings --output=FSTYPE --target "$path" | tail -n 1) in
+    nfs*|cifs|smb*|fuse.sshfs|fuse.rclone|glusterfs|fuse.glusterfs|ceph) echo share ;;
+    *) bytes=$(du -sbH "$path" 2>/dev/null); echo "0${bytes%%[!0-9]*}" ;;
+    esac
+done"""
+ADDRESSES = 'set -- $SSH_CONNECTION; echo "$3"; hostname -I 2>/dev/null || :'
+MEMORY = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"
+
+
+class DockerSurvey(Survey):
+    """Call `tidy` at the end, also after an error."""
+
+    def __init__(self, path: Path, text: str, answers: Mapping[str, str], host: DockerHost, selection: str) -> None:
+        """`selection` names one project, or is empty for all. Raises PiclusterError."""
+        super().__init__(path, text, answers)
+        self._host = host
+        self._projects = host.projects()
+        selected = _select_projects(self._projects, selection, host.name)
+        self._skipped = [] if selection else [project.name for project in self._projects if project not in selected]
+        self._fetcher = FileFetcher(host, self._projects, path.parent)
+        self._files: dict[str, OldFiles] = {}
+        self._kept_apps: Collection[str] = ()
+        self._machine_address = choose_machine_address(host.output(ADDRESSES, as_login=True).split(), self.inventory)
+        self._routes = read_old_routes(self._projects, host.read_files, self._machine_address)
+        self._memory_mb = _measure_memory(host, selected)
+        self._crontabs = host.output(READ_CRONTABS)
+        self.project_names = [project.name for project in sorted(selected, key=self._rank)]
+
+    def propose(self, project_names: Sequence[str]) -> Proposal:
+        proposal = super().propose(project_names)
+        files = {app.name: self._files[app.name] for app in proposal.apps}
+        for name, old in files.items():
+            proposal.warnings[name] = list(warn_of_processors(name, old.facts))
+            proposal.notes[name] = old.notes
+        moving = {name: old.facts.project for name, old in files.items()}
+        timers = offer_timers(self._crontabs, moving, self._projects, self.inventory.system.time_zone)
+        proposal.text += "".join(f"\n{sections}" for sections in timers.sections.values())
+        proposal.notes[""] = [*self._describe_skipped(), *timers.notes]
+        return proposal
+
+    def write_files(self, proposal: Proposal) -> None:
+        for app in proposal.apps:
+            record = locate_record(self.path, app.name)
+            record.unlink(missing_ok=True)  # an app of this name may have been removed
+            proposal.sites.secrets[record] = json.dumps(digest_settings(self._files[app.name].facts), indent=1)
+        super().write_files(proposal)
+        self._kept_apps = [app.name for app in proposal.apps]
+
+    def tidy(self) -> None:
+        """Delete the fetched files of all projects that were not added."""
+        for name, folder in self._fetcher.folders.items():
+            if name not in self._kept_apps:
+                shutil.rmtree(folder, ignore_errors=True)
+            elif not any((folder / OUTSIDE).iterdir()):
+                (folder / OUTSIDE).rmdir()
+
+    def _rank(self, project: OldProject) -> tuple[bool, int]:
+        is_proxy = any(program_of(container.image) in PROXIES[:4] for container in project.containers)
+        return not is_proxy, -self._memory_mb.get(joined(project.name, ""), 0)
+
+    def _describe_skipped(self) -> list[str]:
+        if not self._skipped:
+            return []
+        fix = f"To add one, name it: --from {self._host.name}:{self._skipped[0]}"
+        return [f"Stopped and without a Compose file, and so left with Docker: {', '.join(self._skipped)}. {fix}"]
+
+    def _open(self, project_name: str, moving: Collection[str]) -> tuple[ComposeProject, Known]:  # noqa: ARG002
+        name = joined(project_name, "")
+        if name in apps_of(self.inventory):
+            raise PiclusterError("the inventory has it already")
+        if name not in self._files:
+            [whole_project] = (project for project in self._projects if project.name == project_name)
+            self._files[name] = self._fetcher.fetch(whole_project, name)
+        files = self._files[name]
+        project = files.facts.project
+        if project.name != project_name:
+            raise PiclusterError(f"{project_name} would get the same name as {project.name}. Rename one of them in Docker")
+        sources = sorted(
+            {mount.source for old in project.containers for mount in old.mounts if not SYSTEM.fullmatch(mount.source)}
+        )
+        sources = [path for path in sources if not any(is_within(path, outer) for outer in sources if outer != path)]
+        sizes = dict(zip(sources, self._host.output(MEASURE, *sources).split(), strict=True))
+        return files.compose, Known(
+            origin=f"{self._host.name}:{project.name}",
+            shares=[path for path, answer in sizes.items() if answer == "share" and not is_within(path, "/var/lib/docker")],
+            data_bytes=sum(int(answer) for answer in sizes.values() if answer != "share"),
+            images=files.built_images,
+            exposed={container.part: container.exposed for container in project.containers},
+            read_file=partial(_read_in_container, self._host, project),
+        )
+
+
+def _select_projects(projects: Sequence[OldProject], selection: str, host_name: str) -> list[OldProject]:
+    """A stopped container of `docker run` is mostly a leftover, so it has to be named."""
+    if selection:
+        selected = [project for project in projects if project.name == selection]
+    else:
+        selected = [
+            project for project in projects if project.is_compose or any(old.is_running for old in project.containers)
+        ]
+    if not selected:
+        names = ", ".join(project.name for project in projects) or "none"
+        missing = f"project {selection}" if selection else "Compose project, and no container that runs"
+        raise PiclusterError(f"Docker on {host_name} has no {missing}. It has: {names}")
+    return selected
+
+
+def _measure_memory(host: DockerHost, projects: Sequence[OldProject]) -> dict[str, int]:
+    """Return the megabytes that each app uses now."""
+    used_mb = {}
+    with suppress(PiclusterError):  # a kernel may count none
+        for name, amount, *_ in map(str.split, host.output(MEMORY).splitlines()):
+            used_mb[name] = megabytes(amount.replace("iB", "")) or 0
+    return {joined(project.name, ""): sum(used_mb.get(old.name, 0) for old in project.containers) for project in projects}
+
+
+def _read_in_container(host: DockerHost, project: OldProject, part: str, path: str) -> str:
+    """Return nothing if the file cannot be read: the owner is then warned of the program's defaults."""
+    container = project.container(part)
+    with suppress(PiclusterError):
+        return b"".join(host.read_files(container.id, path).values()).decode(errors="replace") if container else ""
+    return ""

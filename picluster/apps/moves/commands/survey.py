@@ -1,0 +1,152 @@
+"""Finds out what the projects of a Docker, or the stacks in a folder, would become. The inventory is not written."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from pathlib import Path
+
+from picluster.apps.commands.add_app import PROXIES, Added, Known, added_app, check_answers
+from picluster.apps.commands.site_plan import SitePlan
+from picluster.apps.compose.draft import Target, joined
+from picluster.apps.compose.project import ComposeProject, compose_file, stacks_in
+from picluster.apps.recipes.commands.usual_keep import find_ssd_nodes
+from picluster.apps.routes.reading import read_routes
+from picluster.apps.routes.route import Route
+from picluster.core.model.inventory import Inventory
+from picluster.core.placement import estimate_loads, rank_nodes
+from picluster.errors import InventoryError, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.apps import Weight, apps_of
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A project, as the app that it would become, or with the reason why it becomes none."""
+
+    name: str
+    added: Added | None = None
+    why_not: str = ""
+
+
+@dataclass
+class Proposal:
+    """What the inventory becomes with some of the projects."""
+
+    candidates: Sequence[Candidate]
+    sites: SitePlan
+    text: str
+    """The whole inventory."""
+    warnings: dict[str, Sequence[str]] = field(default_factory=dict)
+    """By app, the lines that come before all others."""
+    notes: dict[str, Sequence[str]] = field(default_factory=dict)
+    """By app, the lines that follow the table. Those that concern no single app have an empty name."""
+
+    @cached_property
+    def inventory(self) -> Inventory:
+        """Ask for this only when the text is complete."""
+        return load(self.text, str(self.sites.path))
+
+    @property
+    def apps(self) -> list[Added]:
+        return [candidate.added for candidate in self.candidates if candidate.added]
+
+
+class Survey:
+    """A subclass knows where the projects are."""
+
+    def __init__(self, path: Path, text: str, answers: Mapping[str, str]) -> None:
+        self.path = path
+        self.text = text
+        self.inventory = load(text, str(path))
+        self.project_names: Sequence[str] = ()
+        """Proxies come first, since other apps may have to share their address."""
+        self._answers = answers
+        self._ssd_nodes = find_ssd_nodes(self.inventory, path)
+        self._routes: Sequence[Route] = ()
+        self._machine_address = ""
+        self._memory_mb: dict[str, int] = {}
+
+    def propose(self, project_names: Sequence[str]) -> Proposal:
+        """A project that turns out to stay changes the plan for the others, so that is then made again."""
+        candidates: dict[str, Candidate] = {}
+        moving = list(project_names)
+        while True:
+            answers = self._answers if len(project_names) == 1 else {}
+            candidates.update(zip(moving, self._add_each(moving, answers), strict=True))
+            if all(candidates[name].added for name in moving):
+                break
+            moving = [name for name in moving if candidates[name].added]
+        sites = self._plan_sites([candidate.added.sites for candidate in candidates.values() if candidate.added])
+        return Proposal(list(candidates.values()), sites, sites.text)
+
+    def write_files(self, proposal: Proposal) -> None:
+        """Write all that the proposal needs besides the inventory. Raises PiclusterError."""
+        proposal.sites.write_secrets()
+
+    def _open(self, project_name: str, moving: Collection[str]) -> tuple[ComposeProject, Known]:
+        """`moving` are the names of all projects that are added together. Raises PiclusterError."""
+        raise NotImplementedError
+
+    def _add_each(self, project_names: Sequence[str], answers: Mapping[str, str]) -> Iterator[Candidate]:
+        """Each app is added to the text of those before it."""
+        text = self.text
+        inventory = self.inventory
+        secrets: Mapping[Path, str] = {}
+        for project_name in project_names:
+            name = joined(project_name, "")
+            try:
+                project, known = self._open(project_name, project_names)
+                known = replace(
+                    known,
+                    nodes=rank_nodes(estimate_loads(inventory, self._memory_mb))[:2],
+                    ssd_nodes=self._ssd_nodes,
+                    project=project_name,
+                    routes=self._routes,
+                    machine_address=self._machine_address,
+                    site_secrets=secrets,
+                )
+                check_answers(answers)
+                added = added_app(project, text, self.path, {**answers, "name": name}, known, asks=False)
+            except PiclusterError as error:
+                yield Candidate(name, why_not=str(error.mistakes[0] if isinstance(error, InventoryError) else error))
+                continue
+            weight, note = apps_of(added.after)[name].heaviest or (None, "")
+            if weight is Weight.DOES_NOT_WORK:
+                yield Candidate(name, why_not=note)
+                continue
+            yield Candidate(name, added)
+            text = added.text
+            inventory = added.after
+            secrets = added.sites.secrets
+
+    def _plan_sites(self, plans: Sequence[SitePlan]) -> SitePlan:
+        """Join the plans of the apps, and add sites for what stays behind. The result has one fate for each route."""
+        fates = {fate.route.key: fate for plan in plans for fate in plan.fates}
+        plan = SitePlan(self.path, self.text, self._routes, self._machine_address, fates=list(fates.values()))
+        if plans:
+            plan = replace(plan, text=plans[-1].text, secrets=dict(plans[-1].secrets))
+        others = [route for route in self._routes if route.key not in fates]
+        plan.add_staying_routes(
+            [route.close("--set site does not name it") for route in others] if "site" in self._answers else others
+        )
+        return plan
+
+
+class FolderSurvey(Survey):
+    def __init__(self, path: Path, text: str, answers: Mapping[str, str], folder: Path) -> None:
+        super().__init__(path, text, answers)
+        self._folder = folder
+        names = [stack.name for stack in stacks_in(folder)]
+        self.project_names = sorted(names, key=lambda name: not any(word in name for word in ("proxy", "npm", *PROXIES)))
+        containers = []
+        for name in names:  # the labels of all stacks are read together, since one can define the login of another
+            with suppress(PiclusterError):  # the table names the mistake
+                imported = self._open(name, ())[0].converted(Target(joined(name, ""), "", is_app=True), path)
+                containers += [replace(container, project=name) for container in imported.labelled]
+        self._routes = read_routes(containers)
+
+    def _open(self, project_name: str, moving: Collection[str]) -> tuple[ComposeProject, Known]:  # noqa: ARG002
+        return ComposeProject(compose_file(self._folder / project_name)), Known()

@@ -1,0 +1,94 @@
+"""What `picluster services add` says about many apps: before its question, after it, and as JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from picluster.apps.commands.add_app import Added, find_new_warnings
+from picluster.apps.commands.import_services import notes_of
+from picluster.apps.compose.apps import DOCKER_TOOLS
+from picluster.apps.moves.commands.survey import Candidate, Proposal
+from picluster.apps.recipes.commands.usual_keep import describe_keep
+from picluster.apps.routes.fates import Outcome, describe_fates, qualify_verdict
+from picluster.core.model.readable_sizes import size
+from picluster.inventory.apps import services_named
+from picluster.inventory.survival import describe_survival, survives
+
+
+def describe_proposal(proposal: Proposal, earlier_text: str) -> Iterator[str]:
+    yield from (line for lines in proposal.warnings.values() for line in lines)
+    width = max(len("found"), *(len(candidate.name) for candidate in proposal.candidates))
+    yield f"{'found':<{width}}  would become"
+    for candidate in proposal.candidates:
+        fate = _describe_app(candidate.added, proposal) if candidate.added else _describe_refusal(candidate, proposal)
+        yield f"{candidate.name:<{width}}  {fate}"
+    for paragraph in _list_paragraphs(proposal):
+        yield from paragraph
+    for warning in find_new_warnings(proposal.text, earlier_text, str(proposal.sites.path)):
+        if warning.key.startswith("sites."):
+            yield f"! {warning.key}: {warning.wrong}. {warning.mend}"
+
+
+def describe_changes(proposal: Proposal, earlier: Proposal) -> Iterator[str]:
+    """Repeat the paragraphs that have new lines, since the owner has chosen only some of the apps."""
+    shown = {line for paragraph in _list_paragraphs(earlier) for line in paragraph}
+    for paragraph in _list_paragraphs(proposal):
+        if not shown.issuperset(paragraph):
+            yield from paragraph
+
+
+def _list_paragraphs(proposal: Proposal) -> Iterator[list[str]]:
+    yield from map(list, proposal.notes.values())
+    yield list(describe_fates(proposal.sites.fates))
+
+
+def _describe_refusal(candidate: Candidate, proposal: Proposal) -> str:
+    program, needs_socket, _ = candidate.why_not.partition(" needs Docker's socket")
+    if not needs_socket or DOCKER_TOOLS.get(program) != "sites":
+        return f"stays: {candidate.why_not}"
+    if any(fate.outcome is Outcome.CLOSED for fate in proposal.sites.fates):
+        return "stays: some of its routes become no sites"
+    return "not needed: its routes become sites"
+
+
+def _describe_app(app: Added, proposal: Proposal) -> str:
+    inventory = proposal.inventory
+    parts = services_named(inventory, app.name)
+    places = ", ".join([str(app.keys["address"]), *(site for part in parts for site in part.sites)])
+    nodes = dict.fromkeys(f" on {' and '.join(volume.nodes)}" for part in parts for volume in part.volumes)
+    facts = [size(app.data_bytes)] if app.data_bytes else []
+    facts += [f"{share} stays where it is" for part in parts if part.container for share in part.container.shares]
+    facts += [] if survives(inventory, app.name, parts) else [describe_survival(inventory, app.name, parts)]
+    return f"{places}{''.join(nodes)}   {'; '.join(dict.fromkeys(facts))}".rstrip()
+
+
+def describe_result(proposal: Proposal, *, is_move: bool, dry_run: bool) -> Iterator[str]:
+    apps = proposal.apps
+    inventory = proposal.inventory
+    for app in apps:
+        yield from ("", *(f"    {line}" for line in app.sections.splitlines()), *notes_of(app.imported), *app.notes)
+    if proposal.sites.sections:
+        yield from ("", *(f"    {line}" for line in proposal.sites.sections.splitlines()))
+    yield from ("", f"{proposal.sites.path}  {'would get' if dry_run else 'has'} {', '.join(app.name for app in apps)}")
+    yield from describe_keep(part for app in apps if app.is_keep_chosen for part in services_named(inventory, app.name))
+    if not dry_run:
+        how = "copies their data while they run, asks, and moves them in" if is_move else "brings them to the Pis"
+        yield from ("Next:", f"  picluster up     {how}")
+    for app in apps:
+        verdict = describe_survival(inventory, app.name, services_named(inventory, app.name))
+        yield qualify_verdict(verdict, app.sites.fates)
+
+
+def list_fields(candidate: Candidate, proposal: Proposal) -> dict[str, object]:
+    name = candidate.name
+    if candidate.added is None:
+        return {"app": name, "why_not": candidate.why_not}
+    parts = services_named(proposal.inventory, name)
+    return {
+        "app": name,
+        "keys": candidate.added.keys,
+        "sites": [site for part in parts for site in part.sites],
+        "routes": [fate.as_json() for fate in candidate.added.sites.fates],
+        "notes": [*proposal.warnings.get(name, ()), *proposal.notes.get(name, ()), *proposal.notes.get("", ())],
+        "survives": survives(proposal.inventory, name, parts),
+    }
