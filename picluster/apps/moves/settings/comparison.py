@@ -124,6 +124,9 @@ class SettingsReader:
         if container.network_owner and (section.text("network_mode") or "").startswith(("service:", "container:")):
             explained.add(Setting("networks"))  # Docker keeps the owner's ID, even after that was created anew
         compared = {*settings, *docker_settings} - explained
+        if "PortBindings" not in container.inspected["HostConfig"]:
+            # Docker's whole answer always has this member. What an abridged one lacks is unknown, and not empty.
+            compared &= {setting for setting in docker_settings if setting.name}
         return sorted(setting for setting in compared if settings.get(setting) != docker_settings.get(setting))
 
     def find_target(self, mount: object) -> str:
