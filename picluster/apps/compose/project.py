@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import cast
 
 from picluster.apps.compose.document import LARGEST, Document, parse_document
 from picluster.apps.compose.draft import Target
@@ -110,6 +111,11 @@ class ComposeProject:
         self.names = self._merged_files()
         self.whole = whole_document(self.names, self, {**HOME_FOLDERS, **self.variables})
         self.left_out: tuple[str, ...] = ()
+
+    @property
+    def parts(self) -> list[str]:
+        """The names of its services."""
+        return [str(name) for name in cast("Mapping[object, object]", self.whole.content["services"])]
 
     def leave_out(self, names: Collection[str]) -> ComposeProject:
         """Return the project without these of its services."""

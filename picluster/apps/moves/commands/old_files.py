@@ -73,7 +73,7 @@ class FileFetcher:
         idle_parts = [part for part in _find_idle_parts(compose, facts) if part not in tools]
         notes += [f"{part} is left out, since Docker does not run it" for part in idle_parts]
         notes += [f"{part} is left out, and stays with Docker. {reason}" for part, reason in tools.items()]
-        compose = compose.leave_out([*idle_parts, *tools])
+        compose = compose.leave_out([*idle_parts, *(part for part in tools if part in compose.parts)])
         facts = replace(facts, project=moving.only(_list_active_parts(compose, facts)))
         lines = (*describe_unknown_settings(name, facts.project), *(f"{name}: {note}." for note in notes))
         return OldFiles(compose, facts, _name_built_images(name, compose, facts), lines)
@@ -233,7 +233,7 @@ def _list_active_parts(compose: ComposeProject, facts: DockerFacts) -> list[str]
 def _find_orphans(compose: ComposeProject, facts: DockerFacts) -> list[str]:
     """Return the services that run, although the file lacks them."""
     running = (container.part for container in facts.project.containers if container.is_running)
-    return [part for part in running if part not in _get_services(compose)]
+    return [part for part in running if part not in compose.parts]
 
 
 def _find_project_variables(compose: ComposeProject, facts: DockerFacts) -> dict[str, str]:
