@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from picluster.apps.moves.proof.mount_comparison import describe_mount_change
 from picluster.apps.moves.proof.observation import (
     ANY_PATH,
+    SILENCE,
     Answer,
     ContainerView,
     Endpoint,
@@ -58,7 +59,7 @@ def list_doubts(before: Observation) -> list[Finding]:
             subjects += [(part.app, "mount", f"what {part} sees in {path}", view) for path, view in inside.mounts.items()]
             subjects += [(part.app, "link", f"what {part} reaches", result) for result in inside.links.values()]
     for entrance, answer in before.answers.items():
-        if entrance.name and entrance.app and not _is_served_by_other_scheme(entrance, before):
+        if entrance.name and entrance.app and not _get_other_scheme(entrance, before).is_given:
             subjects.append((entrance.app, "route", f"what {entrance.name} answers", answer))
     doubts = (
         _report_unknown(app, kind, subject, value) for app, kind, subject, value in subjects if isinstance(value, Unknown)
@@ -152,10 +153,12 @@ def _compare_answers(entrance: Entrance, questions: Questions, before: Observati
     new = after.answers.get(entrance, NOT_ASKED)
     if isinstance(old, Unknown) or not old.is_working:
         return
-    if not old.is_served and _is_served_by_other_scheme(entrance, before):
-        return
+    other_old = _get_other_scheme(entrance, before)
+    if not old.is_served and other_old.status not in (0, old.status):
+        return  # the proxy had this route only for the other scheme
     is_served = isinstance(new, Answer) and new.is_served
-    if not is_served and not questions.needs_each_scheme and _is_served_by_other_scheme(entrance, after):
+    other_new = _get_other_scheme(entrance, after)
+    if not questions.needs_each_scheme and not is_served and new != old and (other_new.is_served or other_new == old):
         return
     finding = Finding(entrance.app, "port", entrance.label)
     if entrance.name:
@@ -169,10 +172,10 @@ def _compare_answers(entrance: Entrance, questions: Questions, before: Observati
         yield replace(finding, difference=difference, patience_s=WRONG_S if new.status and is_served else STARTING_S)
 
 
-def _is_served_by_other_scheme(entrance: Entrance, observation: Observation) -> bool:
-    return bool(entrance.name) and any(
-        isinstance(answer, Answer) and answer.is_served
-        for other, answer in observation.answers.items()
-        if other != entrance
-        and (other.name, other.path, other.new.host) == (entrance.name, entrance.path, entrance.new.host)
-    )
+def _get_other_scheme(entrance: Entrance, observation: Observation) -> Answer:
+    """Return what the same route has answered by HTTP instead of HTTPS, or the other way round."""
+    for other, answer in observation.answers.items() if entrance.name else ():
+        is_same_route = (other.name, other.path, other.new.host) == (entrance.name, entrance.path, entrance.new.host)
+        if is_same_route and other.scheme != entrance.scheme and isinstance(answer, Answer):
+            return answer
+    return SILENCE

@@ -1,0 +1,1 @@
+"""Takes the observations for `picluster up` and `picluster services export`."""

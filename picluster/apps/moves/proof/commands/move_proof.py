@@ -1,0 +1,165 @@
+"""The proof of one move of a group of apps, to the Pis or back to Docker."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Self
+
+from picluster.apps.moves.commands.old_proxy import Member, find_machine_address
+from picluster.apps.moves.old_routes import read_old_routes
+from picluster.apps.moves.proof.commands.places import Views, observe_docker, observe_pis
+from picluster.apps.moves.proof.comparison import Finding, compare_observations, list_doubts
+from picluster.apps.moves.proof.inside import Search
+from picluster.apps.moves.proof.observation import Answer, Entrance, MountView, Observation, Part, Questions, Unknown
+from picluster.apps.moves.proof.questions import Machine, Move, MovingPart
+from picluster.apps.moves.proof.system.outage_client import OutageClient
+from picluster.apps.moves.proof.system.visitor import meet, visit
+from picluster.apps.moves.proof.verdict import Verdict, await_equality
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.core.console.dialogue import show_message
+from picluster.core.model.inventory import Inventory
+from picluster.core.texts.amounts import listed
+from picluster.errors import PiclusterError
+from picluster.provision.commands.ssh_session import Session
+
+LOGIN_ADDRESS = 'set -- $SSH_CONNECTION; echo "${3:-127.0.0.1}"'
+VISITORS = 8
+WATCHED_ENTRANCES = 3
+"""The client that measures the outage asks so many entrances of each app."""
+PROGRESS_S = 10.0
+Observer = Callable[[Mapping[Part, Search]], Views]
+
+
+class Proof:
+    """Call `observe_before` right before the stop, and `observe_after` after the start. Leaving it ends its client."""
+
+    def __init__(self, inventory: Inventory, members: Sequence[Member], pis: Observer, *, to_docker: bool = False) -> None:
+        self._inventory = inventory
+        self._members = members
+        self._to_docker = to_docker
+        docker: Observer = partial(observe_docker, members)
+        self._observe_old = pis if to_docker else docker
+        self._observe_new = docker if to_docker else pis
+        self._machines: dict[DockerHost, Machine] = {}
+        self._questions = Questions()
+        self._before = Observation()
+        self._after = Observation()
+        self._doubts: list[str] = []
+        self._client = OutageClient({})
+        self._shown_s = 0.0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._client.stop()
+
+    def observe_before(self) -> list[str]:
+        """Return a sentence for each thing that cannot be proved. Raises PiclusterError if Docker does not answer."""
+        show_message(f"noting the mounts, ports, links and routes of {listed(app.name for app, _, _ in self._members)}")
+        move = self._read_move()
+        self._questions = move.choose_questions(Observation(self._observe_old(dict.fromkeys(move.parts, Search()))))
+        containers = Observation(self._observe_old(self._list_searches()))
+        idle_apps = {part.app for part in move.parts} - containers.list_running_apps()
+        entrances = [entrance for entrance in self._questions.entrances if entrance.app not in idle_apps]
+        self._before = replace(containers, answers=_ask_all(entrances, lambda entrance: meet(entrance, entrance.old)))
+        self._doubts = [doubt.difference for doubt in (*list_doubts(self._before), *move.list_dead_sites())]
+        self._client.stop()
+        self._client = OutageClient(self._choose_watched())
+        return self._doubts
+
+    def observe_after(self, now_s: Callable[[], float] = time.monotonic) -> Verdict:
+        """Ask the same in the new place, until all is equal or a difference is final."""
+        show_message("comparing the mounts, ports, links and routes")
+        self._shown_s = time.monotonic()
+        unswitched = self._list_unswitched_proxies()
+        entrances = tuple(entrance for entrance in self._before.answers if entrance.needs_switch_of not in unswitched)
+        self._questions = replace(self._questions, entrances=entrances)
+        findings = await_equality(self._compare, now_s, time.sleep)
+        outages_s = self._client.measure_outages_s(self._after)
+        self._client.stop()
+        differences = dict.fromkeys(finding.difference for finding in findings if finding.difference)
+        return Verdict(tuple(differences), tuple(self._doubts), tuple(findings), outages_s)
+
+    def _read_move(self) -> Move:
+        hosts = dict.fromkeys(host for _, host, _ in self._members)
+        self._machines = {host: _read_machine(host, self._inventory) for host in hosts}
+        services = {service.name: service for service in self._inventory.services}
+        parts = {}
+        for app, host, project in self._members:
+            machine = self._machines[host]
+            present = next((other for other in machine.projects if other.name == project.name), project)
+            for name, service in app.parts.items():
+                if container := present.container(name):
+                    parts[Part(app.name, name)] = MovingPart(app, services[service], container, machine)
+        return Move(self._inventory, parts, self._to_docker)
+
+    def _list_searches(self) -> dict[Part, Search]:
+        searches = {}
+        for part, asked in self._questions.parts.items():
+            if earlier := self._before.find_inside(part):
+                files = {path: list(view.files) for path, view in earlier.mounts.items() if isinstance(view, MountView)}
+                searches[part] = Search(files, tuple(link for link, result in earlier.links.items() if result is True))
+            else:
+                searches[part] = Search(dict.fromkeys(asked.mounts, ()), asked.links)
+        return searches
+
+    def _choose_watched(self) -> dict[Entrance, Answer]:
+        watched: dict[Entrance, Answer] = {}
+        for entrance, answer in self._before.answers.items():
+            has_room = sum(other.app == entrance.app for other in watched) < WATCHED_ENTRANCES
+            if isinstance(answer, Answer) and has_room and not entrance.needs_switch_of:
+                watched |= {entrance: answer} if (answer.is_served if entrance.name else answer.is_working) else {}
+        return watched
+
+    def _list_unswitched_proxies(self) -> set[str]:
+        names = set()
+        for host, machine in self._machines.items():
+            with suppress(PiclusterError):  # then all its routes are asked
+                if replace(machine, projects=host.projects()).has_running_proxy == machine.has_running_proxy:
+                    names.add(machine.name)
+        return names
+
+    def _compare(self) -> list[Finding]:
+        containers = self._observe_new(self._list_searches())
+        self._after = Observation(containers, _ask_all(self._questions.entrances, self._visit_new))
+        findings = compare_observations(self._questions, self._before, self._after)
+        difference = next((finding.difference for finding in findings if finding.difference), "")
+        if difference and time.monotonic() >= self._shown_s + PROGRESS_S:
+            self._shown_s = time.monotonic()
+            show_message(f"asking again, since {difference}")
+        return findings
+
+    def _visit_new(self, entrance: Entrance) -> Answer | Unknown:
+        """Send a request only where one was understood before."""
+        earlier = self._before.answers[entrance]
+        speaks_http = entrance.name or (isinstance(earlier, Answer) and earlier.status)
+        return visit(entrance if speaks_http else replace(entrance, scheme=""), entrance.new)
+
+
+class MoveProof(Proof):
+    """Observes the Pis through a session, and so has to be used in that session's thread."""
+
+    def __init__(self, session: Session, members: Sequence[Member], *, to_docker: bool = False) -> None:
+        super().__init__(session.inventory, members, partial(observe_pis, session), to_docker=to_docker)
+
+
+def _read_machine(host: DockerHost, inventory: Inventory) -> Machine:
+    projects = host.projects()
+    home_address = find_machine_address(host, inventory)
+    address = home_address or host.output(LOGIN_ADDRESS, as_login=True).strip()
+    return Machine(host.name, address, bool(host.node), projects, read_old_routes(projects, host.read_files, home_address))
+
+
+def _ask_all(entrances: Iterable[Entrance], ask: Callable[[Entrance], Answer | Unknown]) -> dict[Entrance, Answer | Unknown]:
+    visitors = ThreadPoolExecutor(VISITORS)
+    try:
+        visits = {entrance: visitors.submit(ask, entrance) for entrance in entrances}
+        return {entrance: future.result() for entrance, future in visits.items()}
+    finally:
+        visitors.shutdown(wait=False, cancel_futures=True)  # after Ctrl-C the old app has to start at once
