@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine, own_node
 from picluster.core.console.dialogue import confirm, show_lines, show_message
-from picluster.core.console.options import YesOption
+from picluster.core.console.options import Completion, YesOption, words
 from picluster.core.model.inventory import Inventory, Node
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import LimitOption, chosen, open_inventory
@@ -30,12 +30,14 @@ class Action:
 class NodeActionOptions(InventoryOption, LimitOption, YesOption, OwnMachineOption):
     """Says on which nodes to act, and what is confirmed already."""
 
+    nodes: tuple[str, ...] = words("NODE", completes=Completion.NODES, help="only these nodes (default: all)")
+
 
 def carry_out(operation: Action, options: NodeActionOptions) -> int:
     """Ask, lock the cluster, run the action, and print a line for each node; returns the exit code. This machine comes
     last, and only if all others succeeded, since the action ends this command too."""
     path, inventory = open_inventory(options.inventory)
-    nodes = chosen(inventory, options.limit)
+    nodes = chosen(inventory, [*options.limit, *(name for word in options.nodes for name in word.split(","))])
     names = [node.name for node in nodes]
     agreed = confirm(operation.question(inventory, nodes), yes=options.yes)
     if not agreed or not confirm_own_machine(inventory, names, options.own_machine, operation.verb):
