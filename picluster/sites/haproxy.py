@@ -158,7 +158,7 @@ def configuration(
     text += DOOR.format(http=http, https=https, certificates=CERTIFICATES, many=MANY_S, claims=f"'{CLAIMS}'")
     relayed = relay.list_relayed_sites(inventory, sites)
     rules = (*(relay.list_arrival_rules(address) if relayed else ()), *list_routing_rules(by_name, relayed))
-    text += "".join(f"    {rule}\n" for rule in rules)
+    text += "".join(f"    {rule}\n" for rule in (*rules, *map(relay.format_probe_rule, relayed)))
     text += "".join(f"{line}\n" for line in _first_page(address, handed_out or {}))
     for site in sites.sites:
         source = relay.find_required_source(inventory, site)
@@ -166,6 +166,7 @@ def configuration(
         if site.service in piholes and site.listen is None:
             lines.append(TO_PIHOLE_PAGE)
         text += "\n" + "".join(f"{line}\n" for line in lines)
+    text += "".join(relay.format_probe_backend(inventory, site) for site in relayed)
     return text + relay.format_backend(address) if relayed else text
 
 

@@ -1,12 +1,14 @@
 """Lets the sites answer at each Pi's own address, where the home's DNS may still point.
 
 An app's unpublished port lets in only the sites' address, which one node holds. So the HAProxy of any other node passes such
-a request on to that address. It names the visitor, and proves with a key that it is a front door.
+a request on to that address. It names the visitor, and proves with a key that it is a front door. With the same key,
+`picluster drill` asks the door whether such a port accepts a connection.
 """
 
 from __future__ import annotations
 
 from picluster.core.model.inventory import Inventory, IPAddress
+from picluster.sites.backends import servers
 from picluster.sites.settings import Site, Sites
 
 KEY_FILE = "/etc/haproxy/relay.map"
@@ -14,6 +16,8 @@ KEY_SECRET = "sites/relay.map"  # noqa: S105  the name of a file
 HEADER = "x-picluster-relay"
 """It has the key, the visitor's address, and the visitor's scheme."""
 IS_RELAYED = "{ var(txn.relayed) -m str yes }"
+PROBE_ANSWERS = (b"HTTP/1.1 204", b"HTTP/1.1 502", b"HTTP/1.1 504")
+"""The program has accepted the connection, and has answered by HTTP, otherwise, or not yet."""
 
 
 def find_required_source(inventory: Inventory, site: Site) -> str:
@@ -23,7 +27,7 @@ def find_required_source(inventory: Inventory, site: Site) -> str:
 
 
 def list_relayed_sites(inventory: Inventory, sites: Sites) -> list[Site]:
-    return [site for site in sites.sites if site.listen is None and find_required_source(inventory, site)]
+    return [site for site in sites.sites if find_required_source(inventory, site)]
 
 
 def format_key_file(key: bytes) -> str:
@@ -53,4 +57,31 @@ backend _relay
     retries 20
     http-request set-header {HEADER} %[str(key),map({KEY_FILE})],%[src],%[req.hdr(x-forwarded-proto)]
     server holder {address}:80
+"""
+
+
+def format_probe(site: Site, key_file_text: str) -> bytes:
+    """Return the request that asks whether the site's program accepts a connection."""
+    key = "".join(key_file_text.split()[1:2])
+    return f"HEAD /{site.backend} HTTP/1.1\r\nHost: _probe\r\n{HEADER}: {key}\r\n\r\n".encode()
+
+
+def format_probe_rule(site: Site) -> str:
+    return f"use_backend _probe:{site.backend} if {IS_RELAYED} {{ var(txn.site) -m str _probe }} {{ path /{site.backend} }}"
+
+
+def format_probe_backend(inventory: Inventory, site: Site) -> str:
+    """No guard applies here, so the request is a fixed one, and the program's answer is dropped."""
+    return f"""
+backend _probe:{site.backend}
+    mode http
+    retries 0
+    timeout server 10ms
+    option http-server-close
+    http-request set-method HEAD
+    http-request set-uri /
+    http-request set-header Host {site.name}
+    http-response return status 204
+    source {find_required_source(inventory, site)}
+    server program {next(servers(inventory, site)).host}:{site.port}
 """

@@ -3,12 +3,15 @@
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from ipaddress import ip_address
 
 import pytest
 
+from picluster.failover.system.address_probe import RequestProber
 from picluster.inventory import load
 from picluster.inventory.site_users import format_userlist
 from picluster.sites import relay
+from picluster.sites.settings import Sites
 from tests.apps.routes.homes import FRIEND, HASH
 from tests.sites.door import FLOATING, INVENTORY, Door, nodes, visit
 
@@ -28,6 +31,8 @@ SITES = f"""[sites]
 "safe.home" = {{ service = "notes", visitor_address = true, users = "family", https_only = true }}
 "safe.home/feed" = {{ service = "notes", visitor_address = true, users = "everyone" }}
 """
+LOADED = load(f"{INVENTORY}{APP}{SITES}[nodes.pi1]\n", "home.toml")
+KEY_FILE_TEXT = relay.format_key_file(b"a secret")
 
 
 class Notes(BaseHTTPRequestHandler):
@@ -51,13 +56,15 @@ def door(tmp_path):
         relay.KEY_FILE: f"{tmp_path}/key.map",
     }
     door.write()
-    (tmp_path / "key.map").write_text(relay.format_key_file(b"a secret"))
+    (tmp_path / "key.map").write_text(KEY_FILE_TEXT)
     (tmp_path / "users/family.cfg").write_text(format_userlist("family", {"anna": HASH}))
     request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=safe.home -keyout -"
     (tmp_path / "sites/safe.home.pem").write_bytes(subprocess.run(request.split(), capture_output=True, check=True).stdout)
-    port = load(f"{INVENTORY}{APP}[nodes.pi1]\n", "home.toml").services[1].tcp_port
+    port = LOADED.services[1].tcp_port
     with nodes(), ThreadingHTTPServer(("127.0.0.60", port), Notes) as server, door.open():
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        door.program = server
+        server.socket.listen(1_000)
         yield door
         server.shutdown()
 
@@ -77,3 +84,17 @@ def test_guards_and_programs_see_the_visitor_at_either_address(door):
         assert count_relayed() == relayed
     assert visit(door.port + 1, "safe.home", tls=True) == 401
     assert visit(door.port + 1, "safe.home", tls=True, login="anna:word", source=FRIEND) == f"{FRIEND} https"
+
+
+@pytest.mark.parametrize("program", ["HTTP", "silent", "none"])
+def test_a_drill_learns_whether_a_guarded_program_accepts_connections(door, program):
+    site = next(site for site in LOADED.setting(Sites).sites if site.users)
+    assert visit(door.port, "_probe", f"/{site.backend}") == 404, "it needs the key"
+    if program != "HTTP":
+        door.program.shutdown()
+    if program == "none":
+        door.program.server_close()
+    request = relay.format_probe(site, KEY_FILE_TEXT)
+    replies = (b"HTTP/1.1 503",) if program == "none" else relay.PROBE_ANSWERS
+    with RequestProber(ip_address(FLOATING), door.port, 50_000_000, request, replies) as prober:
+        door.until(lambda: any(probe.answered_ns for probe in prober.probes(0)), "the door says so")

@@ -128,3 +128,27 @@ class TcpProber:
         if asking in self._selector.get_map():
             self._selector.unregister(asking)
         asking.close()
+
+
+class RequestProber(TcpProber):
+    """Sends a request on each connection. Only a reply that begins like one of `replies` counts as an answer."""
+
+    def __init__(self, address: IPAddress, port: int, interval_ns: int, request: bytes, replies: tuple[bytes, ...]) -> None:
+        super().__init__(address, port, interval_ns, accepted=True)
+        self._request = request
+        self._replies = replies
+
+    def _note(self, number: int, outcome: int) -> None:
+        connection = self._waiting[number]
+        key = self._selector.get_map().get(connection)
+        try:
+            if key and key.events == selectors.EVENT_READ:
+                outcome = 0 if connection.recv(64).startswith(self._replies) else errno.ECONNREFUSED
+            elif outcome == 0:
+                connection.sendall(self._request)
+                watch = self._selector.modify if key else self._selector.register
+                watch(connection, selectors.EVENT_READ, number)
+                return
+        except OSError:
+            outcome = errno.ECONNREFUSED
+        super()._note(number, outcome)

@@ -24,6 +24,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import replace
+from ipaddress import ip_address
 from pathlib import Path
 
 from picluster.core.console.command import Command
@@ -35,10 +36,10 @@ from picluster.core.model.services import Service
 from picluster.core.system.termination import as_interrupts
 from picluster.core.units import NS_PER_S
 from picluster.errors import AccessError, PiclusterError
-from picluster.failover.system.address_probe import PORT, TcpProber
+from picluster.failover.system.address_probe import PORT, RequestProber, TcpProber
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, named
-from picluster.inventory.files import read_inventory
+from picluster.inventory.files import read_file, read_inventory
 from picluster.inventory.value_reader import suggestion
 from picluster.power.commands.outlet_options import outlet, own_boot_id, warn
 from picluster.power.drill import text as drill_text
@@ -47,6 +48,7 @@ from picluster.power.drill.outage import longest_outage
 from picluster.power.drill.past_drills import history_of, read, remember
 from picluster.power.drill.service_outage import (
     ServiceOutage,
+    is_behind_door,
     is_too_early,
     longest_start_s,
     own_answers,
@@ -58,9 +60,13 @@ from picluster.power.drill.service_start import ANSWER_S, Start, ask_start
 from picluster.power.drill.service_text import WIDTH, ServiceResult
 from picluster.provision.commands.console import LogWatcher, Quiet
 from picluster.provision.commands.ssh_session import Session, alone, open_session
+from picluster.sites import relay
+from picluster.sites.settings import HTTP_PORTS, Site, Sites
 
 CLIENT_NS = 10_000_000
 """The time between two connections to a service: each is work for it."""
+VISITOR_NS = 50_000_000
+"""The same through the front door, where each is a request."""
 ANSWERING_S = 30
 """How long a service may take to answer after it has started."""
 
@@ -169,7 +175,18 @@ def chosen_service(inventory: Inventory, name: str) -> Service:
     if service.address is None:
         raise PiclusterError(f"{name} has no floating address, so it does not move; name a service with one")
     port_of(service)
+    if is_behind_door(service):
+        find_site(inventory, service)
     return service
+
+
+def find_site(inventory: Inventory, service: Service) -> Site:
+    """Return a site by which the front door reaches this service's unpublished port. Raises PiclusterError."""
+    sites = inventory.setting(Sites)
+    for site in relay.list_relayed_sites(inventory, sites) if sites else ():
+        if site.service == service.name:
+            return site
+    raise PiclusterError(f"no site leads to {service.app_name}, and it publishes no port. Try --address {service.address}")
 
 
 class DrillRun:
@@ -217,7 +234,7 @@ class DrillRun:
         with as_interrupts(), TcpProber(address, self._port) as prober, ExitStack() as last:
             client = None
             if service is not None:
-                client = last.enter_context(TcpProber(address, port_of(service), CLIENT_NS, accepted=True))
+                client = last.enter_context(self._make_client(service, prospect.floating))
             measured = self._drill.measure(prospect, prober)
             if service is not None and client is not None:
                 away = self._service_outage(service, prospect, measured, prober, client)
@@ -241,6 +258,14 @@ class DrillRun:
             print(json.dumps(drill_text.as_json(prospect, measured, returned, told), indent=2))
         is_away = result is not None and result.away.reached and result.away.away_ms is None
         return 0 if measured.verdict.met and returned.well and not is_away else 1
+
+    def _make_client(self, service: Service, floating: FloatingAddress) -> TcpProber:
+        if not is_behind_door(service):
+            return TcpProber(floating.address, port_of(service), CLIENT_NS, accepted=True)
+        site = find_site(self._session.inventory, service)
+        door = ip_address(relay.find_required_source(self._session.inventory, site))
+        key_file = read_file(self._session.secrets.directory / relay.KEY_SECRET, "Run picluster up")
+        return RequestProber(door, HTTP_PORTS[0], VISITOR_NS, relay.format_probe(site, key_file.text), relay.PROBE_ANSWERS)
 
     def _service_outage(
         self, service: Service, prospect: DrillPlan, measured: Measured, prober: TcpProber, client: TcpProber

@@ -2,7 +2,7 @@
 
 A client opens a new connection to the service's own port at its floating address, many times a second. Only an accepted one
 counts, at the time at which it is accepted: so it makes no difference whether the holder refuses connections during a start,
-drops them, or keeps them waiting.
+drops them, or keeps them waiting. If only the front door can reach that port, the client has the door open the connections.
 
 The client gives the beginning and the end of the outage, and the new holder the moments between (`service_start`). Steps may
 overlap, as when a program answers before its unit is active. No time counts twice, and time for which there is no fact is
@@ -90,14 +90,16 @@ class ServiceOutage:
         return max(parts_ms, key=parts_ms.__getitem__, default=None)
 
 
+def is_behind_door(service: Service) -> bool:
+    """Tell whether only the front door can reach the service."""
+    return service.container is not None and service.tcp_port in service.container.door_ports
+
+
 def port_of(service: Service) -> int:
     """The TCP or DNS port at which clients reach it. Raises ProvisionError if its check has none."""
     check = service.check
-    if service.container and service.tcp_port in service.container.door_ports:
-        fix = (
-            f"`picluster services rehearse {service.app_name}` measures its start, and --address {service.address} its move"
-        )
-        raise ProvisionError(f"only the front door can reach {service.app_name}: {fix}")
+    if service.tcp_port and is_behind_door(service):
+        return service.tcp_port
     if service.app and service.tcp_port and (check is None or check.kind is CheckKind.COMMAND):
         return service.tcp_port
     if check is None or check.kind is CheckKind.COMMAND:

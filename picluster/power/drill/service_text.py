@@ -10,7 +10,7 @@ from picluster.core.console.glyphs import UNICODE, Glyphs
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.services import Service
 from picluster.core.model.timing import Timing
-from picluster.power.drill.service_outage import Part, ServiceOutage, port_of
+from picluster.power.drill.service_outage import Part, ServiceOutage, is_behind_door, port_of
 from picluster.services.inventory import SHORTEST_ONCE_LEASE_MS
 
 WIDTH = 80
@@ -63,6 +63,7 @@ class ServiceResult:
         name, away, width = self.service.name, self.away, min(width, WIDTH)
         if not away.reached:
             where = f"{self.floating.address}, port {port_of(self.service)}"
+            where = "the front door, which may need picluster up" if is_behind_door(self.service) else where
             text = f"? {name} was not timed: even before the cut it accepted no connection from this machine at {where}"
             return _wrapped(text, width)
         if away.away_ms is None:
