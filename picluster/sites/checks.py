@@ -1,13 +1,15 @@
-"""The check for `picluster doctor`: names of sites that do not lead to the front door."""
+"""The checks for `picluster doctor`: names that do not lead to the front door, and programs that have its ports."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from picluster.monitoring.doctor.checks import Check, Checks
-from picluster.monitoring.doctor.evidence import Evidence
-from picluster.monitoring.doctor.findings import Finding, good, warning
+from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
+from picluster.monitoring.doctor.findings import Finding, each, good, warning
+from picluster.provision.node_context import services_of
 from picluster.sites.names import NamesSeen
+from picluster.sites.taken_ports import STAMP, advise_on_rivals, describe_rivals, find_rivals
 
 OWN_DNS = "In your router, set your own DNS service as the only DNS server; devices use it after they reconnect"
 
@@ -28,4 +30,28 @@ def look(evidence: Evidence) -> Iterator[Finding]:
             yield warning(f"{name} leads to {' and '.join(elsewhere)}", fix)
 
 
-PART = Checks((Check("site names", "services", "devices open a site by its name", look),))
+def check_ports(patient: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
+    inventory = evidence.inventory
+    node = inventory.node(patient.node) if inventory else None
+    if not inventory or not node or not any(service.answers_at for service in services_of(inventory, node)):
+        if evidence.found(NamesSeen):
+            yield good("the front door does not run here")
+        return
+    rivals = find_rivals(patient.facts.listeners, inventory)
+    is_left_out = patient.facts.stamps.get(STAMP)
+    if rivals and is_left_out:
+        yield warning(f"{describe_rivals(rivals)}, so the front door leaves this Pi out", advise_on_rivals(rivals))
+    elif rivals:
+        yield warning(f"{describe_rivals(rivals)}, which the front door needs", "To leave this Pi out", evidence.up())
+    elif is_left_out:
+        yield warning("the front door still leaves this Pi out, though its ports are free", "", evidence.up())
+    elif patient.facts.listeners:
+        yield good("no other program has ports 80 and 443")
+
+
+PART = Checks(
+    (
+        Check("site names", "services", "devices open a site by its name", look),
+        Check("site ports", "services", "the front door needs ports 80 and 443", each(check_ports)),
+    )
+)

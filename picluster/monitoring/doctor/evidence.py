@@ -18,6 +18,7 @@ from picluster.core.model.backup import RECORDS
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import Ear, is_container_bridge
 from picluster.core.model.serialization import Plain, rebuilt
+from picluster.core.model.service_notes import ports_stamp
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.model.status import read_status
 from picluster.core.model.vitals import Vitals
@@ -45,6 +46,8 @@ QUESTION = Question(
     packages=LOOKED_AT.packages,
     units=(*LOOKED_AT.units, AGENT, *FIREWALLS),
     modules=("loop", "btrfs", "drbd"),
+    ports=("80", "443"),
+    stamps=(ports_stamp("front-door"),),
 )
 """Which of a node's facts the checks need."""
 
