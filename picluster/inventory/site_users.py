@@ -5,8 +5,9 @@ HAProxy checks a hash with crypt(3), for every request. Messages never quote a h
 
 from __future__ import annotations
 
+import base64
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from picluster.errors import PiclusterError
 
@@ -17,6 +18,7 @@ LOCKED = "!"
 BCRYPT = re.compile(r"\$2[aby]\$(0[4-9]|[1-3][0-9])\$[./A-Za-z0-9]{53}")
 MD5_CRYPT = re.compile(r"\$1\$[./A-Za-z0-9]{1,8}\$[./A-Za-z0-9]{22}")
 SHA_CRYPT = re.compile(r"\$[56]\$(?:rounds=([0-9]{4,9})\$)?[./A-Za-z0-9]{1,16}\$(?:[./A-Za-z0-9]{43}){1,2}")
+APACHE_PREFIXES = ("$apr1$", "{SHA}")
 HIGHEST_COST = 10
 MOST_ROUNDS = 50_000
 """A thread of HAProxy serves nobody while it computes a hash, and its watchdog ends the process if that takes seconds."""
@@ -35,6 +37,10 @@ def name_userlist_file(list_name: str) -> str:
 def name_password_file(user: str, list_name: str) -> str:
     """Return where in the cluster's secrets the owner finds a password that was made up."""
     return f"{user}@{list_name}.password"
+
+
+def make_password(random_bytes: Callable[[int], bytes]) -> str:
+    return base64.b32encode(random_bytes(15)).decode().lower()
 
 
 def parse_users(text: str, source: str) -> dict[str, str]:
@@ -61,9 +67,15 @@ def find_hash_problem(password_hash: str) -> str:
         return too_slow if int(match[1]) > HIGHEST_COST else ""
     if match := SHA_CRYPT.fullmatch(password_hash):
         return too_slow if int(match[1] or 0) > MOST_ROUNDS else ""
-    if password_hash.startswith(("$apr1$", "{SHA}")):
+    if password_hash.startswith(APACHE_PREFIXES):
         return "it is in one of Apache's own formats"
     return "" if MD5_CRYPT.fullmatch(password_hash) else "it is neither bcrypt nor SHA-crypt"
+
+
+def needs_password_file(password_hash: str) -> bool:
+    """Tell whether Apache and Traefik can check this hash, and HAProxy cannot. The user's password is then in a file."""
+    is_too_slow = BCRYPT.fullmatch(password_hash) and find_hash_problem(password_hash)
+    return bool(is_too_slow or password_hash.startswith(APACHE_PREFIXES))
 
 
 def format_userlist(list_name: str, hashes: Mapping[str, str]) -> str:

@@ -3,13 +3,16 @@
 import bcrypt
 import pytest
 
+from picluster.apps.commands.site_plan import SitePlan
+from picluster.apps.routes.fates import describe_fates, qualify_verdict
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.files import read_inventory
 from picluster.inventory.loader import warnings_of
 from picluster.inventory.site_users import parse_users
 from picluster.sites.commands.site_users import prepare_userlists, store_site_password
-from tests.apps.routes.homes import APACHE_HASH, HASH
+from picluster.sites.settings import Sites
+from tests.apps.routes.homes import APACHE_HASH, HASH, MACHINE, Home, router
 from tests.sites.test_provision import CLUSTER, SITES
 from tests.support.tables import cases
 
@@ -86,3 +89,29 @@ def test_a_new_password_changes_one_user(path):
     file.chmod(0o644)
     with pytest.raises(PiclusterError, match="others may read"):
         prepare_userlists(path, read_inventory(path), print)
+
+
+@pytest.mark.parametrize("old_hash", [APACHE_HASH, "{SHA}PLzZCtxLGSqHpiWFC38jHK3fDrM=", HASH.replace("$04$", "$14$")])
+def test_each_user_whom_traefik_lets_in_has_the_way_in_that_the_plan_names(path, old_hash):
+    labels = {"traefik.http.middlewares.old.basicauth.users": f"anna:{old_hash}"}
+    routes = Home({"a": [router(middlewares="old", tls={})]}, more_labels=labels).read_routes()
+    plan = SitePlan(path, CLUSTER, routes, MACHINE)
+    plan.add_staying_routes(routes)
+    plan.write_secrets()
+    inventory = load(plan.text, str(path))
+    assert [site.https_only for site in inventory.setting(Sites).sites] == [True, True]
+    file = path.with_suffix(".secrets") / "anna@old.password"
+    assert str(file) in "".join(describe_fates(plan.fates))
+    assert str(file) in qualify_verdict("✓", plan.fates)
+
+    def install_hash():
+        prepare_userlists(path, inventory, print)
+        return (file.parent / "sites/old.users.cfg").read_bytes().split(b"'")[3]
+
+    assert bcrypt.checkpw(file.read_bytes().strip(), install_hash())
+    assert install_hash() == install_hash()
+    file.write_bytes(b"word\r\n")
+    assert bcrypt.checkpw(b"word", install_hash())
+    file.write_text("\n")
+    with pytest.raises(PiclusterError, match="needs one line"):
+        install_hash()

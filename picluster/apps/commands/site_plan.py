@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -18,7 +19,13 @@ from picluster.apps.routes.route import Access, AddressTarget, ContainerTarget, 
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.site_paths import EVERYONE, RESERVED, find_outer_key
-from picluster.inventory.site_users import format_users, name_users_file
+from picluster.inventory.site_users import (
+    format_users,
+    make_password,
+    name_password_file,
+    name_users_file,
+    needs_password_file,
+)
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse, plain
 from picluster.inventory.toml.writer import write_section
@@ -130,11 +137,21 @@ class SitePlan:
             self.fates += [close_route(route, problem) for route, _ in paths]
             return
         for route, keys in paths:
+            files = self._plan_password_files(route, sites[route.key].get("users", ""))
             if "to" in keys:
                 advice = HOME_ASSISTANT_ADVICE if keys["to"].endswith(":8123") else ""
-                self.fates.append(Fate(route, Outcome.STAYS, keys["to"], advice))
+                self.fates.append(Fate(route, Outcome.STAYS, keys["to"], advice, files))
             else:
-                self.fates.append(Fate(route, Outcome.MOVES, keys["service"]))
+                self.fates.append(Fate(route, Outcome.MOVES, keys["service"], password_files=files))
+
+    def _plan_password_files(self, route: Route, list_name: str) -> tuple[tuple[str, str], ...]:
+        """Make up a password for each user whose hash HAProxy cannot check. Returns these users with their files."""
+        hashes = route.access.login.hashes if route.access.login else {}
+        users = [user for user, password_hash in hashes.items() if needs_password_file(password_hash)]
+        files = {user: place_of(self.path) / name_password_file(user, list_name) for user in users}
+        for file in (file for file in files.values() if not file.exists()):
+            self.secrets.setdefault(file, f"{make_password(os.urandom)}\n")
+        return tuple((user, str(file)) for user, file in files.items())
 
     def _add_owners_guards(self, route: Route, existing: Mapping[str, Keys]) -> Route:
         """Add the guards of the site that the route replaces, or else those that the owner gave the site around it."""

@@ -23,11 +23,12 @@ def read_caddy_routes(container: LabelledContainer) -> Iterator[Route]:
         upstream = UPSTREAMS.fullmatch(directives.get("reverse_proxy", "").strip())
         objection = f"its directive {unknown[0]} may be a login" if unknown else "" if upstream else "it has rules for paths"
         lost_effects = tuple(f"the directive {name}" for name in directives if name != "reverse_proxy")
-        access = Access(objection=objection, lost_effects=lost_effects)
         is_https = bool(upstream and upstream[1] == "https")
         port = parse_port(upstream[2] or ("443" if is_https else "80")) if upstream else 0
         for host in re.findall(r"[^,\s]+", labels[block].lower()):
             name = re.sub(r"^https?://|:\d+$", "", host)
+            is_plain = host.startswith("http://") or host.endswith(":80") or f"http://{name}" in labels[block].lower()
+            access = Access(objection=objection, lost_effects=lost_effects, is_https_only="." in name and not is_plain)
             yield Route(name, "", ContainerTarget(container, port, is_https), access, CADDY, frozenset([container.project]))
 
 
@@ -39,7 +40,9 @@ def read_nginx_routes(container: LabelledContainer) -> Iterator[Route]:
         "it has a rule for a path" if variables.get("VIRTUAL_PATH", "/") != "/" else "",
         "" if protocol in ("http", "https") else f"it speaks {protocol}",
     )
-    access = Access(objection=next(filter(None, objections), ""))
+    has_certificate = bool(variables.get("LETSENCRYPT_HOST") or variables.get("CERT_NAME"))
+    is_https_only = has_certificate and variables.get("HTTPS_METHOD", "redirect") in ("redirect", "nohttp")
+    access = Access(objection=next(filter(None, objections), ""), is_https_only=is_https_only)
     target = ContainerTarget(container, parse_port(variables.get("VIRTUAL_PORT", "")), protocol == "https")
     for name in re.findall(r"[^,\s]+", variables.get("VIRTUAL_HOST", "").lower()):
         yield Route(name, "", target, access, NGINX, frozenset([container.project]))

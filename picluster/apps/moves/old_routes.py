@@ -86,6 +86,7 @@ def _convert_container(container: OldContainer, project: str) -> LabelledContain
         container.published,
         container.host_network,
         container.is_running,
+        is_compose="com.docker.compose.service" in container.labels,
     )
 
 

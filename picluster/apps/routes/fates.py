@@ -30,6 +30,8 @@ class Fate:
     destination: str = ""
     """The `service` or `to` of its site."""
     advice: str = ""
+    password_files: tuple[tuple[str, str], ...] = ()
+    """The users whose hashes HAProxy cannot check, each with the file that has the password instead."""
 
     @property
     def is_new_site(self) -> bool:
@@ -68,7 +70,8 @@ class Fate:
         return sentence
 
     def as_json(self) -> dict[str, str]:
-        return {"route": self.route.key, "fate": self.outcome.value, "text": self.describe()}
+        files = (f"The password of {user} is in {file}" for user, file in self.password_files)
+        return {"route": self.route.key, "fate": self.outcome.value, "text": ". ".join([self.describe(), *files])}
 
 
 def close_route(route: Route, objection: str = "") -> Fate:
@@ -80,6 +83,9 @@ def describe_fates(fates: Sequence[Fate]) -> Iterator[str]:
         yield "Routes:"
     for fate in sorted(fates, key=lambda fate: fate.route.key):
         yield f"{'!' if fate.outcome in (Outcome.CLOSED, Outcome.STRANDED) else ' '} {fate.describe()}"
+        for user, file in fate.password_files:
+            yield f"!   HAProxy cannot check the hash of {user}, who gets the new password in {file}"
+            yield "    To keep the old password, write it into that file before picluster up"
         for user in fate.locked_users:
             command = format_password_command(user, fate.route.key)
             yield f"!   HAProxy cannot use the hash of {user}, who is locked out. After picluster up, run: {command}"
@@ -90,4 +96,9 @@ def qualify_verdict(verdict: str, fates: Sequence[Fate]) -> str:
     doubts = [f"{fate.route.key} stays closed" for fate in fates if fate.outcome is Outcome.CLOSED]
     doubts += [f"{fate.route.key} leads to the old machine" for fate in fates if fate.outcome is Outcome.STRANDED]
     doubts += [f"{fate.route.key} needs a new password" for fate in fates if fate.locked_users]
+    doubts += [
+        f"{user} logs in at {fate.route.key} with the password in {file}"
+        for fate in fates
+        for user, file in fate.password_files
+    ]
     return f"{verdict.removesuffix('.')}, but {' and '.join(doubts)}." if doubts else verdict

@@ -30,6 +30,7 @@ class LabelledContainer:
     is_running: bool = True
     network_owner: str = ""
     """The service of the Compose file whose network it has joined."""
+    is_compose: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from picluster.apps.routes.traefik_settings import (
     split_list,
 )
 from picluster.errors import PiclusterError
-from picluster.inventory.site_users import LOCKED, SHA_CRYPT, find_hash_problem, parse_users
+from picluster.inventory.site_users import LOCKED, SHA_CRYPT, find_hash_problem, needs_password_file, parse_users
 
 REDIRECT_NAME = re.compile(r"redirect[-_]?(?:to[-_]?)?(?:https|ssl|scheme)|(?:https|ssl)[-_]?(?:redirect|only)|to[-_]?https")
 """These are the usual names of a redirect, where its definition cannot be seen."""
@@ -91,7 +91,8 @@ class Middlewares:
         if not hashes:
             raise PiclusterError("it has no users")
         for user, password_hash in hashes.items():
-            if find_hash_problem(password_hash) or SHA_CRYPT.fullmatch(password_hash):  # Traefik accepts no SHA-crypt
+            is_unknown = find_hash_problem(password_hash) and not needs_password_file(password_hash)
+            if is_unknown or SHA_CRYPT.fullmatch(password_hash):  # Traefik accepts no SHA-crypt
                 hashes[user] = LOCKED
         lost_effects = ("hiding the login from the program",) if has_option(options, "removeheader") else ()
         return Access(Login(name, hashes), lost_effects=lost_effects)

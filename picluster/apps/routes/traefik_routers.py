@@ -192,12 +192,12 @@ def _fill_template(rule: str, container: LabelledContainer) -> str:
     """Fill in Traefik's default rule. An expression that is not understood becomes a wildcard."""
     values = {".Name": _name_service(container), ".ContainerName": container.name}
     values |= {f"normalize {expression}": _normalize(value) for expression, value in values.items()}
-    values |= {'index .Labels "com.docker.compose.service"': container.part}
+    values |= {'index .Labels "com.docker.compose.service"': container.part if container.is_compose else ""}
     return re.sub(r"\{\{(.*?)\}\}", lambda match: values.get(match[1].strip(), "*"), rule)
 
 
 def _name_service(container: LabelledContainer) -> str:
-    return f"{container.part}_{container.project}" if container.project else container.name
+    return f"{container.part}_{container.project}" if container.project and container.is_compose else container.name
 
 
 def _normalize(name: str) -> str:

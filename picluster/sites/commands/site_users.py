@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import base64
+import hashlib
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -20,9 +20,11 @@ from picluster.inventory.site_users import (
     format_password_command,
     format_userlist,
     format_users,
+    make_password,
     name_password_file,
     name_userlist_file,
     name_users_file,
+    needs_password_file,
     parse_users,
 )
 from picluster.provision.secrets import PRIVATE, open_secrets, place_of
@@ -45,7 +47,11 @@ def prepare_userlists(path: Path, inventory: Inventory, say: Callable[[str], Non
             raise PiclusterError(f"{site_key} has a login, but there is no user in {file}. Run: {command}")
         for user, password_hash in hashes.items():
             command = format_password_command(user, site_key)
-            if password_hash == LOCKED:
+            password_file = file.with_name(name_password_file(user, list_name))
+            if needs_password_file(password_hash) and password_file.exists():
+                hashes[user] = _hash_password_file(password_file, password_hash)
+                say(f"! {user} logs in at {site_key} with the password in {password_file}. To choose one, run: {command}")
+            elif password_hash == LOCKED:
                 say(f"! {user} has no password for {site_key} yet. Run: {command}")
             elif problem := find_hash_problem(password_hash):
                 raise PiclusterError(f"HAProxy cannot check the hash of {user} in {file}, since {problem}. Run: {command}")
@@ -75,7 +81,7 @@ def store_site_password(path: Path, login: str, *, asks: bool) -> Path:
     users_file = open_secrets(path).directory / name_users_file(lists[site_key])
     hashes = _read_users(users_file)
     typed_password = typed(f"Password for {login} [Enter: one is made up]: ", secret=True) if asks else ""
-    password = typed_password or base64.b32encode(os.urandom(15)).decode().lower()
+    password = typed_password or make_password(os.urandom)
     if not password.isprintable() or len(password.encode()) > LONGEST_PASSWORD_BYTES:
         raise PiclusterError(f"a password has at most {LONGEST_PASSWORD_BYTES} bytes, and no control characters")
     password_file = users_file.with_name(name_password_file(user, lists[site_key]))
@@ -86,6 +92,17 @@ def store_site_password(path: Path, login: str, *, asks: bool) -> Path:
         return users_file
     _write_secret(password_file, f"{password}\n")
     return password_file
+
+
+def _hash_password_file(file: Path, old_hash: str) -> str:
+    """The salt follows from the old hash, so that each run gives the nodes the same list."""
+    import bcrypt  # noqa: PLC0415  as above
+
+    password = read_file(file, "Put it back").text.rstrip("\r\n")
+    if not password.isprintable() or not 0 < len(password.encode()) <= LONGEST_PASSWORD_BYTES:
+        raise PiclusterError(f"{file} needs one line, with a password of at most {LONGEST_PASSWORD_BYTES} bytes")
+    salt = f"$2b${COST:02}${hashlib.sha256(old_hash.encode()).hexdigest()[:21]}."
+    return bcrypt.hashpw(password.encode(), salt.encode()).decode()
 
 
 def _find_lists(inventory: Inventory) -> dict[str, str]:

@@ -22,6 +22,7 @@ pytestmark = pytest.mark.slow
 DOCKER = """#!/bin/sh
 case $1 in
 ps) echo 1 ;;
+image) echo '[{"Architecture": "arm64"}]' ;;
 container) cat containers.json ;;
 cp) [ "$3" = proxy:/routes.yml ] && exec tar -c routes.yml; echo no such file >&2; exit 1 ;;
 esac
@@ -62,8 +63,10 @@ def desk(tmp_path, monkeypatch):
         inspected("sensor", route("sensor", "Host(`sensor.home`)"), ports={80: ":8081"}),
         inspected("hidden", route("hidden", "Host(`hidden.home`)"), ports={80: "127.0.0.1:8082"}),
     ]
+    for container in containers:
+        container["HostConfig"]["AutoRemove"] = True  # so it stays with Docker
     for name, labels in LABELS.items():
-        web = {"image": "a", "labels": labels, "ports": ["9090:80"] if name == "prom" else []}
+        web = {"image": "app", "container_name": name, "network_mode": "bridge", "labels": labels, "ports": ["9090:80"] if name == "prom" else []}
         desk.write({f"old/{name}/compose.yml": json.dumps({"services": {"web": web}}).replace("$", "$$")})
         files = {"project.working_dir": f"{tmp_path}/old/{name}", "project.config_files": "compose.yml"}
         compose = format_labels("com.docker.compose", {"project": name, "service": "web", **files})
@@ -96,13 +99,13 @@ def test_each_route_gets_one_fate_and_goes_with_its_app(desk, capsys):
     said = capsys.readouterr().out
     assert [key for key in (*MOVED, *STAYING, "hidden.home") if said.count(f" {key} becomes ") != 1] == []
     assert "hidden stays with Docker, and does not publish port 80" in said
-    assert "picluster services password bert@nas.home" in said
+    assert "the hash of bert, who gets the new password in" in said
     assert said.count("past this guard") == said.count("past this guard at port 9090") == 1
     assert ", but notes.home/admin stays closed." in said
     run("add", "--from=localhost")
     assert read_sites(desk) == MOVED | STAYING
     users = {file.stem: (file.read_text(), file.stat().st_mode & 0o777) for file in secrets.glob("*.htpasswd")}
-    assert users == {"login": (f"anna:{HASH}\n", 0o600), "old": ("bert:!\n", 0o600)}
+    assert users == {"login": (f"anna:{HASH}\n", 0o600), "old": (f"bert:{APACHE_HASH}\n", 0o600)}
     assert HASH[7:] not in said + str(read_for_nodes(desk.path)[1])
     run("remove", "notes")
     assert "No site needs" not in capsys.readouterr().out
@@ -140,11 +143,11 @@ def test_another_name_gets_the_same_guards(desk):
     assert read_sites(desk) == {"new.home": MOVED["notes.home"], "new.home/admin": closed, "new.home/api": closed}
 
 
-def test_a_path_that_only_the_compose_file_has_is_closed(desk):
+def test_a_path_that_only_the_compose_file_has_stays_as_under_docker(desk):
     labels = route("later", "Host(`prom.home`) && PathPrefix(`/later`)", service="prom")
     desk.write({"old/prom/compose.override.yml": json.dumps({"services": {"web": {"labels": labels}}})})
     run("add", "--from=localhost:prom")
-    assert read_sites(desk)["prom.home/later"] == ("prom/web", None, ["reserved"])
+    assert {key: site for key, site in read_sites(desk).items() if "prom" in key} == {"prom.home": MOVED["prom.home"]}
 
 
 @pytest.mark.parametrize(("owners_path", "path"), [("", ""), ("/a", "/a"), ("", "/a"), ("/a", "/a/b")])

@@ -147,7 +147,11 @@ def compare(program, home, equal_cases, folder):
     assert [fate.describe() for fate in plan.fates if not fate.is_new_site and fate.route not in plan.routes] == []
     door = Door(folder, plan.sections)
     for file, text in plan.secrets.items():
-        (folder / f"users/{file.stem}.cfg").write_text(format_userlist(file.stem, parse_users(text, "")))
+        if file.suffix == ".htpasswd":
+            (folder / f"users/{file.stem}.cfg").write_text(format_userlist(file.stem, parse_users(text, "")))
+    request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=home -keyout - -addext"
+    names = "subjectAltName=DNS:*.docker.home,DNS:*.file.home"
+    (folder / "sites/all.pem").write_bytes(subprocess.run([*request.split(), names], capture_output=True, check=True).stdout)
     with door.open(), running_traefik(program, home):
         for case, provider, path, visitor in itertools.product(
             home.cases, ("docker", "file"), PLAIN_PATHS + ODD_PATHS, VISITORS
@@ -155,6 +159,10 @@ def compare(program, home, equal_cases, folder):
             host = f"{case}.{provider}.home"
             ours = visit(door.port, host, path, **visitor)
             has_to_be_equal = case in equal_cases and path in PLAIN_PATHS
+            if has_to_be_equal and ours == 401 and visit(8080, host, path, at=MACHINE, **visitor) in (301, 302, 308, 404):
+                yield f"{host}{path} asks for a password by plain HTTP, which Traefik does not"
+            if ours == 307:
+                ours = visit(door.port + 1, host, path, tls=True, **visitor)
             if isinstance(ours, str) or has_to_be_equal:
                 theirs = ask_traefik(host, path, visitor, ours)
                 pages = {answer for answer in theirs if isinstance(answer, str)}
