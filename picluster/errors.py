@@ -101,6 +101,10 @@ class BackupError(PiclusterError, RuntimeError):
     """The data of a service was not backed up, restored or rehearsed. Nothing is lost; the message has the reason."""
 
 
+class CopyTooLargeError(BackupError):
+    """The copy in a rehearsal needs more memory or space than its node can spare."""
+
+
 class GaveWayError(BackupError):
     """A rehearsal was ended, since its node is needed for something else."""
 
@@ -181,3 +185,7 @@ class LabError(PiclusterError, RuntimeError):
 
 class RootNeededError(ImageError):
     """Only root may write the disks. Nothing was written."""
+
+
+class UnfinishedMoveError(PiclusterError):
+    """The move of an app from Docker or to it is neither complete nor undone."""
