@@ -61,6 +61,7 @@ from picluster.services.install.service_resources import (
 )
 from picluster.services.install.slurm_limits import is_unavailable
 from picluster.services.install.step_script import format_network_hook, list_script_resources
+from picluster.services.links.install import list_link_modules, list_link_resources
 from picluster.services.updates.places import lasting_hook_path, release_path
 from picluster.services.updates.versions import Content, GroupVersion
 from picluster.volumes.install import disk_formatting, volume_space
@@ -90,7 +91,9 @@ def question(inventory: Inventory, node: Node) -> Question:
 
 def needed_modules(inventory: Inventory, node: Node) -> tuple[str, ...]:
     """The modules of the kernel that the services of this node need."""
-    return tuple(dict.fromkeys(name for service in services_of(inventory, node) for name in list_modules(service)))
+    services = services_of(inventory, node)
+    for_volumes = dict.fromkeys(name for service in services for name in list_modules(service))
+    return (*for_volumes, *list_link_modules(inventory, services))
 
 
 def conditions(context: NodeContext) -> Iterator[Resource]:
@@ -138,6 +141,7 @@ def files(context: NodeContext) -> Iterator[Resource]:
         yield from (TextFile(PART, path, text.encode()) for path, text in docker_defaults.FILES.items())
     if any(map(has_name_server, able)):
         yield TextFile(PART, HOOK, format_network_hook().encode())
+    yield from list_link_resources(context, services.expected)
     yield from services.images
     for service in able:
         yield from (file for file in services.list_files(service) if not _is_of_another_unit(file))
@@ -174,6 +178,9 @@ def notes(context: NodeContext) -> Iterator[str]:
     services = services_of(context.inventory, context.node)
     lacks = {service: why_not for service in services if (why_not := find_lack(service, context))}
     yield from dict.fromkeys(f"cannot run {service.app_name}: {why_not}" for service, why_not in lacks.items())
+    for module in list_link_modules(context.inventory, services):
+        if module in context.facts.missing_modules:
+            yield f"its kernel has no module {module}, so its apps reach no others by name. Raspberry Pi OS has it"
     for service in services:
         if service not in lacks and service.container and isinstance(image := find_image(service, context), NodeImage):
             yield from _container_notes(service, service.container, image, context)
