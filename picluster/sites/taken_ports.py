@@ -8,7 +8,7 @@ and Docker forwards a published port at all addresses of its machine, also at fl
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.service_notes import ports_stamp
@@ -17,7 +17,7 @@ from picluster.provision.facts import Facts, ListenerFact, Question
 from picluster.provision.node_context import NodeContext, services_of
 from picluster.provision.plan import Change
 from picluster.provision.resources import Resource
-from picluster.provision.restarts import NOWHERE, RUNNING
+from picluster.provision.restarts import AT_BOOT, NOWHERE, RUNNING
 from picluster.services.install.desired_services import PART
 from picluster.services.install.service_resources import LIST, Everywhere, listed
 from picluster.sites.haproxy import list_bound_addresses
@@ -105,10 +105,16 @@ class WaitingUnit(Everywhere):
     """A unit of the front door that is installed and enabled, so that it can start as soon as the ports are free."""
 
     def changes(self, facts: Facts) -> Iterator[Change]:
+        unit = facts.units.get(self.name, NOWHERE)
         # The installation of its package starts HAProxy, with a configuration that has no ports.
-        stop = steps.ChangeUnit(self.name, state="stopped")
-        reason = "waits for its ports"
-        if noted := next(self._noted(facts), None):
-            yield replace(noted, reason=reason, steps=(stop, *noted.steps))
-        elif self.name == UNIT and facts.units.get(UNIT, NOWHERE).active in RUNNING:
-            yield Change(self.part, UNIT.removesuffix(".service"), reason, (stop,))
+        may_run = unit.enabled not in AT_BOOT or (self.name == UNIT and unit.active in RUNNING)
+        noted = next(self._noted(facts), None)
+        if may_run or noted:
+            # A reload does nothing here, but with any other step an update would restart the front door on all nodes.
+            step = (
+                steps.ChangeUnit(self.name, enabled=True, state="stopped")
+                if may_run
+                else steps.RefreshUnit(self.name, "reloaded")
+            )
+            stamps = (stamp for stamp in (noted.steps if noted else ()) if isinstance(stamp, steps.Stamp))
+            yield Change(self.part, self.name.removesuffix(".service"), "waits for its ports", (*stamps, step))

@@ -2,8 +2,16 @@
 
 from dataclasses import replace
 
+import pytest
+
 from picluster.inventory import load
+from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
+from picluster.provision.facts import ListenerFact
+from picluster.provision.plan import Plan
+from picluster.provision.plan_text import describe_plan
 from picluster.provision.steps import encoded
+from picluster.sites.checks import check_ports
+from picluster.sites.taken_ports import STAMP, describe_rivals, find_rivals
 from tests.provision.example_nodes import BOOKWORM, MATERIAL, apply_steps, plan
 from tests.services.install.test_desired_services import settled
 
@@ -66,3 +74,40 @@ def test_only_root_reads_the_hashes_and_a_first_login_closes_no_connection():
     with_login = planned(before, f'{SITES}users = "family"\n')
     assert states(with_login)["haproxy.service"] == "reloaded"
     assert apply_steps(before, with_login.steps).files["/etc/haproxy/users/family.cfg"].mode == 0o600
+
+
+def test_the_front_door_waits_while_a_container_has_its_ports():
+    traefik = tuple(ListenerFact("0.0.0.0", port, "docker-proxy", "docker.service", "traefik") for port in ("443", "80"))
+    old_pi = replace(BOOKWORM, listeners=traefik, host_name="oldpi")
+    first = planned(old_pi, photos=b"one")
+    notices = "\n".join(describe_plan(Plan((first,)))).partition("You will notice")[2]
+    assert "Docker's container traefik has ports 80 and 443" in notices
+    assert "from oldpi to pi1" in notices
+    assert states(first)["haproxy.service"] == "stopped"
+    waiting = apply_steps(old_pi, first.steps)
+    assert waiting.stamps[STAMP]
+    assert [change.what for change in planned(waiting, photos=b"one").changes if change.part == "services"] == []
+    assert {
+        step.state for step in planned(waiting, photos=b"two").steps if hasattr(step, "state") and "haproxy" in step.name
+    } == {"reloaded"}
+    free = replace(waiting, listeners=())
+    serving = apply_steps(free, planned(free, photos=b"one").steps)
+    assert (serving.stamps[STAMP], serving.units["haproxy.service"].active) == ("", "active")
+    for facts, words in ((old_pi, "traefik has"), (waiting, "docker stop traefik"), (free, "ports are free")):
+        [finding] = check_ports(ExaminedNode("pi1", facts), Evidence([], load(CLUSTER + SITES, "home.toml")))
+        assert words in finding.seen + finding.mend
+
+
+@pytest.mark.parametrize(
+    ("listeners", "conflict"),
+    [
+        ({"nginx": "*"}, "nginx.service has port 80"),
+        ({"nginx": "127.0.0.1"}, "nginx.service has port 80"),
+        ({"nginx": "[::1]"}, ""),
+        ({"photos": "*"}, ""),
+        ({"haproxy": "127.0.0.1", "nginx": "[::]"}, ""),
+    ],
+)
+def test_only_a_foreign_program_in_its_way_keeps_the_front_door_out(listeners, conflict):
+    facts = [ListenerFact(address, "80", name, f"{name}.service") for name, address in listeners.items()]
+    assert describe_rivals(find_rivals(facts, load(CLUSTER + SITES, "home.toml"))) == conflict

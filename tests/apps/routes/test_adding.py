@@ -66,7 +66,13 @@ def desk(tmp_path, monkeypatch):
     for container in containers:
         container["HostConfig"]["AutoRemove"] = True  # so it stays with Docker
     for name, labels in LABELS.items():
-        web = {"image": "app", "container_name": name, "network_mode": "bridge", "labels": labels, "ports": ["9090:80"] if name == "prom" else []}
+        web = {
+            "image": "app",
+            "container_name": name,
+            "network_mode": "bridge",
+            "labels": labels,
+            "ports": ["9090:80"] if name == "prom" else [],
+        }
         desk.write({f"old/{name}/compose.yml": json.dumps({"services": {"web": web}}).replace("$", "$$")})
         files = {"project.working_dir": f"{tmp_path}/old/{name}", "project.config_files": "compose.yml"}
         compose = format_labels("com.docker.compose", {"project": name, "service": "web", **files})

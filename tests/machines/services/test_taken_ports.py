@@ -1,0 +1,85 @@
+"""The front door beside a container of Docker that has its ports on one Pi, and after that has gone."""
+
+import re
+from contextlib import suppress
+
+import pytest
+
+from picluster.lab.booted.root_system import root_system
+from tests.docker_home.docker_pi import OLD_PI, WITH_DOCKER, WorldWithDocker
+from tests.docker_home.files import OLD_ADDRESS
+from tests.docker_judge import images
+from tests.machines.apps.test_rehearsed_takeovers import add
+from tests.machines.cluster.test_drill import finished
+from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.support.fresh import WEB, fresh
+from tests.machines.support.image_server import PORT, serving
+from tests.machines.support.stage import refused
+from tests.no_reboot import expect_apart
+from tests.own_network import outside
+from tests.sites.door import visit
+
+pytestmark = pytest.mark.rare
+
+SERVE = "echo {} >/tmp/index.html; httpd -p 8080 -h /tmp; exec idle"
+COMPOSE = f"""services:
+  web:
+    image: 127.0.0.1:{PORT}/plain:1
+    volumes: ["./data:/data"]
+    command: [sh, -c, '{SERVE.format("wiki")}']
+"""
+CONFLICT = "Docker's container proxy has ports 80 and 443"
+
+
+@pytest.fixture(autouse=True)
+def _systems():
+    if not refused(memory=False):
+        with outside():
+            root_system(print)
+            root_system(print, WITH_DOCKER)
+
+
+@fresh(3, powered=False, world_type=WorldWithDocker, most_s=900.0)
+def test_the_front_door_leaves_a_pi_out_until_its_ports_are_free(stage):
+    def type_command(line, code=0):
+        return " ".join(owner.asks(line, code).split())
+
+    def add_site(name):
+        with (stage.desk / "home.toml").open("a") as inventory:
+            inventory.write(f'[sites."{name}"]\nservice = "wiki"\nport = 8080\n')
+
+    def await_page(address, name, page):
+        def is_served():
+            with stage.world.controller.entered(), suppress(OSError):
+                return visit(80, name, source="", at=address) == f"{page}\n"
+
+        stage.until(is_served, f"{page} answers for {name} at {address}", 90.0)
+
+    owner, registry = add(stage, wiki=COMPOSE)
+    stage.pi(OLD_PI).inside("/root/plain.tar").write_bytes(images.layer())
+    start = f"docker run -d --name=proxy --restart=always -p 80:8080 -p 443:8080 plain sh -c '{SERVE.format('proxy')}'"
+    stage.pi(OLD_PI).run("sh", "-c", f"docker import /root/plain.tar plain && {start}")
+    add_site("wiki.home")
+    with serving(registry, stage.world.controller), logs_after_a_failure(stage):
+        assert CONFLICT in type_command("up --yes --no-rehearsal")
+        await_page(WEB, "wiki.home", "wiki")
+        code, said = finished(stage, "reboot", OLD_PI, "--yes")
+        assert code == 0, said
+        await_page(OLD_ADDRESS, "wiki.home", "proxy")
+        stage.settled(most_s=120.0)
+        assert "its ports are left to another program" in type_command(f"move web {OLD_PI}", None)
+        add_site("second.home")
+        assert CONFLICT in type_command("up --yes")
+        await_page(WEB, "second.home", "wiki")
+        assert "✗" not in type_command("ps")
+        advice = re.search(rf"{CONFLICT}.*? run (docker .*?) there", type_command("doctor", None))
+        stage.pi(OLD_PI).run("sh", "-c", advice[1])
+        add_site("third.home")
+        type_command("up --yes")
+        for name in stage.names:
+            await_page(str(stage.world.address(name)), "third.home", "wiki")
+            expect_apart(stage.pi(name))
+        stage.settled("wiki-web", most_s=120.0)
+        _, said = finished(stage, "drill", "wiki", "--yes", "--force")
+        print(said)
+        assert re.search(r"wiki\S* was away for", said), said
