@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from picluster.inventory.survival import program_of
 
-WORD = re.compile(r"(?:(?<=//)|(?<![\w./$-]))([\w.-]++)(?::(\d{1,5})\b|(?![=:@]|[\"']\s*:))")
+WORD = re.compile(r"(?:(?<=//)|(?<![\w./$-]))([\w.-]++)(?::(\d{1,5})\b(?!@)|(?![=:@]|[\"']\s*:))")
 """A word that is no key and no part of a path, with its port."""
 OTHER_KEY = re.compile(
     r"(?:user|(?<!host)(?<!host_)name|pass|password|title|db|database|type|driver|engine|topic|id| -[ut])"
@@ -16,6 +16,7 @@ OTHER_KEY = re.compile(
     re.IGNORECASE,
 )
 """The end of a key whose value is no host, as in POSTGRES_USER=postgres."""
+HOST_KEY = re.compile(r"host|server|broker|addr|ur[il]|target|endpoint|upstream|proxy")
 SCHEME = re.compile(r"(\w+)://(?:[^/\s]*@)?$")
 USUAL_PORTS = {"http": 80, "https": 443, "mqtt": 1883, "redis": 6379, "postgres": 5432, "postgresql": 5432, "mysql": 3306}
 CONTEXT_LENGTH = 120
@@ -28,6 +29,11 @@ class Mention:
     """It is 0 if the text does not tell."""
     key_words: frozenset[str] = frozenset()
     """The words before it on its line, in lower case."""
+
+    @property
+    def is_host(self) -> bool:
+        """Whether a port or a key shows that it is more than a word."""
+        return bool(self.port or HOST_KEY.search(" ".join(self.key_words)))
 
 
 def find_mentions(text: str, hosts: Collection[str]) -> Iterator[Mention]:
@@ -50,7 +56,7 @@ def name_port_owner(app: str, image: str) -> frozenset[str]:
     return frozenset(re.findall(r"[a-z]+", f"{app} {program_of(image)}"))
 
 
-def guess_ports(mention: Mention, text: str, owners: Mapping[int, frozenset[str]]) -> list[int]:
+def guess_ports(mention: Mention, text: str, owners: Mapping[int, frozenset[str]], *, may_be_any: bool = True) -> list[int]:
     """Return the ports of a machine that the mention of its address may mean. `owners` has `name_port_owner` for each.
 
     Without a port, a key such as MQTT_HOST may tell, or a number elsewhere in the text. Otherwise it may mean any.
@@ -60,4 +66,4 @@ def guess_ports(mention: Mention, text: str, owners: Mapping[int, frozenset[str]
     usual_ports = {USUAL_PORTS.get(word) for word in mention.key_words}
     by_key = [port for port, words in owners.items() if port in usual_ports or words & mention.key_words]
     numbers = set(re.findall(r"(?<![\w.])\d+(?![\w.])", text))
-    return by_key or [port for port in owners if str(port) in numbers] or list(owners)
+    return by_key or [port for port in owners if str(port) in numbers] or list(owners if may_be_any else ())

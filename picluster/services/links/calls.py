@@ -104,3 +104,9 @@ def describe_cut_links(inventory: Inventory, leaving: Collection[str]) -> list[s
         if (link.caller.app in leaving) != (link.callee.app in leaving)
     )
     return list(dict.fromkeys(sentences))
+
+
+def describe_links(inventory: Inventory, app: str) -> list[str]:
+    """Return a sentence for each link from or to this app that works. The inventory warns of the others."""
+    links = (link for link in list_links(inventory) if link.works and app in (link.caller.app, link.callee.app))
+    return list(dict.fromkeys(f"{link.caller.app} reaches {link.callee.app} at {link.target}, on any Pi." for link in links))

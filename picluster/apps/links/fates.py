@@ -1,0 +1,36 @@
+"""What becomes of a port or a link, with the sentence that the plan has for it."""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass
+
+
+class Outcome(enum.Enum):
+    MOVES = "moves"
+    """A port gets a new address, or a link works between apps on the Pis."""
+    STAYS = "stays"
+    """A port stays as it is, or a link leads to a container that stays with Docker."""
+    OPENS = "opens"
+    """A port of the loopback becomes open to the house."""
+    BREAKS = "breaks"
+
+
+@dataclass(frozen=True, slots=True)
+class Fate:
+    apps: tuple[str, ...]
+    """The apps that it concerns."""
+    old: str
+    """The host and the port under Docker."""
+    new: str
+    """The same after the move; empty if there are none."""
+    outcome: Outcome
+    text: str
+    doubt: str = ""
+    """What the last line about its apps has to admit."""
+
+    def describe(self) -> str:
+        return f"{'!' if self.outcome in (Outcome.OPENS, Outcome.BREAKS) else ' '} {self.text}"
+
+    def as_json(self) -> dict[str, str]:
+        return {"old": self.old, "new": self.new, "fate": self.outcome.value, "text": self.text}

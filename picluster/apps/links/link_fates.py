@@ -1,0 +1,147 @@
+"""Finds the links between the containers of a machine with Docker, and tells what a move makes of each."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from picluster.apps.compose.mounts import SYSTEM
+from picluster.apps.links.fates import Fate, Outcome
+from picluster.apps.links.mentions import find_mentions, guess_ports, name_port_owner
+from picluster.apps.links.old_machine import OldMachine, PlacedContainer
+from picluster.apps.links.port_fates import find_new_number, is_loopback
+from picluster.apps.moves.projects import OldContainer
+from picluster.core.model.containers import Port, is_within
+from picluster.services.links.calls import Link
+from picluster.services.links.peers import DOCKER_GATEWAY
+
+
+@dataclass(frozen=True, slots=True)
+class OldLink:
+    caller: PlacedContainer
+    callee: PlacedContainer
+    host: str
+    number: int
+    """The port in the caller's settings, or 0."""
+    machine_port: Port | None
+    """The port of the machine by which it goes. It is None within a network of Docker."""
+    places: tuple[str, ...]
+    """The variables and files that have it."""
+    is_certain: bool = True
+    """Whether the settings tell which port of the machine they mean."""
+
+    @property
+    def target(self) -> str:
+        return f"{self.host}:{self.number}" if self.number else self.host
+
+
+def collect_settings(container: OldContainer, machine: OldMachine) -> dict[str, str]:
+    """Return the texts that the container gets, by the name of a variable or the path of a file."""
+    sources = [mount.source for mount in container.mounts if not SYSTEM.fullmatch(mount.source)]
+    return {
+        **{name: f"{name}={value}" for name, value in container.variables.items()},
+        "its command": " ".join(container.arguments),
+        **{path: text for path, text in machine.lines.items() if any(is_within(path, source) for source in sources)},
+    }
+
+
+def find_old_links(machine: OldMachine, containers: Sequence[PlacedContainer]) -> list[OldLink]:
+    """Links within one app, and between containers that both stay, are left out."""
+    links: dict[tuple[str, str, str], OldLink] = {}
+    for caller in (container for container in containers if not container.is_proxy):
+        for link in _find_calls(caller, machine, containers):
+            key = (caller.old.id, link.callee.old.id, link.target)
+            if link.callee.app != caller.app:
+                earlier = links.get(key, link)
+                links[key] = replace(earlier, places=tuple(dict.fromkeys((*earlier.places, *link.places))))
+    with_port = {(link.caller.old.id, link.callee.old.id, link.host) for link in links.values() if link.number}
+    return [link for key, link in links.items() if key not in with_port]
+
+
+def _find_calls(caller: PlacedContainer, machine: OldMachine, containers: Sequence[PlacedContainer]) -> Iterator[OldLink]:
+    owner = next(
+        (other.old for other in containers if caller.old.network_owner in (other.old.id, other.old.name)), caller.old
+    )
+    joined = {network.name for network in owner.networks}
+    neighbours = {
+        host: other
+        for other in sorted(containers, key=lambda other: other.project == caller.project)  # those of its own project win
+        for network in other.old.networks
+        for host in (*network.aliases, network.address)
+        if network.name in joined
+    }
+    loopback = {"localhost", "127.0.0.1"} if owner.host_network else set()
+    gateways = {DOCKER_GATEWAY, "host.docker.internal", *(network.gateway for network in owner.networks)}
+    hosts = {machine.address, *neighbours, *loopback, *gateways} - {""}
+    settings = collect_settings(caller.old, machine)
+    whole_text = "\n".join(settings.values())
+    for place, text in settings.items():
+        for mention in find_mentions(text, hosts):
+            if mention.host in neighbours:
+                if mention.is_host or not place.startswith("/"):
+                    yield OldLink(caller, neighbours[mention.host], mention.host, mention.port, None, (place,))
+                continue
+            ports = _collect_ports(containers, with_loopback=mention.host in loopback)
+            owners = {number: name_port_owner(other.project, other.old.image) for number, (other, _) in ports.items()}
+            numbers = guess_ports(mention, whole_text, owners, may_be_any=mention.host not in loopback)
+            is_certain = len({ports[number][0].old.id for number in numbers}) == 1
+            for callee, port in (ports[number] for number in numbers):
+                if is_certain or not callee.is_proxy:
+                    yield OldLink(caller, callee, mention.host, port.number, port, (place,), is_certain)
+
+
+def _collect_ports(
+    containers: Sequence[PlacedContainer], *, with_loopback: bool
+) -> Mapping[int, tuple[PlacedContainer, Port]]:
+    ports = ((container, port) for container in containers for port in container.ports if port.number)
+    return {port.number: (container, port) for container, port in ports if with_loopback or not is_loopback(port)}
+
+
+def is_kept(old: OldLink, new_links: Sequence[Link]) -> bool:
+    """Tell whether the same host and port lead to the same container on the Pis."""
+    ends = [container.service.name for container in (old.caller, old.callee) if container.service]
+    same_ends = (link for link in new_links if link.works and [link.caller.name, link.callee.name] == ends)
+    return any(link.host == old.host and old.number in (0, link.port) for link in same_ends)
+
+
+def decide_fate(link: OldLink, new_links: Sequence[Link], machine: OldMachine) -> Fate:
+    caller = link.caller
+    callee = link.callee
+    apps = (caller.app, callee.app)
+    verb = "calls" if link.is_certain else "may call"
+    call = f"{caller.name} {verb} {callee.name} at {link.target} (in {name_some(link.places)})"
+    if is_kept(link, new_links):
+        how = f", since the Pis translate it to {callee.new_address}:{link.number}" if link.machine_port else ""
+        return Fate(apps, link.target, link.target, Outcome.MOVES, f"{call}. That keeps working{how}")
+    if not callee.service and link.host == machine.address:
+        text = f"{call}. That works only while {machine.name} runs"
+        return Fate(
+            apps,
+            link.target,
+            link.target,
+            Outcome.STAYS,
+            text,
+            f"it needs {callee.name} on {machine.name}" if link.is_certain else "",
+        )
+    new_target, advice = _find_other_way(link, machine)
+    if staying := next((container.name for container in (caller, callee) if not container.service), ""):
+        text = f"{call}. That breaks, since {staying} stays with Docker. {advice}, or move both"
+    else:
+        text = f"{call}. That breaks, since {link.host} does not lead there on the Pis. {advice}"
+    return Fate(apps, link.target, new_target, Outcome.BREAKS, text, f"{caller.name} no longer reaches {link.target}")
+
+
+def _find_other_way(link: OldLink, machine: OldMachine) -> tuple[str, str]:
+    """Return the host and port that will work, if any, and the advice."""
+    callee = link.callee
+    address = callee.new_address or machine.address or machine.name
+    for port in (
+        [link.machine_port] if link.machine_port else [port for port in callee.ports if link.number in (0, port.inside)]
+    ):
+        if number := find_new_number(callee, port) if callee.service else 0 if is_loopback(port) else port.number:
+            return f"{address}:{number}", f"Write {address}:{number} there"
+    return "", f"Publish that port of {callee.name} and call it at {address}"
+
+
+def name_some(places: Sequence[str], most: int = 3) -> str:
+    return ", ".join(places[:most]) + (f" and {len(places) - most} more" if len(places) > most else "")

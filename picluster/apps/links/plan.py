@@ -1,0 +1,122 @@
+"""The part of `services add --from` that gives each port and link its fate, and the apps their keys for that."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from picluster.apps.compose.network import DOCKER_ADDRESS
+from picluster.apps.links.fates import Fate, Outcome
+from picluster.apps.links.link_fates import collect_settings, decide_fate, find_old_links, is_kept, name_some
+from picluster.apps.links.old_machine import OldMachine, PlacedContainer, place_containers
+from picluster.apps.links.port_fates import advise_on_addresses, list_port_fates
+from picluster.core.model.inventory import Inventory
+from picluster.inventory import load
+from picluster.inventory.toml.editor import TomlEditor
+from picluster.inventory.toml.syntax import parse
+from picluster.services.containers.name_server import CONTAINERS
+from picluster.services.links.calls import list_links
+from picluster.sites.settings import Sites
+
+MOST_FILES = 12
+
+
+@dataclass(frozen=True, slots=True)
+class LinkPlan:
+    text: str = ""
+    """The inventory with the keys for the links."""
+    ports: Sequence[Fate] = ()
+    links: Sequence[Fate] = ()
+    advice: Sequence[str] = ()
+
+    def describe(self) -> Iterator[str]:
+        for heading, fates in (("Ports:", self.ports), ("Links:", self.links)):
+            if fates:
+                yield heading
+                yield from (fate.describe() for fate in fates)
+        yield from self.advice
+
+    def qualify_verdict(self, app: str, verdict: str) -> str:
+        """Add to the last line about an app what will not work as before."""
+        doubts = dict.fromkeys(fate.doubt for fate in (*self.ports, *self.links) if app in fate.apps and fate.doubt)
+        conjunction = "and" if ", but " in verdict or verdict.startswith("!") else "but"
+        return f"{verdict.removesuffix('.')}, {conjunction} {name_some(list(doubts))}." if doubts else verdict
+
+    def as_json(self, app: str) -> dict[str, object]:
+        kinds = {"ports": self.ports, "links": self.links}
+        return {kind: [fate.as_json() for fate in fates if app in fate.apps] for kind, fates in kinds.items()}
+
+
+def plan_links(text: str, source: str, apps: Collection[str], machine: OldMachine) -> LinkPlan:
+    """`text` is the inventory at the path `source`, to which these apps of the machine were just added."""
+    if not apps:
+        return LinkPlan(text)
+    editor = TomlEditor(text)
+    for app in apps if machine.address else ():
+        editor.set(("apps", app, "old_address"), json.dumps(machine.address))
+    inventory = load(editor.text, source)
+    containers = list(place_containers(machine, inventory))
+    old_links = [link for link in find_old_links(machine, containers) if link.caller.app in apps or link.callee.app in apps]
+    new_links = list_links(inventory)
+    additions: dict[tuple[str, str], list[str]] = {}
+    for container in containers:
+        if container.app in apps and machine.address and (numbers := machine.listening.get(container.old.id)):
+            additions.setdefault((container.app, "old_ports"), []).extend(map(str, numbers))
+    for link in old_links:
+        if link.caller.service and link.callee.service and not is_kept(link, new_links):
+            additions.setdefault((link.caller.app, "calls"), []).append(link.target)
+    if additions:
+        _extend_keys(editor, additions, source)
+        new_links = list_links(load(editor.text, source))
+    concerned = [container for container in containers if container.app in apps or not container.service]
+    addresses = (machine.address or machine.name, _find_sites_address(inventory))
+    ports = [fate for container in concerned for fate in list_port_fates(container, *addresses)]
+    advice = list(_describe_gaps(machine, concerned))
+    if any(fate.outcome is Outcome.MOVES for fate in ports):
+        advice += [*_describe_old_address(machine, concerned), *advise_on_addresses(concerned, *addresses)]
+    return LinkPlan(editor.text, ports, [decide_fate(link, new_links, machine) for link in old_links], advice)
+
+
+def _extend_keys(editor: TomlEditor, additions: Mapping[tuple[str, str], Sequence[str]], source: str) -> None:
+    sections = parse(editor.text, source)["apps"]
+    for (app, key), values in additions.items():
+        editor.set(("apps", app, key), json.dumps(list(dict.fromkeys((*sections[app].get(key, ()), *values)))))
+
+
+def _find_sites_address(inventory: Inventory) -> str:
+    name = next((setting.address for setting in inventory.settings if isinstance(setting, Sites)), "")
+    floating = inventory.configuration.floating(name)
+    return str(floating.address) if floating else ""
+
+
+def _describe_gaps(machine: OldMachine, containers: Sequence[PlacedContainer]) -> Iterator[str]:
+    """Name what could not be found out, and the files that trust a network of Docker."""
+    if machine.unsearched:
+        yield f"! Not searched completely for links, for lack of time or rights: {name_some(machine.unsearched)}"
+    if not machine.address and any(container.ports for container in containers):
+        yield f"! {machine.name} has no address in the network of the Pis. If apps call it, add old_address to them"
+    for container in (container for container in containers if container.service):
+        if container.old.host_network and not container.ports:
+            yield f"! No port of {container.name} was found. Any that it opens will be at {container.new_address}"
+        for place, text in collect_settings(container.old, machine).items():
+            settings = (line.partition("#")[0] for line in text.splitlines() if place.startswith("/"))
+            if networks := [word for line in settings for word in DOCKER_ADDRESS.findall(line) if "/" in word]:
+                fix = f"If that is a list of trusted proxies or clients, add {CONTAINERS} and the network of the Pis"
+                yield f"! {place} has {networks[0]}, a network of Docker. {fix}"
+
+
+def _describe_old_address(machine: OldMachine, containers: Sequence[PlacedContainer]) -> Iterator[str]:
+    if not machine.address:
+        return
+    pattern = re.compile(rf"(?<![\d.]){re.escape(machine.address)}(?!\d)")
+    places = sorted(path for path, text in machine.lines.items() if pattern.search(text))
+    places = [*places[:MOST_FILES], *([f"{len(places) - MOST_FILES} more files"] if len(places) > MOST_FILES else [])]
+    for container in containers:
+        settings = collect_settings(container.old, machine)
+        if names := [place for place, text in settings.items() if not place.startswith("/") and pattern.search(text)]:
+            places.append(f"{container.name}{'' if container.service else ', which stays with Docker'}: {', '.join(names)}")
+    if places:
+        yield f"These have {machine.address}. Change it where visitors get it, as in a base URL or a list of trusted hosts:"
+        yield from (f"  {place}" for place in places)

@@ -1,0 +1,87 @@
+"""Tells what a move makes of each port of a machine with Docker, and what the owner has to change for that."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from picluster.apps.links.fates import Fate, Outcome
+from picluster.apps.links.old_machine import PlacedContainer
+from picluster.core.model.containers import Port
+from picluster.services.sections.resolution import DNS_PORT
+
+WEB_PORTS = ("80", "443")
+
+
+def is_loopback(port: Port) -> bool:
+    return port.at.startswith("127.") or port.at == "::1"
+
+
+def find_new_number(container: PlacedContainer, port: Port) -> int:
+    """Return the number under which the house reaches this port at the floating address, or 0."""
+    service = container.service
+    if service is None or service.container is None:
+        return 0
+    if service.container.host_network:
+        return port.number
+    numbers = [new.number for new in service.ports if (new.inside, new.protocol) == (port.inside, port.protocol)]
+    numbers = [number for number in numbers if number not in service.container.door_ports]
+    for ports in service.container.network.unmanaged_ports:
+        if not ports.is_loopback and ports.protocol == port.protocol and 0 <= port.inside - ports.inside < ports.count:
+            numbers.append(ports.number + port.inside - ports.inside)
+    return port.number if port.number in numbers else 0 if is_loopback(port) else min(numbers, default=0)
+
+
+def list_port_fates(container: PlacedContainer, old_address: str, sites_address: str) -> Iterator[Fate]:
+    """`sites_address` is empty if there are no sites."""
+    apps = (container.app,)
+    for port, count in _join_ranges(container):
+        old = _format_ports(port.at if is_loopback(port) else old_address, port.number, count, port.protocol)
+        number = find_new_number(container, port)
+        new = _format_ports(container.new_address, number, count, port.protocol)
+        if container.is_proxy and sites_address and str(port) in WEB_PORTS:
+            new = f"{sites_address}:{port}"
+            yield Fate(apps, old, new, Outcome.MOVES, f"{old} becomes {new}, for the sites")
+        elif not container.service:
+            yield Fate(apps, old, old, Outcome.STAYS, f"{old} stays with Docker, as long as {container.name} runs there")
+        elif number and is_loopback(port):
+            text = f"{old} becomes {new}, for the site of {container.name}, and so is open to the house"
+            yield Fate(apps, old, new, Outcome.OPENS, f"{text}. To keep it closed, delete it from ports in the Compose file")
+        elif number:
+            yield Fate(apps, old, new, Outcome.MOVES, f"{old} becomes {new}, for {container.name}")
+        elif is_loopback(port):
+            yield Fate(
+                apps, old, old, Outcome.STAYS, f"{old} stays closed to the house, on the Pi that runs {container.name}"
+            )
+        else:
+            text = f"{old} is closed, since {container.name} does not publish it on the Pis"
+            yield Fate(apps, old, "", Outcome.BREAKS, text, f"{old} is closed")
+
+
+def _join_ranges(container: PlacedContainer) -> list[tuple[Port, int]]:
+    """Return the first port and the length of each run of ports that have the same fate."""
+    ranges: list[tuple[Port, int]] = []
+    ports = {(port.protocol, is_loopback(port), port.number): port for port in container.ports if port.number}
+    for (protocol, is_local, number), port in sorted(ports.items()):
+        previous = ports.get((protocol, is_local, number - 1))
+        previous_number = find_new_number(container, previous) if previous else 0
+        expected_number = previous_number + 1 if previous_number else 0
+        if previous and not container.is_proxy and find_new_number(container, port) == expected_number:
+            ranges[-1] = (ranges[-1][0], ranges[-1][1] + 1)
+        else:
+            ranges.append((port, 1))
+    return ranges
+
+
+def _format_ports(address: str, first: int, count: int, protocol: str) -> str:
+    host = f"[{address}]" if ":" in address else address
+    numbers = str(first) if count == 1 else f"{first}-{first + count - 1}"
+    return f"{host}:{numbers}" if protocol == "tcp" else f"{host}:{numbers}/{protocol}"
+
+
+def advise_on_addresses(containers: Sequence[PlacedContainer], old_address: str, sites_address: str) -> Iterator[str]:
+    yield "After the move, enter the new addresses in devices and bookmarks, and in your router's port forwardings."
+    for container in containers:
+        if any(find_new_number(container, port) == DNS_PORT for port in container.ports):
+            yield f"If your router hands out {old_address} as the DNS server, change that to {container.new_address}."
+    if sites_address and any(container.is_proxy for container in containers):
+        yield f"In your router or DNS, point the names of the sites to {sites_address}. {old_address} does not fail over."

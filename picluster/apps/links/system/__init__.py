@@ -1,0 +1,1 @@
+"""Reads what the plan of ports and links needs from a machine with Docker."""

@@ -1,0 +1,57 @@
+"""Searches the settings of Docker's containers for each other's names and for the address of their machine."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Sequence
+
+from picluster.apps.compose.mounts import SYSTEM
+from picluster.apps.links.old_machine import OldMachine
+from picluster.apps.moves.projects import OldProject
+from picluster.apps.moves.system.docker_host import DockerHost
+
+SUFFIXES = ("yml", "yaml", "conf", "cfg", "cnf", "ini", "json", "toml", "env", "xml", "properties", "sh")
+FILE_NAMES = (*(f"*.{suffix}" for suffix in SUFFIXES), "*config*", "settings.*", "Caddyfile", "custom.list")
+INCOMPLETE = "//incomplete"
+SEARCH = rf"""words=$1; shift
+for path; do
+    if [ -f "$path" ]; then
+        grep -IHZF -m 200 -e "$words" -- "$path"; [ $? -le 1 ]
+    elif [ -d "$path" ]; then
+        timeout 15 find -H "$path" -xdev -maxdepth 4 -name node_modules -prune -o -name .git -prune -o -type f \
+            \( {" -o ".join(f"-name '{name}'" for name in FILE_NAMES)} \) -size -1025k \
+            -exec sh -c 'grep -IHZF -m 200 -e "$0" -- "$@"; [ $? -le 1 ]' "$words" {{}} +
+    fi 2>/dev/null || printf '\n{INCOMPLETE}\0%s\n' "$path"
+done"""
+"""Prints a path, a zero byte and a line for each match."""
+LISTENERS = r"""ss -Hltnp 2>/dev/null | while read -r _ _ _ local _ users; do
+    pid=${users#*pid=}
+    echo "$local" $(cat "/proc/${pid%%,*}/cgroup" 2>/dev/null)
+done"""
+"""Docker names the control group of a container after its ID."""
+
+
+def search_machine(host: DockerHost, projects: Sequence[OldProject], address: str) -> OldMachine:
+    """Raises PiclusterError."""
+    containers = [container for project in projects for container in project.containers]
+    on_machine = [container for container in containers if container.host_network and container.is_running]
+    words = {address, "172.", "host.docker.internal", *(("localhost", "127.0.0.1") if on_machine else ())}
+    words |= {word for old in containers for network in old.networks for word in (*network.aliases, network.address)}
+    paths = {mount.source for old in containers for mount in old.mounts if not SYSTEM.fullmatch(mount.source)}
+    paths |= {posixpath.join(project.folder, file) for project in projects for file in (*project.files, ".env")}
+    lines: dict[str, dict[str, None]] = {}
+    output = host.output(SEARCH, "\n".join(sorted(words - {""})), *sorted(filter(posixpath.isabs, paths)))
+    for path, is_match, line in (record.partition("\0") for record in output.split("\n")):
+        if is_match:
+            lines.setdefault(path, {})[line] = None
+    unsearched = list(lines.pop(INCOMPLETE, ()))
+    listeners = host.output(LISTENERS) if on_machine else ""
+    listening = {container.id: read_listening_ports(listeners, container.id) for container in on_machine}
+    return OldMachine(host.name, address, projects, {path: "\n".join(lines[path]) for path in lines}, unsearched, listening)
+
+
+def read_listening_ports(listeners: str, container_id: str) -> list[int]:
+    """Return the ports of a container from the output of `LISTENERS`, without those on the loopback."""
+    endpoints = (line.split()[0] for line in listeners.splitlines() if container_id in line)
+    loopback = ("127.", "[::1]", "[::ffff:127.")
+    return sorted({int(endpoint.rpartition(":")[2]) for endpoint in endpoints if not endpoint.startswith(loopback)})
