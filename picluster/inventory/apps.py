@@ -93,6 +93,8 @@ class AppSource:
     timers: tuple[TimedCommand, ...] = ()
     log_allowances_mb: Mapping[str, int] = field(default_factory=dict, hash=False)
     """How much of their logs the nodes keep, for the services whose Compose file says so."""
+    node_folders: tuple[str, ...] = ()
+    """The paths of its only node that the key `volumes` names."""
 
     def place_of(self, data: DataFolder) -> str:
         """Where Docker has this data."""

@@ -9,15 +9,23 @@ import re
 import zlib
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import product
 from typing import Any
 
-from picluster.apps.compose.draft import ServiceDraft, Target, Volume
+from picluster.apps.compose.draft import ServiceDraft, Target
 from picluster.apps.compose.file_servers import find_clashes
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, images_beside, project_beside
 from picluster.apps.compose.site_ports import door_ports
 from picluster.apps.compose.stack import Imported
 from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
+from picluster.apps.mounts.keys import (
+    AppFolders,
+    check_candidates,
+    is_used_by_others,
+    narrow_candidates,
+    read_folders,
+    warn_of_split_folders,
+    weigh_left_folders,
+)
 from picluster.core.model.containers import (
     Container,
     Seed,
@@ -63,6 +71,7 @@ class _Draft:
     address: str
     """The name of its floating address."""
     ip_address: str
+    folders: AppFolders
 
 
 class _ContainerAddresses:
@@ -89,12 +98,12 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
     expanded = {kind: value for kind, value in content.items() if kind != "apps"}
     origins: dict[KeyPath, KeyPath] = {}
     apps: list[AppSource] = []
+    all_folders = [draft.folders for draft in drafts]
     _link_drafts(drafts, root.findings.source)
     for draft in drafts:
         _warn_of_idle_shares(draft)
         _warn_of_clashing_exports(draft, apps)
-        data = _place_data(draft)
-        sections = _collect_sections(draft, data, _usual_nodes(draft, content))
+        sections = _collect_sections(draft, all_folders, _usual_nodes(draft, content))
         for (kind, name), keys in sections.items():
             named_sections = expanded.get(kind, {})
             if isinstance(named_sections, dict) and name not in named_sections:
@@ -103,9 +112,11 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
                 fix = "Delete that section, or rename one of the two"
                 root.findings.add(draft.table.path, f"it needs the name of [{kind}.{name}]", fix)
             origins |= _origins((kind, name), draft)
-        app = _app(draft, sections, tuple(_build_specs(draft, data, list(_sites(content)))), tuple(data.values()))
-        _warn_of_split_folders(draft, app, apps)
-        apps.append(app)
+        app = _app(draft, sections, tuple(_build_specs(draft, all_folders, list(_sites(content)))), draft.folders.data)
+        doubt = warn_of_split_folders(draft.table, app, apps)
+        apps.append(replace(app, heaviest=app.heaviest or doubt, node_folders=draft.folders.node_folders))
+    for folders in all_folders:
+        check_candidates(folders, expanded)
     root.findings.raise_if_any()
     left = (note for draft in drafts for note in draft.imported.left)
     return Expansion(expanded, origins, tuple(apps), (*left, *root.findings.warnings))
@@ -151,7 +162,9 @@ def _read_app(
         if target.main and target.main not in imported.names:
             wrong = f"the Compose file has no service {quoted(target.main)}"
             table.add("main", wrong, suggestion(target.main, imported.names))
-        return _Draft(name, table, keys, project, target, imported, name if address_keys(keys) else address, ip_address)
+        address_name = name if address_keys(keys) else address
+        folders = read_folders(table, keys, address_name, imported, shares)
+        return _Draft(name, table, keys, project, target, imported, address_name, ip_address, folders)
     return None
 
 
@@ -243,22 +256,9 @@ def names_one_of(imported: Imported, hosts: Collection[str]) -> bool:
     return not data.difference(alias for _, alias in imported.hosts).isdisjoint(hosts)
 
 
-def _warn_of_split_folders(draft: _Draft, app: AppSource, earlier: Sequence[AppSource]) -> None:
-    """With Docker, two apps that mount the same folder see the same files."""
-    others = [(other, theirs) for other in earlier for theirs in other.data]
-    for data, (other, theirs) in product(app.data, others):
-        place, outer = sorted((app.place_of(data), other.place_of(theirs)), key=len, reverse=True)
-        if data.origin and theirs.origin and data.volume != theirs.volume and is_within(place, outer):
-            problem = f"{other.name} mounts {place} too, but each has its own files there"
-            fix = (
-                f"Name it in shares if it is on a NAS. Otherwise give both one address, and use volumes for {theirs.volume}"
-            )
-            draft.table.warn("compose", problem, fix)
-            return
-
-
 def _weighed(draft: _Draft, sections: Sections) -> Iterator[tuple[Weight, str]]:
     yield from draft.imported.weighed
+    yield from weigh_left_folders(draft.folders)
     for service in draft.imported.services:
         program = program_of(service.image)
         added_mounts = str(sections["services", service.name].get("volumes"))
@@ -270,42 +270,6 @@ def _weighed(draft: _Draft, sections: Sections) -> Iterator[tuple[Weight, str]]:
                 f"{program} needs Docker's socket, and nodes have none. Instead, use {DOCKER_TOOLS[program]}",
             )
         yield Weight.DOUBTFUL, f"{service.name} has no socket of Docker here. Look whether it works without"
-
-
-def _place_data(draft: _Draft) -> dict[str, DataFolder]:
-    """By the names that the translator gave to the volumes."""
-    table, own = draft.table, draft.table.text("volume", quoted(draft.name)) or draft.name
-    renamed = table.settings("folders", '{ "new-name" = "old-name" }')
-    apart = table.settings("volumes", '{ "library" = "photos" }')
-    known = [volume.folder for volume in draft.imported.volumes]
-    for key, named in (("folders", renamed), ("volumes", apart)):
-        for folder, place in named.items():
-            if folder not in known and not (
-                key == "folders" and any(folder == one.origin for one in draft.imported.volumes)
-            ):
-                fix = suggestion(folder, known) if known else "Delete it"
-                table.add(key, f"the Compose file mounts no folder {quoted(folder)}", fix)
-            elif not is_path(f"/{place}") or {"", "."} & set(place.split("/")):
-                table.add(
-                    key, f"{quoted(place)} is not a name of a {key[:-1]}", "Write it without dots or slashes around it"
-                )
-    data: dict[str, DataFolder] = {}
-    for volume in draft.imported.volumes:
-        folder = renamed.get(volume.origin) or renamed.get(volume.folder, volume.folder)
-        name, _, path = apart.get(volume.folder, f"{own}/{folder}").partition("/")
-        data[volume.name] = DataFolder(volume.origin, name, path)
-    _check_apart(table, draft.imported.volumes, data)
-    return data
-
-
-def _check_apart(table: Table, volumes: Sequence[Volume], data: Mapping[str, DataFolder]) -> None:
-    places = {volume: f"{data[volume.name].volume}/{data[volume.name].path}" for volume in volumes}
-    for volume, place in places.items():
-        for other in (other for other in volumes if other is not volume and is_within(place, places[other])):
-            example = quoted(volume.origin or other.origin)
-            problem = f"two mounts of the Compose file would share the folder {quoted(places[other])}"
-            table.add("folders", problem, f'Give the new one another, as in folders = {{ {example} = "other" }}')
-            return
 
 
 def address_keys(app: Mapping[str, Any]) -> dict[str, Any]:
@@ -324,22 +288,24 @@ def _usual_nodes(draft: _Draft, content: Mapping[str, Any]) -> list[str]:
     return list(found)[:2] if isinstance(found, list | dict) else []
 
 
-def _find_seeds(draft: _Draft, service: ServiceDraft, data: Mapping[str, DataFolder]) -> Iterator[Seed]:
+def _find_seeds(draft: _Draft, service: ServiceDraft, all_folders: Sequence[AppFolders]) -> Iterator[Seed]:
     """Yield a seed for each folder or file beside the Compose file that it mounts, unless that has the inventory."""
+    data = draft.folders.places
     written = {mount.volume for other in draft.imported.services for mount in other.mounts if not mount.read_only}
+    written |= {name for name, place in data.items() if is_used_by_others(place, all_folders)}
     for name in dict.fromkeys(mount.volume for mount in service.mounts):
-        is_beside = name in data and data[name].origin.startswith(".") and data[name].path
+        is_beside = name in data and data[name].origin.startswith(".") and data[name].volume and data[name].path
         if source := is_beside and draft.project.seen_from(draft.table.findings.source, data[name].origin):
             yield Seed(data[name].volume, data[name].path, source, read_only=name not in written)
 
 
-def _collect_sections(draft: _Draft, data: Mapping[str, DataFolder], usual_nodes: list[str]) -> Sections:
+def _collect_sections(draft: _Draft, all_folders: Sequence[AppFolders], usual_nodes: list[str]) -> Sections:
     """Sort the owner's keys of the app into the sections of its address, its volume and its services."""
     sections = Sections()
     if address := address_keys(draft.keys):
-        sections["addresses", draft.name] = address
+        sections["addresses", draft.name] = narrow_candidates(draft.name, address, all_folders)
     volume = draft.keys.get("volume", draft.name)
-    if any(folder.volume == volume for folder in data.values()):
+    if any(folder.volume == volume for folder in draft.folders.data):
         volume_keys = {key: draft.keys[key] for key in VOLUME_KEYS if key in draft.keys}
         sections["volumes", volume] = {"keep": KEEP, "nodes": usual_nodes} | volume_keys
     changes = _read_changes(draft)
@@ -348,7 +314,10 @@ def _collect_sections(draft: _Draft, data: Mapping[str, DataFolder], usual_nodes
     return sections
 
 
-def _build_specs(draft: _Draft, data: Mapping[str, DataFolder], sites: Sequence[tuple[str, int]]) -> Iterator[ServiceSpec]:
+def _build_specs(
+    draft: _Draft, all_folders: Sequence[AppFolders], sites: Sequence[tuple[str, int]]
+) -> Iterator[ServiceSpec]:
+    data = draft.folders.places
     for part, service in zip(draft.imported.names, draft.imported.services, strict=True):
         mounts = (
             mount.moved_to(data[mount.volume].volume, data[mount.volume].path) if mount.volume in data else mount
@@ -358,7 +327,7 @@ def _build_specs(draft: _Draft, data: Mapping[str, DataFolder], sites: Sequence[
             service.build_spec(draft.address),
             app=draft.name,
             mounts=tuple(mounts),
-            seeds=tuple(_find_seeds(draft, service, data)),
+            seeds=tuple(_find_seeds(draft, service, all_folders)),
             door_ports=_find_door_ports(draft, part, service, sites) if draft.target.own_ports else (),
             priority=draft.table.whole("priority", 0, 100, 0) if "priority" in draft.keys else None,
             is_held="from" in draft.keys,
