@@ -53,6 +53,7 @@ PART = Section(
             "rehearse",
             "from",
             "without",
+            "leave_out",
             "old_address",
             "old_ports",
             "calls",

@@ -78,9 +78,14 @@ class AppSites:
         known_keys = {route.key for route in self.plan.routes}
         in_file = (route for route in read_routes(self.imported.labelled) if DOMAIN.fullmatch(route.name))
         unseen = [route.close("the proxy does not get these labels") for route in in_file if route.key not in known_keys]
-        seen = [route for route in self.plan.routes if self.project in route.projects]
+        seen = [route for route in self.plan.routes if self.project in route.projects and not self._is_left_out(route)]
         self.plan.routes = [*self.plan.routes, *unseen]
         return [*seen, *unseen]
+
+    def _is_left_out(self, route: Route) -> bool:
+        """Tell whether the route leads to a container of the app's project that stays with Docker."""
+        container = route.target.container if isinstance(route.target, ContainerTarget) else None
+        return container is not None and container.project == self.project and container.part not in self.imported.names
 
     def _choose_routes(self, routes: Sequence[Route], answers: Sequence[str]) -> Iterator[Route]:
         """Naming a route is the owner's consent to open it. A new name gets the paths and guards of the app's first one."""

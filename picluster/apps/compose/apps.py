@@ -52,7 +52,8 @@ VOLUME_KEYS = ("nodes", "keep", "size", "disks", "was")
 DOCKER_TOOLS = {
     **dict.fromkeys(("traefik", "nginx-proxy", "caddy-docker-proxy"), "sites"),
     **dict.fromkeys(("portainer", "portainer-ce", "portainer-ee", "dockge", "dozzle"), "picluster watch"),
-    **dict.fromkeys(("watchtower", "diun"), "picluster services update"),
+    **dict.fromkeys(("watchtower", "diun", "ouroboros", "wud"), "picluster services update"),
+    "autoheal": "picluster's health checks",
 }
 """Programs that are of no use without Docker, and what does their job here."""
 
@@ -152,7 +153,7 @@ def _read_app(
     if any("network" in part or "options" in part for part in _list_sections(keys, "services")):
         target = replace(target, has_network_changes=True)
     try:
-        project = project_beside(table.findings.source, path)
+        project = _leave_out(table, keys, project_beside(table.findings.source, path))
         imported = project.converted(target, table.findings.source)
     except InventoryError as error:
         table.findings.include(error.mistakes)
@@ -166,6 +167,16 @@ def _read_app(
         folders = read_folders(table, keys, address_name, imported, shares)
         return _Draft(name, table, keys, project, target, imported, address_name, ip_address, folders)
     return None
+
+
+def _leave_out(table: Table, keys: Mapping[str, Any], project: ComposeProject) -> ComposeProject:
+    names = table.words("leave_out", '["watchtower"]', may_be_empty=True) if "leave_out" in keys else ()
+    for name in (name for name in names if name not in project.parts):
+        table.warn("leave_out", f"the Compose file has no service {quoted(name)}", suggestion(name, project.parts))
+    if set(project.parts) <= set(names):
+        table.add("leave_out", "no service of the Compose file is left", "Delete a name")
+        return project
+    return project.leave_out(names)
 
 
 def _part_images(app: Mapping[str, Any]) -> dict[str, str]:
