@@ -1,0 +1,56 @@
+"""The note on a machine with Docker that says how to undo the stop of a project's containers.
+
+It names services, since containers get new IDs when they are recreated. Each line is `SERVICE POLICY running|stopped`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from picluster.apps.moves.projects import OldContainer
+from picluster.errors import PiclusterError
+
+NO_RESTART = "no"
+
+
+@dataclass(frozen=True, slots=True)
+class RunState:
+    restart: str
+    is_running: bool
+
+
+def find_states_before(note: str, containers: Sequence[OldContainer]) -> dict[str, RunState]:
+    """Return by service how the containers ran before any attempt stopped them. Raises PiclusterError."""
+    policies, running = _read_note(note, {container.id: container.part for container in containers})
+    policies |= {container.part: container.restart for container in containers if container.restart != NO_RESTART}
+    running |= {container.part for container in containers if container.is_running}
+    parts = [container.part for container in containers]
+    return {part: RunState(policies.get(part, NO_RESTART), part in running) for part in parts}
+
+
+def write_note(states: Mapping[str, RunState]) -> str:
+    return "\n".join(
+        f"{part} {state.restart} {'running' if state.is_running else 'stopped'}" for part, state in states.items()
+    )
+
+
+def _read_note(note: str, parts_by_id: Mapping[str, str]) -> tuple[dict[str, str], set[str]]:
+    """Return the restart policies by service, and the services that ran. Release 0.5.0 has noted commands with IDs."""
+    policies: dict[str, str] = {}
+    running: set[str] = set()
+    for line in note.splitlines():
+        match line.split():
+            case ["docker", "update", option, container_id]:
+                policies[parts_by_id.get(container_id, "")] = option.removeprefix("--restart=")
+            case ["docker", "start", container_id]:
+                running.add(parts_by_id.get(container_id, ""))
+            case [part, policy, "running"]:
+                policies[part] = policy
+                running.add(part)
+            case [part, policy, "stopped"]:
+                policies[part] = policy
+            case _:
+                fix = "Delete .picluster-stopped-* in root's home there, and run docker compose up -d --force-recreate"
+                raise PiclusterError(f"the note of an earlier move is damaged. {fix}")
+    return policies, running
