@@ -92,6 +92,13 @@ TARGETS = {
         "power/drill/outage.py lab/client_log.py", "power/drill lab/test_client_log*.py lab/demo/test_report.py"
     ),
     "apps/compose": Target("apps/compose", "apps/compose", "apps/commands/test_app*.py apps/commands/test_import_*.py"),
+    "moves": Target(
+        "apps/moves/sequence.py apps/moves/stop_notes.py apps/moves/folders.py apps/moves/listings.py "
+        "apps/moves/commands/docker_side.py apps/moves/commands/transfer.py apps/moves/commands/exchange.py "
+        "core/app_marks.py services/mark_storage.py",
+        "apps/moves/test_sequence.py apps/moves/test_sides.py agent/hosting/test_app_marks.py",
+        "apps/moves/test_[!s]*.py",
+    ),
     "services/rehearsals": Target(
         "services/rehearsals/schedule.py services/rehearsals/system/stage.py", "services/rehearsals"
     ),

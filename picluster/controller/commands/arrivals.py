@@ -1,96 +1,195 @@
-"""The part of `picluster up` that moves apps in from Docker. `picluster.apps.moves.commands.move_in` has one move."""
+"""The part of `picluster up` that moves apps in from Docker. `picluster.apps.moves.commands.move_in` moves one group."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 
+from picluster.apps.moves.commands.consent import Consent
+from picluster.apps.moves.commands.docker_side import old_project
 from picluster.apps.moves.commands.hosts import host_and_rest, logged_in
-from picluster.apps.moves.commands.move_in import MoveIn, arriving, old_project
+from picluster.apps.moves.commands.move_in import arriving, move_in, resume_move
+from picluster.apps.moves.commands.moving_group import MovingGroup
+from picluster.apps.moves.commands.old_proxy import Member, apps_behind_retiring_proxies
 from picluster.apps.moves.commands.old_versions import pin_images
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.controller.edits.holdings import Situation
+from picluster.controller.edits.moved_apps import judge_origins, list_installed_apps
 from picluster.controller.edits.requests import GetHoldings
-from picluster.controller.edits.service_rules import judge_origins
 from picluster.controller.plan.report import Report
-from picluster.errors import PiclusterError
+from picluster.core.app_marks import AppMark, Place, advise_on_lost_host, describe_refusal
+from picluster.core.texts.amounts import listed
+from picluster.errors import PiclusterError, UnfinishedMoveError
 from picluster.inventory.apps import AppSource
 from picluster.inventory.files import read_inventory
+from picluster.provision.commands.console import Quiet
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.calls import send
+from picluster.services.links.calls import form_groups
 
 ASK_S = 60.0
 
 
 class ArrivingApps:
-    """Call `prepare` before the plan is made, and `move_in` after it was applied."""
+    """Call `prepare` before the plan is made, `move_in` after it was applied, and `add_results` in any case."""
 
-    def __init__(self, session: Session, logins: ExitStack, names: Sequence[str], *, yes: bool, dry_run: bool) -> None:
-        self._there = session
+    def __init__(self, session: Session, logins: ExitStack, names: Sequence[str], consent: Consent) -> None:
+        self._session = session
         self._logins = logins
-        self._names = names
-        self._yes = yes
-        self._dry_run = dry_run
-        self._hosts: dict[str, DockerHost] = {}
-        self._problems: dict[str, str] = {}
+        self._consent = consent
+        self._asked = arriving(session.inventory, names)
+        self._hosts: dict[str, DockerHost | PiclusterError] = {}
+        self._waiting: dict[str, Member] = {}
+        """The apps that this run can still move, by name."""
+        self._moved: dict[str, str] = {}
+        """By app, the machine from which it has come."""
+        self._lines: list[str] = []
+        self._troubles: list[str] = []
 
-    def prepare(self) -> None:
-        """Raises PiclusterError if the inventory is older than a move."""
-        there = self._there
-        outcomes = there.pool.each(there.inventory.nodes, lambda _, shell: send(shell, GetHoldings()), ASK_S, "asking")
+    def prepare(self, *, dry_run: bool) -> None:
+        """Finish or undo interrupted moves, and choose Docker's images. Raises PiclusterError for an outdated inventory."""
+        session = self._session
+        outcomes = session.pool.each(session.inventory.nodes, lambda _, shell: send(shell, GetHoldings()), ASK_S, "asking")
         holdings = {node: outcome.value for node, outcome in outcomes.items() if outcome.value}
-        there.watcher.leave()
+        now = Situation(session.inventory, holdings, frozenset())
+        session.watcher.leave()
         # The plan refuses this too, but by then the list of images would name Docker's old versions.
-        if refusal := next(judge_origins(Situation(there.inventory, holdings, frozenset())), None):
+        if refusal := next(judge_origins(now), None):
             raise PiclusterError(f"{refusal.reason}. {refusal.way}")
-        for app in () if self._dry_run else self._apps():
-            try:
-                host, project = self._origin_of(app)
-                pin_images(there.path, read_inventory(there.path), app, host, old_project(host, project))
-            except PiclusterError as error:
-                self._problems[app.name] = f"{app.name} has not moved in: {error}"
+        if dry_run:
+            return
+        marks = now.marks()
+        with self._pause_display():
+            for app in self._asked:
+                self._find_under_docker(app, marks.get(app.name))
+            marked = [marks[name] for name in self._waiting if name in marks and name in list_installed_apps(now)]
+            for number in sorted({mark.number for mark in marked}):
+                self._attempt([mark.app for mark in marked if mark.number == number], resume_move)
+            for app, host, project in list(self._waiting.values()):
+                try:
+                    pin_images(session.path, read_inventory(session.path), app, host, project)
+                except PiclusterError as error:
+                    self._give_up([app.name], f"{app.name} has not moved in: {error}")
 
     def move_in(
         self, report: Report, architectures: Mapping[str, str], install: Callable[[Sequence[str]], Report]
     ) -> Report:
-        """`install` applies the inventory, and waits for the first rehearsal of these apps."""
-        reports, lines, troubles = [report], list[str](), list(self._problems.values())
-        has_moved = False
-
-        def apply(name: str) -> bool:
-            reports.append(install([name]))
-            return not reports[-1].failed
-
-        for app in (app for app in self._apps() if app.name not in self._problems):
-            there = replace(self._there, inventory=read_inventory(self._there.path))
+        """`install` applies the inventory and waits for the first rehearsals of these apps, when they all answer again."""
+        began_s = self._session.pool.working_s()
+        with self._pause_display():
+            for names in self._form_groups():
+                self._attempt(names, partial(move_in, architectures=architectures))
+        if self._moved:
             try:
-                move = MoveIn(app, *self._origin_of(app), there, partial(apply, app.name))
-                lines.append(move.run(architectures, yes=self._yes))
-                has_moved |= move.has_moved
+                last = install(list(self._moved))
             except PiclusterError as error:
-                troubles.append(str(error))
-        if has_moved:
-            hosts = " and ".join(self._hosts)
-            lines.append(
-                f"  Nothing on {hosts} was deleted. To go back: picluster services export APP --to {min(self._hosts)}"
+                last = replace(report, troubles=(f"the Pis have not got the new inventory: {error}",))
+            report = replace(
+                report,
+                standing=last.standing,
+                takeovers=last.takeovers,
+                warnings=last.warnings,
+                troubles=tuple(dict.fromkeys((*report.troubles, *last.troubles))),
             )
-        later = reports[1:]
+        return replace(report, took_s=report.took_s + self._session.pool.working_s() - began_s)
+
+    def add_results(self, report: Report) -> Report:
+        lines = list(self._lines)
+        for app, host, _ in self._waiting.values():
+            lines.append(f"! {app.name} stays on {host.name}. On the Pis it waits for its data from Docker: picluster up")
+        for machine in dict.fromkeys(self._moved.values()):
+            names = " ".join(name for name, origin in self._moved.items() if origin == machine)
+            lines.append(f"  Nothing on {machine} was deleted. To go back: picluster services export {names} --to {machine}")
         return replace(
             report,
-            standing=reports[-1].standing,
-            took_s=sum(one.took_s for one in reports),
             updates=(*report.updates, *lines),
-            takeovers=tuple(dict.fromkeys(line for one in reports for line in one.takeovers)),
-            troubles=tuple(dict.fromkeys((*report.troubles, *(line for one in later for line in one.troubles), *troubles))),
+            troubles=(*report.troubles, *self._troubles),
+            moved=tuple(self._moved),
+            not_moved=tuple(app.name for app in self._asked if app.name not in self._moved),
         )
 
-    def _apps(self) -> list[AppSource]:
-        return arriving(read_inventory(self._there.path), self._names)
+    @contextmanager
+    def _pause_display(self) -> Iterator[None]:
+        """A move prints its steps and questions as lines, over which the nodes' progress must not be drawn."""
+        prompts = self._session.pool.prompts
+        self._session.watcher.leave()
+        prompts.watcher = Quiet(self._session.inventory.nodes)
+        try:
+            yield
+        finally:
+            prompts.watcher = self._session.watcher
 
-    def _origin_of(self, app: AppSource) -> tuple[DockerHost, str]:
-        name, project = host_and_rest(app.origin)
-        if name not in self._hosts:
-            self._hosts[name] = self._logins.enter_context(logged_in(name, self._there.inventory, self._there.path))
-        return self._hosts[name], project or app.project
+    def _find_under_docker(self, app: AppSource, mark: AppMark | None) -> None:
+        machine, project_name = host_and_rest(app.origin)
+        try:
+            host = self._log_in(machine)
+            project = old_project(host, project_name or app.project)
+        except PiclusterError as error:
+            way_out = advise_on_lost_host(app.name)
+            if mark and mark.place is Place.UNPROVED_HERE:
+                way_out = f"The Pis run it. If that machine is lost for good, remove the key from of [apps.{app.name}]"
+            self._troubles.append(f"{app.name} has not moved in: {error}\n{way_out}")
+            return
+        if mark and mark.place is Place.GIVEN_AWAY and mark.host not in (machine, host.name):
+            self._troubles.append(f"{host.name} has only older data, since {describe_refusal(mark)}")
+        else:
+            self._waiting[app.name] = (app, host, project)
+
+    def _log_in(self, machine: str) -> DockerHost:
+        """Try each machine once, however many apps it has."""
+        session = self._session
+        if machine not in self._hosts:
+            try:
+                self._hosts[machine] = self._logins.enter_context(
+                    logged_in(machine, session.inventory, session.path, session)
+                )
+            except PiclusterError as error:
+                self._hosts[machine] = error
+        if isinstance(host := self._hosts[machine], PiclusterError):
+            raise host
+        return host
+
+    def _form_groups(self) -> Iterator[list[str]]:
+        """Yield the apps that move together, unless they depend on one that this run cannot move."""
+        inventory = read_inventory(self._session.path)
+        try:
+            behind_proxies = apps_behind_retiring_proxies(inventory, list(self._waiting.values()))
+        except PiclusterError as error:
+            self._give_up(list(self._waiting), f"no app has moved in: {error}")
+            return
+        for group in form_groups(inventory, [app.name for app in arriving(inventory, ())], behind_proxies):
+            machines = {name: self._waiting[name][1].name for name in group if name in self._waiting}
+            lacking = [name for name in group if name not in machines]
+            if machines and lacking:
+                problem = f"{listed(machines)} can move only together with {listed(lacking)}"
+                self._give_up(list(machines), f"{problem}: picluster up {' '.join(group)}")
+                continue
+            for machine in dict.fromkeys(machines.values()):
+                yield [name for name in machines if machines[name] == machine]
+
+    def _attempt(self, names: Sequence[str], move: Callable[[MovingGroup, Consent], list[str]]) -> None:
+        """Run a step that returns the report's lines if these apps have moved, and note its result."""
+        host = self._waiting[names[0]][1]
+        projects = {name: self._waiting[name][2].name for name in names}
+        session = replace(self._session, inventory=read_inventory(self._session.path))
+        try:
+            with MovingGroup(session, host, projects, to_docker=False) as group:
+                lines = move(group, self._consent)
+        except UnfinishedMoveError as error:
+            self._give_up(
+                names, f"the move of {listed(names)} is not finished: {error}\nCorrect that, and run: picluster up"
+            )
+        except PiclusterError as error:
+            self._give_up(names, f"{listed(names)} {'stay' if len(names) > 1 else 'stays'} on {host.name}: {error}")
+        else:
+            self._lines += lines
+            for name in names if lines else ():
+                self._moved[name] = host.name
+                del self._waiting[name]
+
+    def _give_up(self, names: Sequence[str], trouble: str) -> None:
+        self._troubles.append(trouble)
+        for name in names:
+            del self._waiting[name]

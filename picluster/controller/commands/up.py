@@ -22,6 +22,7 @@ from __future__ import annotations
 import gc
 
 from picluster.agent.commands.own_machine import OwnMachineOption
+from picluster.apps.moves.commands.consent import AcceptDifferencesOption
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption, parse_wait
 from picluster.controller.commands.up_run import UpSettings, set_up
 from picluster.controller.plan.desired_state import PARTS
@@ -50,7 +51,16 @@ def parse_parts(word: str) -> tuple[str, ...]:
     return chosen_parts
 
 
-class UpOptions(InventoryOption, LimitOption, DryRunOption, DowngradeOption, WheelsOption, YesOption, OwnMachineOption):
+class UpOptions(
+    InventoryOption,
+    LimitOption,
+    DryRunOption,
+    DowngradeOption,
+    WheelsOption,
+    YesOption,
+    OwnMachineOption,
+    AcceptDifferencesOption,
+):
     targets: tuple[str, ...] = words(
         "NAME", completes=Completion.INVENTORIES, help="the inventory, or apps and services (default: all)"
     )
@@ -95,6 +105,7 @@ def run(options: UpOptions) -> int:
         reboot=options.reboot,
         own_machine=options.own_machine,
         allow_downgrade=options.allow_downgrade,
+        accept_differences=options.accept_differences,
         rehearses=not options.no_rehearsal,
         undoes=not options.no_undo,
     )

@@ -114,26 +114,43 @@ def set_up(path: Path, settings: UpSettings) -> int:
         nullcontext() if settings.dry_run else alone(path, "up"),
         open_session(path, inventory, watcher_for(nodes, quiet=settings.json), awaited) as opened,
     ):
-        if not awaited and any(app.origin for app in apps_of(inventory).values()):
-            return run_with_arrivals(opened, settings)
+        if any(app.origin for app in apps_of(inventory).values()):
+            return run_with_arrivals(opened, settings, awaited)
         work = UpRun(opened, settings, offers=True, reading=None if awaited else reading)
         return run_as_they_come(work, opened, awaited, settings.wait_s) if awaited and settings.wait_s else work.run()
 
 
-def run_with_arrivals(opened: Session, settings: UpSettings) -> int:
-    """The Pis get the apps that are still with Docker, and keep them stopped. Then these move in, one at a time."""
-    from picluster.controller.commands.arrivals import ArrivingApps  # noqa: PLC0415  most runs have none
+def run_with_arrivals(opened: Session, settings: UpSettings, awaited: dict[str, str]) -> int:
+    """Give the Pis the apps that are still with Docker, and then move these in.
 
+    All awaited nodes are set up together, since one of them may be the machine with Docker, which has the images.
+    """
+    from picluster.apps.moves.commands.consent import Consent  # noqa: PLC0415  most runs have none
+    from picluster.controller.commands.arrivals import ArrivingApps  # noqa: PLC0415  as above
+
+    began_s = time.monotonic()
+    order = tuple(awaited)
+    present = settings.limit
+    if awaited and settings.wait_s:
+        with lookouts(opened) as pool:
+            arrivals = Arrivals(pool, chosen(opened.inventory, order), awaited, opened.watcher)
+            present = tuple(name for names in arrivals.within(settings.wait_s) for name in names)
     with ExitStack() as logins:
-        (apps := ArrivingApps(opened, logins, settings.names, yes=settings.yes, dry_run=settings.dry_run)).prepare()
+        apps = ArrivingApps(opened, logins, settings.names, Consent(settings.yes, settings.accept_differences))
+        apps.prepare(dry_run=settings.dry_run)
         work = UpRun(opened, settings, offers=True)
-        if settings.dry_run or settings.limit or settings.only:
+        if settings.dry_run:
             return work.run()
-        done = work.once(())
-        if done.report is None or done.report.failed or done.plan.refusals:
-            return 0 if done.report is None else work.conclude(done.plan, done.report)
-        opened.watcher.leave()
-        return work.conclude(done.plan, apps.move_in(done.report, work.architectures, work.again))
+        if awaited and settings.wait_s:
+            plan, report = join_rounds([work.once(present)] if present else [], order, awaited, settings.wait_s, began_s)
+            return work.conclude(plan, apps.add_results(report))
+        done = work.once(settings.limit)
+        if done.report is None:
+            return 0
+        report = done.report
+        if not (report.failed or done.plan.refusals or settings.limit or settings.only):
+            report = apps.move_in(report, work.architectures, work.again)
+        return work.conclude(done.plan, apps.add_results(report))
 
 
 def run_as_they_come(work: UpRun, opened: Session, awaited: dict[str, str], most_s: float) -> int:
@@ -142,13 +159,20 @@ def run_as_they_come(work: UpRun, opened: Session, awaited: dict[str, str], most
     with lookouts(opened) as pool:
         arrivals = Arrivals(pool, chosen(opened.inventory, order), awaited, opened.watcher)
         done = [work.once(come) for come in arrivals.within(most_s)]
+    return work.conclude(*join_rounds(done, order, awaited, most_s, began_s))
+
+
+def join_rounds(
+    done: Sequence[Round], order: Sequence[str], awaited: Mapping[str, str], most_s: float, began_s: float
+) -> tuple[Plan, Report]:
+    """Make one plan and one report of these rounds, and of the nodes that are still awaited."""
     plans = [plan for result in done for plan in result.plan.nodes]
     plans += [absent_plan(name, why, most_s) for name, why in awaited.items()]
     reports = [result.report or declined(result.plan) for result in done]
     reports.append(Report(tuple(absent_report(name, why, most_s) for name, why in awaited.items()), 0.0))
     plan, report = together(order, plans, reports, time.monotonic() - began_s)
     refusals = dict.fromkeys(refusal for result in done for refusal in result.plan.refusals)
-    return work.conclude(replace(plan, refusals=tuple(refusals)), report)
+    return replace(plan, refusals=tuple(refusals)), report
 
 
 @contextmanager
@@ -192,6 +216,7 @@ class UpSettings:
     reboot: bool = False
     own_machine: str | None = None
     allow_downgrade: bool = False
+    accept_differences: bool = False
     rehearses: bool = True
     undoes: bool = True
     """Whether an update that fails is taken back."""
@@ -292,12 +317,11 @@ class UpRun:
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
 
     def again(self, new: Collection[str]) -> Report:
-        """Applies an edit that this run has made itself, to move the `new` apps in or back. It waits for their first
-        rehearsal."""
+        """Apply the inventory after the `new` apps have moved in, and wait for their first rehearsal."""
         if self._names:
             self._settings = replace(self._settings, installed=self._installed_but_named())
         inventory, content = self._read()
-        up = self._up(inventory, content, moving_apps=frozenset(new))
+        up = self._up(inventory, content)
         is_awaited = self._settings.rehearses
         report = up.apply(up.survey(inventory.nodes), new=new if is_awaited else ())
         self._session.watcher.leave()
@@ -377,16 +401,14 @@ class UpRun:
             *hints(report, self._session.path, self._settings.limit, self.verb),
         ]
 
-    def _up(self, inventory: Inventory, content: bytes, moving_apps: frozenset[str] = frozenset()) -> Up:
+    def _up(self, inventory: Inventory, content: bytes) -> Up:
         wants_services = not self._settings.only or "services" in self._settings.only
         images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
         cookbook = NodePlanner(inventory, self._material(inventory, content), self._software, images)
         allowed = self._settings.allow_downgrade
         updates = self._updates(inventory)
         pool = self._session.pool
-        edits = EditGuard(
-            inventory, content.decode(), pool, who(), self._settings.lost, self._expects_data, moving_apps=moving_apps
-        )
+        edits = EditGuard(inventory, content.decode(), pool, who(), self._settings.lost, self._expects_data)
         return Up(inventory, pool, cookbook, who(), reach, allow_downgrade=allowed, updates=updates, edits=edits)
 
     def _updates(self, inventory: Inventory) -> Updates | None:
@@ -407,7 +429,7 @@ class UpRun:
         """Missing keys and certificates are created, in a dry run only in a copy of the secrets."""
         path = self._session.path
         if not self._settings.dry_run:
-            prepare_certificates(path, inventory, self._say)
+            prepare_certificates(path, inventory, self._say_once)
             return self._read_material(inventory, content, self._session.secrets)
         with open_scratch_copy(self._session.secrets.directory, "lock") as copy:
             prepare_certificates(copy.with_name(path.name), inventory, lambda _text: None)

@@ -26,6 +26,7 @@ class Code(enum.StrEnum):
     FOLDER_CHANGED = "folder-changed"
     UNFINISHED = "unfinished"
     MOVED_IN = "moved-in"
+    WITH_DOCKER = "with-docker"
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import StartService
 from picluster.controller.edits.findings import listed, stay_stopped
 from picluster.controller.edits.holdings import Holdings, Journal, Situation, runners
+from picluster.controller.edits.moved_apps import list_apps_to_await
 from picluster.controller.edits.needs import FolderNeeds
 from picluster.controller.edits.node_notes import NodeNotes, unmarked
 from picluster.controller.edits.requests import (
@@ -28,6 +29,7 @@ from picluster.controller.edits.requests import (
     SwitchVolumes,
 )
 from picluster.controller.edits.verdict import Verdict, is_edited, judge, paths_to_look_at
+from picluster.core.app_marks import Place
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
@@ -38,6 +40,7 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.control import change
+from picluster.services.mark_storage import store_marks
 
 ANSWER_S = 300.0
 """Large directories are measured."""
@@ -61,8 +64,6 @@ class EditGuard:
     """Whether new cards are known to replace earlier ones."""
     pause: Callable[[float], None] = time.sleep
     cluster: Callable[[NodePool, Inventory, Callable[[float], None]], Agents] = Cluster
-    moving_apps: frozenset[str] = frozenset()
-    """The apps that this run is moving in from Docker."""
     verdict: Verdict = field(default_factory=Verdict)
     notes: NodeNotes | None = None
     """After a review that has judged the edit, and not refused it."""
@@ -85,7 +86,7 @@ class EditGuard:
             seen = self._look(seen, seen)[0]
         changeable = frozenset(node for node in planned if node in seen and {*(only or PARTS)} >= PARTS)
         unable = {(node.node, service): why for node in nodes for service, why in node.unable}
-        self._now = Situation(self.inventory, seen, changeable, unable, self.text, self.lost, self.moving_apps)
+        self._now = Situation(self.inventory, seen, changeable, unable, self.text, self.lost)
         self.verdict = judge(self._now)
         if not self.verdict.refusals:
             self.notes = NodeNotes(
@@ -101,6 +102,8 @@ class EditGuard:
             return False
         if any(is_edited(self.inventory, has) and has.inventory for has in now.seen.values()):
             self._check(now)  # a service may have moved while the user read the plan
+        for app in list_apps_to_await(now):
+            store_marks(self._agents(now.seen), [app], Place.AWAITED, now.marks()[app].host, time.time())
         self._freed = self.notes.before_services() if self.notes else ()
         if verdict.removed or verdict.returned:
             volumes = {volume.name: volume for volume in verdict.removed}
@@ -163,8 +166,9 @@ class EditGuard:
         if new:
             with suppress(ControlError):  # the report says that it does not run
                 agents = self._agents(ready)
-                for view in (view for view in agents.snapshot().services if view.stopped and view.name in new):
-                    agents.ask(None, StartService(view.name))
+                for view in agents.snapshot().services:
+                    if view.stopped and view.name in new and not view.absence:
+                        agents.ask(None, StartService(view.name))
 
     def _prepare(self, now: Situation) -> None:
         """All that can be undone."""
@@ -228,7 +232,7 @@ class EditGuard:
         """Through the agents, so that they do not take it for a failure. Raises ControlError if they refuse."""
         agents = self._agents(self.verdict.nodes)
         try:
-            known = {view.name for view in agents.snapshot().services}
+            known = {view.name for view in agents.snapshot().services if not view.absence}
         except ControlError:
             return
         for name in (name for name in names if name in known):

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+from picluster.core.app_marks import AppMark, find_latest_marks, read_marks
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import rebuilt
@@ -105,6 +106,7 @@ class Holdings:
     """By service whose update has failed, that section of the inventory, and the one that it still runs by."""
     containers: tuple[str, ...] = ()
     """The services whose containers run."""
+    marks: tuple[AppMark, ...] = ()
 
     def kinds(self, name: str) -> tuple[str, ...]:
         return tuple(kind for kind in KINDS if f"{name}.{kind}" in self.files)
@@ -138,6 +140,7 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
         frozenset(answer["earlier_images"]),
         answer["undone"],
         tuple(answer.get("containers", ())),
+        tuple(read_marks(answer.get("orders", "").splitlines())),
     )
 
 
@@ -160,8 +163,10 @@ class Situation:
     """Of the inventory that is asked for."""
     lost: frozenset[str] = frozenset()
     """The nodes that the owner has given up."""
-    moving_apps: frozenset[str] = frozenset()
-    """The apps that this run is moving in from Docker. If one does not answer, it goes back there."""
+
+    def marks(self) -> dict[str, AppMark]:
+        """Return by app who has it, as the cards of the nodes say."""
+        return find_latest_marks(mark for has in self.seen.values() for mark in has.marks)
 
     def installed(self) -> Iterator[tuple[str, Inventory]]:
         return ((node, has.inventory) for node, has in self.seen.items() if has.inventory is not None)

@@ -38,23 +38,6 @@ def judge_services(now: Situation, successors: Mapping[Service, Service]) -> Ite
             yield from _runnable(now, old, new, nodes)
 
 
-def judge_origins(now: Situation) -> Iterator[Refusal]:
-    """Refuse to let an app wait for Docker's data that the Pis have run: that data would then replace the newer one."""
-    started = [service for _, inventory in now.installed() for service in inventory.services if not service.is_held]
-    started_apps = {service.app_name for service in started}
-    asked_apps = {service.app_name for service in now.asked.services}
-    # An app that takes one of these volumes is the same app under another name.
-    left_volumes = {volume.name for service in started if service.app_name not in asked_apps for volume in service.volumes}
-    for service in now.asked.services:
-        name = service.app_name
-        if not service.is_held or name in now.moving_apps:
-            continue
-        if name in started_apps or any(left_volumes & {volume.name, volume.was} for volume in service.volumes):
-            reason = f"the Pis run {name} already, and its data there is newer than Docker's"
-            way = f"Remove the key from of [apps.{name}]. To take Docker's data again, remove the app and run up first"
-            yield Refusal(Code.MOVED_IN, name, reason, way)
-
-
 def _other_lease(now: Situation, old: Service, new: Service | None, nodes: tuple[str, ...]) -> Iterator[Finding]:
     """Only one lease prevents two copies, and each node takes the lease that its own inventory names."""
     names = {volume.name for volume in old.volumes}

@@ -7,8 +7,9 @@ from dataclasses import dataclass
 
 from picluster.controller.edits.findings import Code, Finding, Needs, Notice, Removed, Stop, listed, stay_stopped
 from picluster.controller.edits.holdings import Carry, FirstStart, Holdings, Journal, Situation, kind_of, runners, volumes_of
+from picluster.controller.edits.moved_apps import judge_absent_apps, judge_origins
 from picluster.controller.edits.renames import places_of, successors_of
-from picluster.controller.edits.service_rules import judge_backups, judge_origins, judge_services
+from picluster.controller.edits.service_rules import judge_backups, judge_services
 from picluster.controller.edits.volume_rules import judge_volumes
 from picluster.core.model.containers import LOCAL_DATA, Volume
 from picluster.core.model.inventory import Inventory
@@ -70,6 +71,7 @@ def judge(now: Situation) -> Verdict:
 
 def _rules(now: Situation) -> Iterator[Finding]:
     successors = successors_of(now)
+    yield from judge_absent_apps(now, successors)
     yield from judge_volumes(now, successors)
     yield from judge_services(now, successors)
     yield from judge_backups(now)

@@ -53,6 +53,9 @@ class Report:
     """Lines about the successors of apps."""
     warnings: tuple[str, ...] = ()
     """Of side containers, without which their apps work."""
+    moved: tuple[str, ...] = ()
+    """The apps that have moved in from Docker."""
+    not_moved: tuple[str, ...] = ()
 
     @property
     def failed(self) -> tuple[NodeReport, ...]:
@@ -61,7 +64,7 @@ class Report:
     @property
     def changed(self) -> bool:
         """Whether anything was changed."""
-        return any(node.changes or node.rebooted for node in self.nodes)
+        return bool(self.moved) or any(node.changes or node.rebooted for node in self.nodes)
 
     @property
     def exit_code(self) -> int:
@@ -97,6 +100,7 @@ class Report:
         told = {"troubles": list(self.troubles), **({"updates": list(self.updates)} if self.updates else {})}
         told |= {"takeovers": list(self.takeovers)} if self.takeovers else {}
         told |= {"warnings": list(self.warnings)} if self.warnings else {}
+        told |= {"moved": list(self.moved), "not_moved": list(self.not_moved)} if self.moved or self.not_moved else {}
         return {"nodes": nodes, "took_s": round(self.took_s, 2), "holders": holders, **told}
 
 
@@ -140,6 +144,8 @@ def _summary(report: Report) -> str:
     if report.failed:
         return f"{len(report.failed)} of {len(report.nodes)} nodes failed"
     done = "done" if report.changed else "nothing to do"
+    if count := len(report.moved) + len(report.not_moved):
+        done = f"moved {len(report.moved)} of {count} app{'s' * (count > 1)}"
     if not report.changed and report.troubles and any(node.text == LEFT for node in report.nodes):
         return "nothing was changed"
     return f"{done}, but not all is well" if report.troubles or report.unmet else done

@@ -14,7 +14,7 @@ from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Move
 from picluster.core.conditions.reasons import Code
-from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.dialogue import show_lines
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError, ProvisionError
@@ -24,7 +24,7 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.start_stop import change_all, finish_all
 from picluster.services.control import view_of
-from picluster.services.incoming_data import CloseVolume, DiscardIncoming, OpenVolume, RemoveIfEmpty, SwapIn
+from picluster.services.incoming_data import CloseVolume, DiscardIncoming, OpenVolume, SwapIn
 
 
 def swap_data(
@@ -34,28 +34,22 @@ def swap_data(
     stage: Callable[[Shell], None],
     node: str = "",
     writer: str = "",
-    *,
-    is_first: bool = False,
 ) -> int:
     """`stage` puts the data for each folder into `picluster.services.incoming_data.INCOMING`, on that node or else on the
-    holder of the address. `writer` is the mark that the data gets. If it `is_first`, success is not printed, and
-    what was staged stays after a failure. Returns the exit code. Raises PiclusterError."""
+    holder of the address. `writer` is the mark that the data gets. Returns the exit code. Raises PiclusterError."""
     inventory, cluster = session.inventory, Cluster(session.pool, session.inventory)
     user = next(service for service in inventory.services if volume in service.volumes)
     name = user.app_name
-    aside = f".replaced-{'all-' * (list(folders) == [''])}{time.strftime('%Y-%m-%d-%H%M%S')}"
+    aside = name_replaced_data(folders)
 
     def task(_node: Node, shell: Shell) -> None:
         with open_volume(shell, volume, user.name):
             try:
                 stage(shell)
                 send(shell, SwapIn(who(), volume.path, volume.is_copied, folders, aside, writer))
-                if is_first and not send(shell, RemoveIfEmpty(volume, aside)):
-                    show_message(f"! {name} had data on the Pis already, which is set aside: picluster services kept {name}")
             except PiclusterError as error:
-                if not is_first:
-                    with suppress(ProvisionError):  # the first error matters, and the next attempt discards it too
-                        send(shell, DiscardIncoming(volume))
+                with suppress(ProvisionError):  # the first error matters, and the next attempt discards it too
+                    send(shell, DiscardIncoming(volume))
                 raise ProvisionError(str(error)) from error
 
     session.ask_for_password(one for one in inventory.nodes if one.name in volume.nodes)
@@ -71,9 +65,7 @@ def swap_data(
             [one for one in inventory.nodes if one.name == node], task, math.inf, quietly=True
         ).values()
         if not outcome.ok:
-            raise PiclusterError(f"{f'{name} has not got this data on {node}: ' * (not is_first)}{outcome.failure}")
-        if is_first:
-            return 0
+            raise PiclusterError(f"{name} has not got this data on {node}: {outcome.failure}")
         copies = "; picluster services shows when the other Pis have their copy" * (
             volume.is_copied and len(volume.nodes) > 1
         )
@@ -84,6 +76,11 @@ def swap_data(
     finally:
         views = change_all(cluster, "start", running)
     return finish_all(views, "start")
+
+
+def name_replaced_data(folders: Sequence[str]) -> str:
+    """Name the folder in a volume that gets what these folders have had."""
+    return f".replaced-{'all-' * (list(folders) == [''])}{time.strftime('%Y-%m-%d-%H%M%S')}"
 
 
 @contextmanager

@@ -5,7 +5,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.controller.edits.holdings import Holdings, Situation
+from picluster.controller.edits.moved_apps import list_apps_to_await
 from picluster.controller.edits.verdict import judge, needs_up
+from picluster.core.app_marks import AppMark, Place
 from picluster.inventory.files import read_inventory
 from tests.apps.compose.test_apps import Desk
 from tests.controller.edits.house import NAMES
@@ -49,7 +51,30 @@ def test_the_steps_of_a_move_are_allowed(moved, waiting):
         assert refusals(situation(asked, *[installed] * 3)) == []
 
 
-def test_a_failed_move_takes_back_only_its_own_app(moved, waiting):
-    now = situation(waiting, *[moved] * 3)
-    assert refusals(replace(now, moving_apps=frozenset({"news"}))) == []
-    assert refusals(replace(now, moving_apps=frozenset({"wiki"}))) == [("moved-in", "news")]
+def with_mark(now, place):
+    """The other Pis were off, and have an earlier mark."""
+    marks = [AppMark("news", place, "me@old", 2), *[AppMark("news", Place.HERE, "me@old", 1)] * 2]
+    return replace(now, seen={name: replace(now.seen[name], marks=(mark,)) for name, mark in zip(NAMES, marks, strict=True)})
+
+
+def test_an_app_moves_in_again_only_if_docker_has_all_of_its_data(moved, waiting):
+    allowed = [place for place in Place if not refusals(with_mark(situation(waiting, *[moved] * 3), place))]
+    assert allowed == [Place.AWAITED, Place.GIVEN_AWAY]
+
+
+def test_an_app_that_is_added_from_docker_again_does_not_start_by_its_old_mark(moved, waiting):
+    removed = [replace(moved, services=())] * 3
+    assert list_apps_to_await(with_mark(situation(waiting, *removed), Place.HERE)) == ["news"]
+    assert list_apps_to_await(with_mark(situation(waiting, *removed), Place.GIVEN_AWAY)) == []
+    assert list_apps_to_await(with_mark(situation(moved, *removed), Place.HERE)) == []
+    assert list_apps_to_await(with_mark(situation(waiting, *[waiting] * 3), Place.HERE)) == []
+
+
+def test_the_plan_says_that_an_app_will_not_start(moved, waiting):
+    def describe(installed, place):
+        return " ".join(judge(with_mark(situation(moved, *[installed] * 3), place)).notices)
+
+    assert "news waits for its data from Docker, and stays stopped" in describe(waiting, Place.AWAITED)
+    assert "news was given away to me@old" in describe(replace(moved, services=()), Place.GIVEN_AWAY)
+    assert "services export news" in describe(moved, Place.LEAVING)
+    assert describe(moved, Place.GIVEN_AWAY) == ""

@@ -7,6 +7,7 @@ from pathlib import Path
 from picluster.controller.edits.findings import Code
 from picluster.controller.edits.holdings import Carry, Holdings, Home, Journal
 from picluster.controller.edits.verdict import is_edited, needs_up, paths_to_look_at
+from picluster.core.app_marks import AppMark, Place
 from picluster.volumes.rules.folders import FolderNeed
 from tests.controller.edits.house import NAMES, PLACE, App, parsed
 from tests.controller.edits.situations import COPIED, LIVE, MB, MIRROR, NO_APP, ON_DISK, PLAIN, UNIT, Edit, free, volume_of
@@ -144,6 +145,12 @@ REFUSED = {
         "the Pis with its data are off": (Edit(COPIED, held=True).given(off=PAIR), "the Pis run app already"),
         "another name for the app": (Edit(COPIED, held=True, service="new"), "the Pis run new already"),
         "and for its volume": (Edit(COPIED, held=True, service="new", volume="new", was="data"), "the Pis run new already"),
+    },
+    Code.WITH_DOCKER: {
+        "another name for an exported app": (
+            Edit(COPIED, service="new").given(pi2={"marks": (AppMark("app", Place.GIVEN_AWAY, "old", 1),)}),
+            "app was given away to old, and would run on the Pis too as new",
+        ),
     },
     Code.UNFINISHED: {
         "cut off on a node": (interrupted("switching", "held", "held"), "Write [volumes.data] as it was"),

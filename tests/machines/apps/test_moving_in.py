@@ -192,9 +192,13 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         assert said.count("spares SD cards") == 1
         path.write_text(path.read_text().replace('keep = "60 s"', 'keep = "10 s"'))
         with lab.writing() as written:
-            said = owner.asks(f"{lines['up']} --yes", 1)
+            said = owner.asks(f"{lines['up']} --yes --wait 1m", 1)
         assert [name for name in ("gitea", "wordpress") if f"✓ {name} moved in" not in said] == []
-        assert "notes did not answer on the Pis, and runs on me@oldpi again" in said
+        assert "notes stays on me@oldpi: it did not answer on the Pis" in said
+        assert "moved 2 of 3 apps" in said
+        for line in ("ps", "doctor", "start notes"):
+            said = " ".join(owner.asks(line).split())
+            assert ("waits for its data from Docker" in said, "stopped by hand" in said) == (True, False)
         states = lab.states()
         assert (states["gitea"], states["wordpress-db-1"], states["notes-web-1"]) == (
             *["false no"] * 2,
@@ -247,9 +251,33 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         stage.world.until_reached(dead)
         stage.settled("gitea-server", "wordpress", nodes=PIS, most_s=240.0)
 
-        for name in ("gitea", "wordpress", "notes"):
-            assert f"✓ {name} runs on me@oldpi" in owner.asks(f"services export {name} --to me@oldpi --yes", 0)
-        lab.at_docker()
-        lab.reads(*written)
-        assert lab.states()["gitea"] == "true always"
-        assert docker.run("ls -d /home/me/gitea/postgres.before-*/base; wc -c </home/me/notes/note.db").endswith("6000000")
+        move_back(owner, lab, written)
+        take_again(owner, lab, path)
+
+
+def move_back(owner, lab, written):
+    """The stand-in for Traefik serves no route, so the blog goes only with the owner's consent."""
+    said = owner.asks("services export gitea notes --to me@oldpi --yes", 0)
+    assert [name for name in ("gitea", "notes") if f"✓ {name} runs on me@oldpi" not in said] == []
+    said = owner.asks("services export wordpress --to me@oldpi --yes", 2)
+    assert [words for words in ("wordpress stays on the Pis", "blog.home") if words not in said] == []
+    assert lab.states()["wordpress-db-1"].startswith("false")
+    lab.until(lab.blog.records)
+    said = owner.asks("services export wordpress --to me@oldpi --yes --accept-differences", 0)
+    assert "! wordpress runs on me@oldpi" in said
+    lab.at_docker()
+    lab.reads(*written)
+    assert lab.states()["gitea"] == "true always"
+    assert lab.docker.run("ls -d /home/me/gitea/postgres.before-*/base; wc -c </home/me/notes/note.db").endswith("6000000")
+
+
+def take_again(owner, lab, path):
+    """One exported app moves in again. Another one starts on the Pis' copy, as if the old machine had died."""
+    assert "notes was given away to me@oldpi" in owner.asks("start notes", 2)
+    lab.docker.run("echo winter >/home/me/notes/note.db")
+    path.write_text(path.read_text().replace("[apps.notes]\n", '[apps.notes]\nfrom = "me@oldpi"\n'))
+    assert "✓ notes moved in" in owner.asks("up --yes --no-rehearsal", 0)
+    assert "winter" in owner.asks("exec notes cat /note.db", 0)
+    assert "was given away to me@oldpi" in owner.asks("ps gitea")
+    lab.docker.run("cd /home/me/gitea && docker compose kill")
+    assert "✓ gitea runs on" in owner.asks("services accept gitea --yes", 0)

@@ -28,6 +28,7 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import Talk
 
+ORDERS = "/var/lib/picluster-orders/service-orders"
 LINEAGE = "user.picluster.lineage"
 OWN_SIZE = "user.picluster.own-size"
 EXT4_MAGIC, EXT4_MAGIC_AT = b"\x53\xef", 1080
@@ -64,6 +65,7 @@ def look(node: Node, paths: list[str]) -> dict[str, Any]:
         "earlier_images": earlier_images.known(node),
         "undone": read(node, UNDONE),
         "containers": [file.suffix[1:] for file in node.at("/run").glob("picluster-container.*")],
+        "orders": node.text(ORDERS),
         "left": read(node, LEFT),
         "journal": read(node, JOURNAL),
         "mounts": [*(path for path, is_ours in mounts(node).items() if not is_ours), *planned_mounts(node)],

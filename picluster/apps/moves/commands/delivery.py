@@ -1,0 +1,129 @@
+"""Brings the files, images and data of exported apps to a machine with Docker, and starts them there."""
+
+from __future__ import annotations
+
+import io
+import os
+import tarfile
+import time
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+
+from picluster.apps.compose.project import OUTSIDE
+from picluster.apps.moves.commands.exchange import Exchange
+from picluster.apps.moves.commands.moving_group import MovingGroup
+from picluster.apps.moves.commands.old_places import prepare_docker
+from picluster.apps.moves.commands.processors import is_data_unfit, warn_of_indexes
+from picluster.apps.moves.commands.transfer import plan_returns
+from picluster.apps.moves.folders import FolderPair, parts_with_data
+from picluster.apps.moves.projects import OldProject
+from picluster.apps.moves.requests import GetArchitecture
+from picluster.core.console.dialogue import show_message
+from picluster.core.model.containers import Volume
+from picluster.errors import PiclusterError
+from picluster.inventory.apps import AppSource, services_named
+from picluster.provision.nodes.calls import send_quietly
+
+WATCH_S = 5.0
+"""A container that cannot open its data usually ends within this time."""
+ASK_S = 60.0
+PUT = """mkdir -p "$1" && cd "$1" && new=$(mktemp -d) && tar -x --no-same-owner -p -f - -C "$new" || exit
+(cd "$new" && find . -type f -print0) | xargs -0 -r -n 1 sh -c '
+    cmp -s "$0/$2" "$2" || { mkdir -p "$(dirname "$2")" && cp -p --backup=simple --suffix=".$1" "$0/$2" "$2"; }' "$new" "$2"
+code=$?; rm -rf "$new"; exit $code"""
+COMPOSE = 'cd "$1" && export HOME="$2" && shift 2 && exec "$@"'
+"""It gets the login's home, which a Compose file may name."""
+
+
+class DockerDelivery:
+    """Implements `picluster.apps.moves.sequence.Delivery`."""
+
+    def __init__(self, group: MovingGroup, folders: Mapping[str, str]) -> None:
+        """`folders` are those for the Compose files, by app. Raises PiclusterError."""
+        self.suffix = f"before-{time.strftime('%Y-%m-%d-%H%M%S')}"
+        self._group = group
+        self._host = group.host
+        self._folders = {app: folder.removeprefix("~/") for app, folder in folders.items()}
+        self._compose_command = self._host.find_compose()
+        self._home = self._host.output('printf %s "$HOME"', as_login=True)
+        self._exchange = Exchange(self._host, self.suffix)
+        self._copies: Mapping[Volume, list[FolderPair]] = {}
+        self._started_s = 0.0
+
+    def create_containers(self) -> None:
+        session = self._group.session
+        for app in self._group.apps:
+            show_message(f"bringing the files and images of {app.name} to {self._host.name}")
+            self._host.output(PUT, self._folders[app.name], self.suffix, fed=self._pack_files(app), as_login=True)
+            prepare_docker(session.path, session.inventory, app, self._host, self._group.projects[app.name], self.suffix)
+            self._compose_up(app, "--no-start", "--force-recreate")
+        moving = [(app, project) for app, _, project in self._group.read_members()]
+        for app, project in moving:
+            self._check_processor(app, project)
+        returns = plan_returns(session.inventory, moving, self._host)
+        self._copies = returns.pairs
+        for note in returns.notes:
+            show_message(note)
+
+    def copy_data(self) -> None:
+        for volume, pairs in self._copies.items():
+            show_message(f"copying the data of {volume.name} to {self._host.name}")
+            self._group.pis.work_in_volume(volume, partial(self._exchange.stage, volume=volume, pairs=pairs))
+        self._group.docker.check_stopped()
+        self._exchange.commit()
+
+    def start(self) -> None:
+        show_message(f"starting {self._group.names} on {self._host.name}")
+        for app in self._group.apps:
+            self._compose_up(app, "--detach", "--no-recreate")
+        self._started_s = time.monotonic()
+
+    def list_failures(self) -> list[str]:
+        """Leave side parts to the proof, which knows whether they worked before."""
+        time.sleep(max(0.0, self._started_s + WATCH_S - time.monotonic()))
+        needed = {service.name for service in self._group.pis.list_needed_services()}
+        return [
+            f"{container.name} fails on {self._host.name}. Its log there: docker logs {container.name}"
+            for app, _, project in self._group.read_members()
+            for container in project.containers
+            if container.has_failed and app.parts.get(container.part) in needed
+        ]
+
+    def take_data_back(self) -> None:
+        self._exchange.undo()
+
+    def _compose_up(self, app: AppSource, *options: str) -> None:
+        """Name the services, since those that were left out of the app may be running."""
+        files = [f"--file={file}" for file in app.compose_files]
+        command = [*self._compose_command, f"--project-name={self._group.projects[app.name]}", *files]
+        self._host.output(COMPOSE, self._folders[app.name], self._home, *command, "up", *options, "--no-deps", *app.parts)
+
+    def _check_processor(self, app: AppSource, project: OldProject) -> None:
+        session = self._group.session
+        for part, service in parts_with_data(session.inventory, app).items():
+            if (container := project.container(part)) is None:
+                continue
+            nodes = [node for node in session.inventory.nodes if not service.data_elsewhere(node.name)]
+            outcomes = send_quietly(session.pool, nodes, GetArchitecture(), ASK_S).values()
+            runs_on = self._host.image(container.image_id)["Architecture"]
+            for made_on in {outcome.value for outcome in outcomes if outcome.value}:
+                if is_data_unfit(container, made_on, runs_on):
+                    raise PiclusterError(f"the files of {part} do not open on that processor. Bring them by a dump")
+                for warning in warn_of_indexes(app.name, container, made_on, runs_on):
+                    show_message(warning)
+
+    def _pack_files(self, app: AppSource) -> bytes:
+        """Return a tar file with the files in the app's folder that it is made from, or that it only reads."""
+        session = self._group.session
+        files = set(map(Path, app.sources))
+        for service in services_named(session.inventory, app.name):
+            for source in (session.path.absolute().parent / seed.source for seed in service.seeds if seed.read_only):
+                files |= {file for file in (source, *source.rglob("*")) if file.is_file()}
+        buffer = io.BytesIO()
+        folder = Path(app.folder)
+        with tarfile.open(fileobj=buffer, mode="w", dereference=True) as archive:
+            for file in sorted({Path(os.path.normpath(file)) for file in files}):
+                if file.is_relative_to(folder) and not file.is_relative_to(folder / OUTSIDE):
+                    archive.add(file, file.relative_to(folder).as_posix())
+        return buffer.getvalue()

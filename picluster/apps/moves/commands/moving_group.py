@@ -1,0 +1,80 @@
+"""The apps that move together, with both of their sides, their proof, and the old proxy in front of them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from functools import cached_property
+
+from picluster.apps.moves.commands.docker_side import DockerSide, old_project
+from picluster.apps.moves.commands.old_proxy import Member, OldProxy
+from picluster.apps.moves.commands.pi_side import PiSide
+from picluster.apps.moves.proof.commands.move_proof import MoveProof
+from picluster.apps.moves.proof.verdict import Verdict
+from picluster.apps.moves.sequence import Ending
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.core.texts.amounts import listed
+from picluster.inventory.apps import AppSource, apps_of, services_named
+from picluster.provision.commands.ssh_session import Session
+
+
+class MovingGroup(ExitStack):
+    """Implements `Proof` and `Proxy` of `picluster.apps.moves.sequence`. The proof's client ends with the block."""
+
+    def __init__(self, session: Session, host: DockerHost, projects: Mapping[str, str], *, to_docker: bool) -> None:
+        """`projects` has Docker's name for each app, in the order of their start."""
+        super().__init__()
+        self.session = session
+        self.host = host
+        self.projects = projects
+        self.names = listed(projects)
+        self.apps = [apps_of(session.inventory)[name] for name in projects]
+        self.pis = PiSide(session, list(projects), host.name)
+        self.docker = DockerSide(host, {projects[app.name]: self._sort_parts(app) for app in self.apps})
+        self._to_docker = to_docker
+        self._verdict = Verdict()
+        self._proxy_lines: list[str] = []
+
+    def _sort_parts(self, app: AppSource) -> list[str]:
+        order = [service.name for service in services_named(self.session.inventory, app.name)]
+        return sorted(app.parts, key=lambda part: order.index(app.parts[part]))
+
+    def read_members(self) -> list[Member]:
+        return [(app, self.host, old_project(self.host, self.projects[app.name])) for app in self.apps]
+
+    @cached_property
+    def proxy(self) -> OldProxy:
+        """Read the routes on first use. For an export that has to be after Docker has got the containers."""
+        return OldProxy(self.session.inventory, self.read_members())
+
+    def retire(self) -> None:
+        self._proxy_lines = self.proxy.retire()
+
+    def bring_back(self) -> None:
+        self._proxy_lines = self.proxy.bring_back()
+
+    def observe_before(self) -> Sequence[str]:
+        members = self.read_members()
+        self.proxy = OldProxy(self.session.inventory, members)  # reading it later would lengthen the outage
+        self._proof = self.enter_context(MoveProof(self.session, members, to_docker=self._to_docker))
+        return self._proof.observe_before()
+
+    def observe_after(self) -> Sequence[str]:
+        self._verdict = self._proof.observe_after()
+        return self._verdict.differences
+
+    def describe(self, ending: Ending, result: str) -> list[str]:
+        """Return the lines for the report. `result` follows the name of each app."""
+        verdict = self._verdict
+        return [
+            *(describe_ending(ending, f"{name} {result}", verdict.describe(name)) for name in self.projects),
+            *(f"  accepted: {finding}" for finding in (*verdict.doubts, *verdict.differences)),
+            *self._proxy_lines,
+        ]
+
+
+def describe_ending(ending: Ending, result: str, evidence: str) -> str:
+    """Return the line of an app that has moved. Only equal answers get a ✓."""
+    if ending is Ending.RESUMED:
+        return f"! {result}. The run that began this was interrupted, so there is no proof. Check its data and logins"
+    return f"{'✓' if ending is Ending.PROVED else '!'} {result}, {evidence}"

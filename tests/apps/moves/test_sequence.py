@@ -1,0 +1,159 @@
+"""Whatever happens during a move, the app never runs twice or on old data, and the next run gets it to one side."""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from picluster.apps.moves.sequence import Ending
+from picluster.core.app_marks import Place
+from picluster.errors import PiclusterError, UnfinishedMoveError
+from tests.apps.moves.two_sides import FAULTS, Killed, TwoSides
+
+ACCIDENTS = (TwoSides.reboot_docker, TwoSides.reboot_pis, TwoSides.give_new_id)
+SIDES = {"up": ("docker", "pis"), "export": ("pis", "docker")}
+both_ways = pytest.mark.parametrize("verb", SIDES)
+
+
+def prepare(verb):
+    world = TwoSides()
+    if verb == "export":
+        world.up()
+    return world
+
+
+def play(world, verb, **circumstances):
+    """Return the ending of one run, or what it has raised."""
+    world.begin_run(**circumstances)
+    try:
+        result = getattr(world, verb)()
+    except FAULTS as error:
+        result = error
+    world.serve_clients()
+    assert world.broken_rules == []
+    return result
+
+
+def assert_settled(world, side):
+    is_docker = side == "docker"
+    assert (world.sides, world.has_proxy, world.note) == ([side], is_docker, ""), world.moments
+    assert world.place in ((None, Place.AWAITED, Place.GIVEN_AWAY) if is_docker else (Place.HERE,))
+    world.reboot_docker()
+    world.reboot_pis()
+    assert world.sides == [side]
+
+
+def list_moments(verb, **circumstances):
+    world = prepare(verb)
+    play(world, verb, **circumstances)
+    return world.moments
+
+
+@both_ways
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("differences", [(), ("401 became 200",)], ids=["on the way there", "on the way back"])
+def test_the_next_run_completes_a_move_that_ended_at_any_step(verb, fault, differences):
+    moments = list_moments(verb, differences=differences)
+    for moment in range(len(moments)):
+        world = prepare(verb)
+        error = play(world, verb, events={moment: fault}, differences=differences)
+        assert isinstance(error, FAULTS)
+        is_undone = fault is not Killed and moment <= moments.index("observe_after")
+        if is_undone or (type(error) is PiclusterError and moments[moment] != "install"):
+            assert_settled(world, SIDES[verb][0])
+        for accident in ACCIDENTS:
+            accident(world)
+        play(world, verb)
+        assert_settled(world, SIDES[verb][1])
+        assert world.file == "plain"
+
+
+@both_ways
+@pytest.mark.parametrize("finding", ["doubts", "differences"])
+def test_only_equal_answers_prove_a_move(verb, finding):
+    assert play(prepare(verb), verb) is Ending.PROVED
+    world = prepare(verb)
+    old_data = world.data["docker"]
+    assert "401 became 200" in str(play(world, verb, **{finding: ["401 became 200"]}))
+    assert ("stop" in world.moments) is (finding == "differences")
+    assert verb == "up" or world.data["docker"] == old_data
+    assert_settled(world, SIDES[verb][0])
+    assert play(world, verb, is_accepted=True, **{finding: ["401 became 200"]}) is Ending.ACCEPTED
+    assert_settled(world, SIDES[verb][1])
+
+
+@both_ways
+@pytest.mark.parametrize("was_killed", [False, True])
+def test_an_app_that_does_not_run_goes_back_whatever_is_accepted(verb, was_killed):
+    world = prepare(verb)
+    if was_killed:
+        play(world, verb, events={list_moments(verb).index("observe_after"): Killed})
+    assert "it crashes" in str(play(world, verb, failing_side=SIDES[verb][1], is_accepted=True))
+    assert_settled(world, SIDES[verb][0])
+
+
+@both_ways
+def test_what_clients_write_after_a_killed_run_stays(verb):
+    world = prepare(verb)
+    play(world, verb, events={list_moments(verb).index("observe_after"): Killed})
+    world.promised |= world.data[SIDES[verb][1]]
+    assert play(world, verb) is Ending.RESUMED
+
+
+def start_container(world):
+    world.container = replace(world.container, is_running=True)
+
+
+@pytest.mark.parametrize("moment", ["retire", "observe_after"])
+def test_a_move_goes_back_if_something_starts_the_old_container(moment):
+    world = TwoSides()
+    world.begin_run({list_moments("up").index(moment): start_container})
+    with pytest.raises(PiclusterError, match="something has started it"):
+        world.up()
+    assert ("await_answer" in world.moments) is (moment == "observe_after")
+    assert_settled(world, "docker")
+
+
+def test_a_way_back_on_which_the_pis_fail_is_not_called_complete():
+    assert isinstance(play(prepare("export"), "export", differences=["500"], failing_side="pis"), UnfinishedMoveError)
+
+
+def remove_and_add_again(world):
+    """The owner gives the Pis' data up, and goes on with that of Docker."""
+    world.file = ""
+    play(world, "up")
+    if world.place is Place.HERE:
+        world.promised = set(world.data["docker"])
+        world.container = replace(world.container, is_running=True, restart="always")
+        world.has_proxy = True
+    world.file = "with from"
+
+
+@pytest.mark.parametrize("first_seed", range(0, 200, 50))
+def test_random_lives(first_seed):
+    places = set()
+    for seed in range(first_seed, first_seed + 50):
+        print(f"seed {seed}")
+        chance = random.Random(seed)
+        world = TwoSides()
+        for _ in range(15):
+            if world.place in (Place.HERE, Place.GIVEN_AWAY) and chance.random() < 0.1:
+                remove_and_add_again(world)
+            elif world.app_mark and world.installed and chance.random() < 0.4:
+                world.file = chance.choice(["with from", "plain"])
+            play(
+                world,
+                chance.choice(["up", "export", "export"]) if world.file == "plain" else "up",
+                events={chance.randrange(50): chance.choice((*FAULTS, *ACCIDENTS)) for _ in range(chance.randrange(5))},
+                failing_side=chance.choice(["", "", "", "pis", "docker"]),
+                differences=chance.choice([(), (), ("500",)]),
+                is_accepted=chance.random() < 0.3,
+            )
+            chance.choice(ACCIDENTS)(world)
+            places.add(world.place)
+        if world.place and world.place.is_in_export:
+            play(world, "export")
+        world.file = "with from"
+        play(world, "up")
+        assert world.sides == ["pis"]
+    assert places >= set(Place)

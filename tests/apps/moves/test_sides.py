@@ -1,0 +1,178 @@
+"""The two sides of a move: the scripts for Docker with a stand-in, and the marks with three whole agents."""
+
+import os
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from picluster.apps.moves.commands.consent import Consent
+from picluster.apps.moves.commands.docker_side import DockerSide
+from picluster.apps.moves.commands.export_app import choose_apps
+from picluster.apps.moves.commands.moving_group import describe_ending
+from picluster.apps.moves.commands.pi_side import PiSide
+from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.apps.moves.sequence import Ending
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.core.app_marks import AppMark, Place
+from picluster.core.model.services import ServiceState
+from picluster.errors import PiclusterError
+from picluster.services.commands.noted_marks import send_noted_marks
+from tests.agent.hosting.test_kept_orders import STOP, House
+from tests.agent.support.three_agents import NAMES
+
+DOCKER = """#!/bin/sh
+verb=$1; shift
+[ "$verb" != update ] || { policy=${1#--restart=}; shift; }
+for id; do
+    read -r part restart state <"$HOME/containers/$id" && [ ! -e "$HOME/no-$verb-$part" ] || exit 1
+    case $verb in update) restart=$policy ;; *) state=$verb; echo "$verb $part" >>"$HOME/log" ;; esac
+    echo "$part $restart $state" >"$HOME/containers/$id"
+done
+"""
+BEFORE = ["db always start", "job no stop", "watchtower always start", "web on-failure:3 start"]
+
+
+class Machine(DockerHost):
+    def __init__(self, home):
+        super().__init__("old", ())
+        self.home = home
+        self.side = DockerSide(self, {"news": ["db", "job", "web"]})
+        (home / "containers").mkdir()
+        for number, line in enumerate(BEFORE):
+            (home / f"containers/id{number}").write_text(f"{line}\n")
+
+    def states(self):
+        return sorted(file.read_text().strip() for file in self.home.glob("containers/*"))
+
+    def projects(self):
+        rows = [(file.name, *file.read_text().split()) for file in self.home.glob("containers/*")]
+        containers = [
+            OldContainer(name, part, part, "a", "1", state == "start", False, restart, (), (), "")
+            for name, part, restart, state in rows
+        ]
+        return [OldProject("news", "/news", (), tuple(containers))]
+
+
+@pytest.fixture
+def machine(tmp_path, monkeypatch):
+    for name, text in (("docker", DOCKER), ("sync", "#!/bin/sh\n")):
+        (tmp_path / name).write_text(text)
+        (tmp_path / name).chmod(0o755)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    return Machine(tmp_path)
+
+
+def test_two_stops_are_undone_although_the_containers_were_recreated(machine):
+    machine.side.stop()
+    assert machine.states() == ["db no stop", "job no stop", "watchtower always start", "web no stop"]
+    for file in list(machine.home.glob("containers/*")):
+        file.rename(f"{file}new")
+    machine.side.stop()
+    machine.side.undo_stop()
+    assert machine.states() == BEFORE
+    assert (machine.home / "log").read_text().endswith("stop web\nstop job\nstop db\nstart db\nstart web\n")
+    assert machine.side.has_note()
+    machine.side.delete_note()
+    assert not machine.side.has_note()
+
+
+def test_the_note_of_release_0_5_is_understood(machine):
+    machine.side.stop()
+    commands = ("update --restart=always id0", "update --restart=on-failure:3 id3", "start id0", "start gone", "start id3")
+    (machine.home / ".picluster-stopped-news").write_text("".join(f"docker {command}\n" for command in commands))
+    machine.side.undo_stop()
+    assert machine.states() == BEFORE
+
+
+def test_a_container_that_does_not_stop_or_start_is_an_error(machine):
+    (machine.home / "no-stop-db").touch()
+    (machine.home / "no-start-db").touch()
+    with pytest.raises(PiclusterError, match="on old"):
+        machine.side.stop()
+    with pytest.raises(PiclusterError, match="something has started db"):
+        machine.side.check_stopped()
+    with pytest.raises(PiclusterError, match="db does not start"):
+        machine.side.undo_stop()
+    assert machine.states() == BEFORE
+
+
+def make_side(house, tmp_path, agents=None):
+    (tmp_path / "home.secrets").mkdir(exist_ok=True)
+    session = SimpleNamespace(path=tmp_path / "home.toml", inventory=house.inventory, pool=SimpleNamespace(reopen=bool))
+    return PiSide(session, ["home"], "old", lambda _pool, _inventory: agents or house.client)
+
+
+def is_stopped(house):
+    house.run(500)
+    return house.client.snapshot().services[0].stopped
+
+
+def test_a_move_in_lifts_an_old_stop_and_a_failed_export_keeps_it(tmp_path):
+    house = House()
+    house.order(STOP)
+    side = make_side(house, tmp_path)
+    side.mark(Place.LEAVING)
+    side.mark(Place.HERE)
+    assert is_stopped(house)
+    side.mark(Place.UNPROVED_HERE)
+    assert not is_stopped(house)
+
+
+def test_agents_without_marks_stop_for_an_export_and_take_no_app_in(tmp_path):
+    house = House(older=NAMES)
+    side = make_side(house, tmp_path)
+    with pytest.raises(PiclusterError, match="picluster upgrade"):
+        side.check_ready(must_start=True)
+    side.check_ready(must_start=False)
+    side.mark(Place.LEAVING)
+    assert is_stopped(house)
+    side.mark(Place.HERE)
+    assert not is_stopped(house)
+
+
+def test_an_app_that_still_ends_on_a_pi_has_not_stopped(tmp_path):
+    house = House()
+    side = make_side(house, tmp_path)
+    side.mark(Place.AWAITED)
+    side.await_stop()
+    snapshot = house.client.snapshot()
+    [view] = snapshot.services
+    ending = replace(view, nodes=(replace(view.nodes[0], state=ServiceState.STOPPING), *view.nodes[1:]))
+    agents = SimpleNamespace(wait=lambda *_: replace(snapshot, services=(ending,)))
+    with pytest.raises(PiclusterError, match="does not stop"):
+        make_side(house, tmp_path, agents).await_stop()
+
+
+def test_a_recovery_tells_new_cards_what_was_given_away(tmp_path):
+    side = make_side(House(), tmp_path)
+    side.mark(Place.HERE)
+    side.mark(Place.GIVEN_AWAY)
+    house = House()
+    send_noted_marks(
+        tmp_path / "home.toml", SimpleNamespace(statuses=lambda: {"pi1": house.client.status()}, ask=house.send)
+    )
+    assert is_stopped(house)
+    assert make_side(house, tmp_path).read_place() is Place.GIVEN_AWAY
+
+
+def test_yes_accepts_no_difference_and_only_a_proof_gets_the_sign():
+    assert not Consent(yes=True, accepts_differences=False).accepts(["500"], has_moved=True)
+    assert Consent(yes=False, accepts_differences=True).accepts(["500"], has_moved=True)
+    assert [ending for ending in Ending if "✓" in describe_ending(ending, "news moved in", "")] == [Ending.PROVED]
+
+
+def test_an_interrupted_export_goes_on_with_all_of_its_apps():
+    places = {"a": Place.LEAVING, "b": Place.LEAVING, "here": Place.HERE, "gone": Place.GIVEN_AWAY}
+    marks = {app: AppMark(app, place, "old", 7) for app, place in places.items()}
+    assert choose_apps(["here", "new", "here"], marks, "old") == ["here", "new"]
+    assert choose_apps(["b"], marks, "old") == ["a", "b"]
+    refused = [
+        (["a"], "other", "export a --to old"),
+        (["a", "here"], "old", "export a b --to"),
+        (["gone"], "old", "was given"),
+    ]
+    for names, host, words in refused:
+        with pytest.raises(PiclusterError, match=words):
+            choose_apps(names, marks, host)
