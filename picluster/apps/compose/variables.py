@@ -152,7 +152,7 @@ def set_variables(text: str, values: Mapping[str, str]) -> str:
 
 
 def _write_assignment(name: str, value: str) -> str:
-    if re.fullmatch(r"[\w.,:/@+=-]*", value):
+    if re.fullmatch(r"[\w.,:/@+=-]+", value):
         return f"{name}={value}"
     if value.isprintable() and not set(value) & set("'\\"):
         return f"{name}='{value}'"

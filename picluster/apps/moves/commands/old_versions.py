@@ -48,7 +48,7 @@ def pin_images(path: Path, inventory: Inventory, app: AppSource, host: DockerHos
             raise PiclusterError(f"{problem}. A move is no update: write the same image, and update it afterwards")
         if whole == full_reference(container.image) != tagged:
             continue  # the file names its digest
-        digest = _digest(images, tagged, host, container, path)
+        digest = find_digest(images, tagged, host, container, path)
         if whole != tagged or (tagged in taken and images.notes[tagged] != digest):
             draft.set(("apps", app.name, "services", part, "image"), spelled(f"{tagged}@{digest}"))
         else:
@@ -63,11 +63,11 @@ def _plain(image: str) -> Reference:
     return Reference.read(full_reference(image.partition("@")[0]))
 
 
-def _digest(images: ContainerImages, tagged: str, host: DockerHost, container: OldContainer, path: Path) -> str:
-    """The registry's; or else the image is saved beside the inventory."""
+def find_digest(images: ContainerImages, tagged: str, host: DockerHost, container: OldContainer, path: Path) -> str:
+    """Return the registry's digest of the container's image. If it has none, the image is saved beside the inventory."""
     reference, names = Reference.read(tagged), host.image(container.image_id).get("RepoDigests") or ()
     digests = [name.partition("@")[2] for name in names if _plain(name).name == reference.name]
-    if not digests and not tagged.startswith(BUILT):
+    if not digests and not tagged.startswith(BUILT) and container.inspected.get("Driver") != "overlay2":
         # In containerd's store the ID is the digest of the index, and an image loses its RepoDigests with its tag.
         digests = [container.image_id]
     for digest in digests:

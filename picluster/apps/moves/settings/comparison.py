@@ -123,6 +123,8 @@ class SettingsReader:
             explained.add(Setting("restart"))  # an earlier move has switched it off
         if container.network_owner and (section.text("network_mode") or "").startswith(("service:", "container:")):
             explained.add(Setting("networks"))  # Docker keeps the owner's ID, even after that was created anew
+        if any(LONG_ID.fullmatch(network.name) for network in container.networks):
+            explained.add(Setting("networks"))  # until the first start, Docker has an ID in place of the name
         compared = {*settings, *docker_settings} - explained
         if "PortBindings" not in container.inspected["HostConfig"]:
             # Docker's whole answer always has this member. What an abridged one lacks is unknown, and not empty.
@@ -178,10 +180,12 @@ class SettingsReader:
 
     def _read_other_keys(self, section: Section, container: OldContainer) -> dict[str, object]:
         name = section.text("container_name") or ""
+        is_file = self._stack.files.is_file
         restart = (section.text("restart") or "no").lower().removesuffix(":0")
         return {
             **{key: section.text(key) not in (None, "", "0", "runc") for key in UNSUPPORTED_KEYS},
             "image": Reference.read(full_reference(section.text("image") or "")),
+            "env_file": [item for item in section.items("env_file") if isinstance(item, str) and not is_file(item)],
             "container_name": "" if is_usual_name(name, self._facts.project, container.part) else name,
             "restart": {"unless-stopped": "always", "false": "no"}.get(restart, restart),
             "stop_grace_period": int(seconds(section.text("stop_grace_period") or "10s") or 0),

@@ -151,7 +151,7 @@ def _convert_config(container: OldContainer, image_settings: Mapping[str, Any]) 
         "environment": _subtract(container.variables, read_variables(image_settings)),
         "labels": {name: value for name, value in labels.items() if not name.startswith(LABEL)},
         "healthcheck": _convert_health_check(changed.get("Healthcheck") or {}),
-        "expose": [port.removesuffix("/tcp") for port in exposed if port not in published],
+        "expose": [port for port in exposed if port not in published],
         "tty": config.get("Tty"),
         "stdin_open": config.get("OpenStdin"),
     }
