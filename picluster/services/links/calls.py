@@ -98,11 +98,12 @@ def _sort_by_calls(apps: Sequence[str], calls: Collection[tuple[str, str]]) -> t
 
 def describe_cut_links(inventory: Inventory, leaving: Collection[str]) -> list[str]:
     """Return a sentence for each link that breaks if only these apps leave the Pis."""
-    sentences = (
-        f"{link.caller.app} calls {link.callee.app} at {link.target}, which fails while only one of them is on the Pis"
-        for link in list_links(inventory)
-        if (link.caller.app in leaving) != (link.callee.app in leaving)
-    )
+    sentences = []
+    for link in (link for link in list_links(inventory) if (link.caller.app in leaving) != (link.callee.app in leaving)):
+        duration = "while only one of them is on the Pis"
+        if link.callee.app in leaving and link.host == get_links(link.callee).old_address:
+            duration = f"until you delete old_address in [apps.{link.callee.app}] and run picluster up"
+        sentences.append(f"{link.caller.app} calls {link.callee.app} at {link.target}, which fails {duration}")
     return list(dict.fromkeys(sentences))
 
 
