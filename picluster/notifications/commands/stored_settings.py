@@ -8,6 +8,7 @@ from pathlib import Path
 from picluster.core.model.inventory import Inventory
 from picluster.core.portable.permissions import require_private
 from picluster.core.system.files import create_file, renew_file
+from picluster.inventory.apps import apps_of
 from picluster.notifications.places import SECRET
 from picluster.notifications.settings import Expiry, Settings, read_settings, settings_text
 from picluster.provision.secrets import place_of
@@ -42,4 +43,5 @@ def node_settings(source: str, inventory: Inventory) -> Settings | None:
     return replace(
         settings,
         certificates=tuple(Expiry(site, found[site].ends_s, found[site].begins_s) for site in sites if site in found),
+        timers=tuple(timed.full_name for app in apps_of(inventory).values() for timed in app.timers),
     )

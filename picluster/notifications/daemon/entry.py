@@ -37,6 +37,7 @@ from picluster.notifications.system.peer_socket import PeerSocket
 from picluster.notifications.system.sending import Sender, local_time
 from picluster.notifications.system.status_socket import KINDS, SOCKET, StatusBoard
 from picluster.services.card.system.usage_file import read_usage
+from picluster.services.timers.system.results import read_results
 
 LOOKUP_S = 600.0
 SIGN_OF_LIFE_S = 1_800.0
@@ -127,6 +128,7 @@ class NotifierRun:
         while not self._incidents.empty():
             self._notifier.incident(*self._incidents.get(), _wall_s())
         self._notifier.card = read_usage()
+        self._notifier.timed_runs = read_results() if self._settings.timers else ()
         self._notifier.look(self._snapshot(), self._now_s(), _wall_s())
         self._shared = None
 

@@ -34,6 +34,7 @@ class Topic(enum.Enum):
     LINK = "link"
     UPDATE = "update"
     BACKUP = "backup"
+    TIMER = "timer"
     CERTIFICATE = "certificate"
 
     def key(self, subject: str = "") -> str:

@@ -16,6 +16,7 @@ from picluster.core.model.events import AFTER_KILL, LAST_SECONDS, EventKind, Sev
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import listed
+from picluster.core.timed_commands import TimedRun
 from picluster.core.vitals.card_usage import CardUsage
 from picluster.notifications.rules import upkeep
 from picluster.notifications.rules.absences import Absences
@@ -132,6 +133,7 @@ class Notifier:
         self.outboxes = {receiver.id: Outbox(receiver) for receiver in settings.receivers}
         self.leading = False
         self.card = CardUsage()
+        self.timed_runs: tuple[TimedRun, ...] = ()
         self._receivers = tuple(receiver.id for receiver in settings.receivers if receiver.kind is not Kind.PING)
         self._absences, self._protected = Absences(memory.known_nodes), set(memory.protected)
         self._timers = AlertTimers()
@@ -171,6 +173,7 @@ class Notifier:
             digest=digest,
             ledger=self.ledger if recipient is not None and recipient.digest != digest and not held_back else None,
             card=self.card,
+            timed_runs=self.timed_runs,
         )
 
     def hear(self, report: Report, now_s: float) -> None:
@@ -256,6 +259,7 @@ class Notifier:
             return [majority]
         self._protected |= with_successor(snapshot)
         cards = {node: report.card for node, report in reports.items()} | {self._start.node: self.card}
+        other_runs = [run for report in self.peers.heard(now_s).values() for run in report.timed_runs]
         return [
             majority,
             *outages.alerts(self.peers.heard(now_s), wall_s),
@@ -264,6 +268,7 @@ class Notifier:
             *upkeep.links(snapshot),
             *upkeep.backups(snapshot),
             *upkeep.rehearsals(snapshot),
+            *upkeep.judge_timed_runs([*self.timed_runs, *other_runs], self._settings.timers),
             *upkeep.renewals(snapshot),
             *upkeep.certificates(self._settings.certificates, wall_s),
         ]
@@ -295,6 +300,7 @@ class Notifier:
             subject = RENEWING_SERVICE
         names = {
             *inventory.node_names,
+            *self._settings.timers,
             *(floating.name for floating in inventory.configuration.addresses),
             *(service.name for service in inventory.services),
             *(volume.name for service in inventory.services for volume in service.volumes),

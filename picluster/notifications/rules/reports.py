@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from picluster.core.model.inventory import Node
 from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.timed_commands import TimedRun
 from picluster.core.vitals.card_usage import CardUsage
 from picluster.notifications.rules.ledger import Ledger
 
@@ -60,6 +61,7 @@ class Report:
     ledger: Ledger | None = None
     """Left out while the recipient's digest is the same."""
     card: CardUsage = CardUsage()
+    timed_runs: tuple[TimedRun, ...] = ()
 
 
 def port_of(node: Node) -> int:

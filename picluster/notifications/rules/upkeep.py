@@ -5,7 +5,7 @@ The verdicts are those of the conditions and the sensor readings. This module on
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from picluster.core.conditions.cluster import of_kind
@@ -17,6 +17,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Outcome
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot
 from picluster.core.texts.amounts import duration, listed
+from picluster.core.timed_commands import TimedRun
 from picluster.core.vitals import Verdict, judge
 from picluster.core.vitals.card_usage import CardUsage, describe_users
 from picluster.notifications.rules.absences import is_alive
@@ -44,6 +45,7 @@ BAD_BACKUPS = {
 COUNTING_S = 60.0
 """So long the message about a card waits for its node to find the largest users."""
 LOSSY_S = 60.0
+TIMED_RUN_S = 5.0
 URGENT_S = 7 * 86_400
 RENEWAL_S = 1_200.0
 """Three attempts fall into this time, so a short fault of the internet is not told."""
@@ -130,6 +132,20 @@ def rehearsals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
             yield Alert(key, f"The takeover of {name} was tried, and works", FULL_S)
         elif parts[0].is_rehearsed is False:
             yield Alert(key, f"The takeover of {name} is no longer rehearsed", FULL_S)
+
+
+def judge_timed_runs(runs: Iterable[TimedRun], timers: Collection[str]) -> Iterator[Alert]:
+    """The latest run on any node counts. `timers` has the full names of the timed commands that the inventory still has."""
+    latest = {run.full_name: run for run in sorted(runs, key=lambda run: run.due_s) if run.full_name in timers}
+    for full_name, run in latest.items():
+        app, _, name = full_name.partition(".")
+        key = Topic.TIMER.key(full_name)
+        subject = f"The timed command {name} of {app}"
+        if run.has_succeeded:
+            yield Alert(key, f"{subject} works again", TIMED_RUN_S)
+        else:
+            advice = f"See its output: picluster logs {app}"
+            yield Alert(key, f"{subject} failed", TIMED_RUN_S, Severity.WARNING, f"It {run.describe_ending()}", advice)
 
 
 def certificates(expiries: Iterable[Expiry], wall_s: float) -> Iterator[Alert]:

@@ -1,0 +1,30 @@
+"""Keeps the last result of each timed command in memory, for the notifier."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.serialization import plain, rebuilt
+from picluster.core.timed_commands import TimedRun
+from picluster.services.timers.places import RESULTS
+
+
+def read_results(folder: Path = Path(RESULTS)) -> tuple[TimedRun, ...]:
+    runs = []
+    for file in sorted(folder.glob("*.json")):
+        with suppress(OSError, TypeError, ValueError):  # it was removed just now, or is of a later release
+            runs.append(rebuilt(TimedRun, json.loads(file.read_bytes())))
+    return tuple(runs)
+
+
+def write_result(run: TimedRun, folder: Path = Path(RESULTS)) -> None:
+    folder.mkdir(exist_ok=True)
+    new_file = folder / f"{run.full_name}.new"
+    new_file.write_text(json.dumps(plain(run)), encoding="utf-8")
+    new_file.replace(new_file.with_suffix(".json"))
+
+
+def forget_result(full_name: str) -> None:
+    Path(RESULTS, f"{full_name}.json").unlink(missing_ok=True)

@@ -1,0 +1,108 @@
+"""The program that a timer starts, as root: `runner COMMAND-FILE NODE`. systemd starts no second one while it runs."""
+
+from __future__ import annotations
+
+import json
+import signal
+import sys
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+from zoneinfo import ZoneInfo
+
+from picluster.agent.system.control import local_status
+from picluster.core.model.containers import unit_of
+from picluster.core.model.serialization import rebuilt
+from picluster.core.model.services import Run, ServiceState
+from picluster.core.portable.processes import capture
+from picluster.core.timed_commands import Ending, TimedCommand, TimedRun
+from picluster.core.unit_steps import SCRIPT, UnitStep
+from picluster.core.units import US_PER_S
+from picluster.errors import ControlError
+from picluster.provision.remote.failure import Failure
+from picluster.services.timers.schedule import parse_schedule
+from picluster.services.timers.system.execution import append_to_log, execute
+from picluster.services.timers.system.results import forget_result, read_results, write_result
+from picluster.services.timers.turn import Decision, Place, Turn
+
+AGENT_FOLDER = Path("/run/picluster")
+LOOK_S = 2.0
+ANSWERING = (ServiceState.RUNNING, ServiceState.UNWELL)
+
+
+def find_place(service: str, node: str) -> Place:
+    try:
+        snapshot = local_status(AGENT_FOLDER).cluster
+    except ControlError:
+        return Place.UNKNOWN
+    view = next((view for view in snapshot.services if view.name == service), None)
+    if view is None or view.stopped:
+        return Place.STOPPED
+    if not snapshot.quorum.held:
+        return Place.UNKNOWN
+    nodes = sorted(report.node for report in view.nodes if report.state in ANSWERING)
+    if not nodes:
+        return Place.NOWHERE
+    if view.run is Run.EVERYWHERE:
+        return Place.HERE if nodes[0] == node else Place.ELSEWHERE
+    if nodes != [node]:
+        return Place.ELSEWHERE
+    return Place.NOWHERE if capture([SCRIPT, UnitStep.CHECK_PERMIT, service], None).code else Place.HERE
+
+
+def was_started_before(service: str, monotonic_s: float) -> bool:
+    properties = "--property=ActiveState,InactiveExitTimestampMonotonic"
+    lines = capture(["systemctl", "show", properties, unit_of(service)], None).output.split()
+    unit = dict(line.split("=", 1) for line in lines)
+    is_alive = unit.get("ActiveState") in ("active", "activating")
+    return is_alive and int(unit["InactiveExitTimestampMonotonic"]) / US_PER_S < monotonic_s
+
+
+def await_turn(timed: TimedCommand, node: str, due_s: int) -> bool:
+    """Return whether this node is to run the command now."""
+    due_monotonic_s = time.monotonic() - (time.time() - due_s)
+    turn = Turn()
+    was_here = False
+    while True:
+        place = find_place(timed.service, node)
+        was_here |= place is Place.HERE
+        now_s = time.monotonic() - due_monotonic_s
+        decision = turn.decide(place, now_s, had_container=was_started_before(timed.service, due_monotonic_s))
+        if decision is not Decision.WAIT:
+            break
+        time.sleep(LOOK_S)
+    if place is Place.ELSEWHERE:
+        forget_result(timed.full_name)  # an old failure would count again when that node has rebooted
+    if decision is Decision.SKIP and was_here:
+        append_to_log(timed, b"was skipped, since its app was started, stopped or moved just then\n")
+    return decision is Decision.RUN
+
+
+def is_due(timed: TimedCommand, minute_s: int) -> bool:
+    """systemd also starts it for times that have passed: after a long run, and when the clock is set."""
+    zone = UTC if timed.time_zone == "UTC" else ZoneInfo(timed.time_zone)
+    has_run = any((run.full_name, run.due_s) == (timed.full_name, minute_s) for run in read_results())
+    moment = datetime.fromtimestamp(minute_s, zone)
+    # Only a node that has just booted is woken in the hour that repeats when summer time ends.
+    return not has_run and not moment.fold and parse_schedule(timed.schedule).includes(moment)
+
+
+def main(command_file: str, node: str) -> None:
+    """A failure of the command is no failure of the unit, which would stay so after the app has moved."""
+    due_s = int(time.time()) // 60 * 60
+    timed = rebuilt(TimedCommand, json.loads(Path(command_file).read_bytes()))
+    if not (is_due(timed, due_s) and await_turn(timed, node, due_s)):
+        return
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # so that the command ends with this unit
+    began_s = time.monotonic()
+    try:
+        run = TimedRun(timed.full_name, due_s, *execute(timed))
+    except (Failure, OSError, ValueError) as error:
+        append_to_log(timed, f"{error}\n".encode())
+        run = TimedRun(timed.full_name, due_s, Ending.NOT_STARTED)
+    write_result(run)
+    append_to_log(timed, f"{run.describe_ending()} ({time.monotonic() - began_s:.1f} s)\n".encode())
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

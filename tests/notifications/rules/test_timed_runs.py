@@ -1,0 +1,32 @@
+"""A timed command that fails is told once, whichever nodes run it."""
+
+from dataclasses import replace
+
+from picluster.core.timed_commands import Ending, TimedRun
+from tests.notifications.rules.house import NAMES, House
+
+FAILED = "The timed command cron of cloud failed"
+
+
+def install_timers(house, *timers):
+    house.settings = replace(house.settings, timers=timers)
+    house.shut_down(*NAMES)
+    house.plug(*NAMES)
+    house.run(40)
+
+
+def finish_run(house, node, due_s, exit_code):
+    house.pis[node].notifier.timed_runs = (TimedRun("cloud.cron", due_s, Ending.EXITED, exit_code),)
+    house.run(20)
+
+
+def test_failures_are_told_once_and_end_with_a_success_elsewhere_or_with_the_timer():
+    house = House()
+    install_timers(house, "cloud.cron")
+    for due_s, (node, exit_code) in enumerate((("pi3", 0), ("pi3", 7), ("pi3", 7), ("pi2", 7), ("pi1", 0), ("pi1", 1))):
+        finish_run(house, node, due_s, exit_code)
+    assert house.titles == [FAILED, "The timed command cron of cloud works again", FAILED]
+    assert house.texts[0].startswith("It ended with exit code 7. See its output: picluster logs cloud")
+    install_timers(house)
+    finish_run(house, "pi1", 5, 1)
+    assert house.titles[3:] == ["The fault of cloud.cron is no longer watched"]
