@@ -78,14 +78,13 @@ class Podman:
 
     def start(self, text, number, declared=(), before_podman=""):
         """Runs the unit's command for the last service of this part of an inventory, in the foreground, and without the
-        network and the journal. Returns its output. `before_podman` is a shell line that runs just before Podman."""
+        network. Returns its output. `before_podman` is a shell line that runs just before Podman."""
         command = words(self.script.redirect(unit_of(text, number, declared)), "ExecStart")
         self.script.stand_in("late-podman", f'{before_podman}\nexec podman "$@"')
         here = {
             "/usr/bin/podman": "late-podman",
             "--detach": "--network=none",
             "--sdnotify=conmon": "--sdnotify=ignore",
-            "--log-driver=journald": "--log-driver=none",
         }
         return self.run(*(here.get(word, word) for word in command))
 

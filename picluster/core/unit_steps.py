@@ -37,6 +37,7 @@ class UnitStep(StrEnum):
     STOP = "stop"
     CLEAN_UP = "clean-up"
     MAKE_ROOM = "make-room"
+    TRIM_LOGS = "trim-logs"
     AWAIT_READY = "await-ready"
     WATCH_HEALTH = "watch-health"
     DRAIN = "drain"

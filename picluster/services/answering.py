@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import shlex
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -19,6 +18,9 @@ from picluster.core.model.snapshot import CHANGING, ClusterSnapshot, ServiceView
 from picluster.core.texts.services import describe_place
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
+from picluster.services.logs.places import LOGS
+from picluster.services.logs.remote.reader import Query
+from picluster.services.logs.requests import format_reader_command
 from picluster.services.program_log import SEARCHED_LINES, program_lines
 
 ABSENT_S = 30.0
@@ -180,8 +182,8 @@ class GetLastLines(CommandRequest[list[str]]):
     unit: str
 
     def command(self) -> str:
-        options = f"--boot --all --lines={SEARCHED_LINES} --output=short-unix --no-hostname --no-pager --quiet"
-        return f"journalctl --unit={shlex.quote(self.unit)} {options}"
+        query = Query(LOGS, (self.unit,), SEARCHED_LINES, only_this_boot=True, with_managers=True, with_timers=False)
+        return format_reader_command(query)
 
     def read(self, reply: Reply) -> list[str]:
         return program_lines([plain_line(line) for line in reply.lines])

@@ -1,13 +1,13 @@
-"""Picks a program's own lines from the journal of its unit, or from the log of its second copy."""
+"""Picks a program's own lines from its log and the journal of its unit."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 
 from picluster.services.containers.image import page_size_advice
+from picluster.services.logs.remote.reader import NOISE
 
 SEARCHED_LINES = 10_000
 """While a container is not ready, Podman logs two lines a second, for up to an hour, after the program's last words."""
@@ -16,10 +16,8 @@ MANAGERS = ("systemd", "podman")
 """They write to the journal of a unit, too."""
 STARTERS = (" picluster-step", " picluster-start-")
 """The script that starts a container, and that of 0.5.0. It reports its own end if the container has ended first."""
-NOISE = re.compile(r"conmon \w+ <.*|[0-9a-f]{64}|\S+: (open already|turn \d+, .*|1: printf: printf: I/O error)")
-"""Podman's monitor, the ID of a container, the opening of a volume, and a health check that came too late."""
 COPY_LOGS = "/run/picluster-rehearsal/logs"
-"""In memory. In the journal, a rehearsal's lines would wear the card, and pass for those of the app."""
+"""In memory. In the app's log, a rehearsal's lines would wear the card, and pass for those of the app."""
 
 
 def as_journal(log: str, since_s: float, until_s: float = 0.0) -> Iterator[str]:

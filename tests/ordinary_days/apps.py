@@ -24,6 +24,7 @@ PROGRAMS = {
     "diarist": """
 run=$(cut -c1-8 /proc/sys/kernel/random/uuid)
 echo "$NAME $run" >/witness/notes
+echo "$NAME has started"
 trap 'exit 0' TERM
 trap 'exit 1' USR1
 busybox nc -ll -p 8080 -e /bin/dictation &

@@ -68,6 +68,10 @@ class Cluster:
         apps.write_compose_file(self._home.stage.desk, app, edition)
         return self._type("up", "--yes")
 
+    def read_log(self, app: str) -> str:
+        [result] = self._home.run(self._home.picluster("services", "logs", app, quiet=True))
+        return result.output
+
     def find_unprotected(self) -> list[str]:
         """Return the apps that no other Pi would take over now."""
         [services] = self._home.run(self._home.services())

@@ -42,6 +42,8 @@ class House(Protocol):
 
     def settle(self) -> list[str]: ...
 
+    def read_log(self, app: str) -> str: ...
+
     def find_unprotected(self) -> list[str]: ...
 
     def has_copy(self, app: str, since_s: float) -> bool: ...
@@ -110,6 +112,8 @@ class Days:
             case "full-card":
                 with self._card_filled(LOG_ROOM_BYTES):
                     return self._run_task("fill-card") + self._run_task("tidy")
+            case "logs":
+                return self._run_task("logs") or self._find_lost_lines()
             case task:
                 return self._run_task(task)
         return []
@@ -129,6 +133,14 @@ class Days:
         except OSError as error:
             return [f"busy cannot begin {task}: {error.strerror}"]
         return [] if wait(self._world, has_ended, TASK_S) else [f"not within {TASK_S:.0f} s: {task} ends"]
+
+    def _find_lost_lines(self) -> list[str]:
+        def has_last_line() -> bool:
+            return "chatter 39999" in self._house.read_log("busy")
+
+        complaints = self._await(has_last_line, "the log of busy has its last line")
+        quiet_apps = (app for app in ("diary", "edited") if f"{app} has started" not in self._house.read_log(app))
+        return complaints + [f"the log of {app} has lost its lines" for app in quiet_apps]
 
     def _store_large_file(self, task: str) -> list[str]:
         """The other apps keep their failover all the time, until the file has been copied too."""

@@ -7,6 +7,7 @@ import subprocess
 from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME
 from picluster.provision.software.unit_files import unit_files
 from picluster.services.containers.container_mounts import PINS
+from picluster.services.logs.places import LOGS
 
 NODE_PATH = re.compile(r"/(?:run/|var/lib/|opt/|sys/class/|etc/resolv)")
 BEGINNING = "set -u\n"
@@ -29,7 +30,9 @@ class StepScript:
 
     def redirect(self, unit_text):
         """Return the text of a unit that calls this copy."""
-        return unit_text.replace(SCRIPT, str(self.path)).replace(PINS, f"{self.root}{PINS}")
+        return (
+            unit_text.replace(SCRIPT, str(self.path)).replace(PINS, f"{self.root}{PINS}").replace(LOGS, f"{self.root}{LOGS}")
+        )
 
     def write(self, path, text=""):
         file = self.root / path

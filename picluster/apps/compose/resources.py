@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 
@@ -13,6 +14,7 @@ from picluster.services.containers.limits import (
     LIMIT_OPTIONS,
     megabytes,
 )
+from picluster.services.logs.places import USUAL_ALLOWANCE_MB
 
 LIMITS = {
     "mem_limit": "memory_mb",
@@ -26,6 +28,8 @@ LIMITS = {
 DEPLOY_LIMITS = {"memory": "memory_mb", "cpus": "cpus", "pids": "processes"}
 OTHER_LIMITS = ("cpu_count", "cpu_percent", "cpu_quota", "cpu_period", "blkio_config", "mem_swappiness", "oom_kill_disable")
 LARGEST_MB = 1 << 20
+LOG_DEFAULTS = {"json-file": ("-1", "1"), "local": ("20m", "5")}
+"""Docker's `max-size` and `max-file` for its drivers that write files. -1 means no limit."""
 
 
 def read_resources(section: Section, draft: ServiceDraft) -> None:
@@ -33,6 +37,7 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
         if key in section:
             section.notes.leave(section.at(key), "picluster has no such limit", "mem_limit, cpus and pids_limit work")
     section.skip(*OTHER_LIMITS)
+    draft.log_allowance_mb = _read_logging(section)
     deploy = section.section("deploy")
     deploy.own("restart_policy", "mode", "update_config", "rollback_config", "endpoint_mode", "labels", "placement")
     resources = deploy.section("resources")
@@ -72,3 +77,27 @@ def _read_reserved(section: Section, key: str, draft: ServiceDraft) -> None:
         elif size:
             draft.memory_mb = size
             section.notes.change(section.at(key), "no memory is reserved", f"It runs only on nodes with {size} MB or more")
+
+
+def _read_logging(section: Section) -> int | None:
+    """Return the megabytes that Docker would keep of its log, or None for the usual allowance."""
+    section.skip("logging")
+    logging = section.section("logging") if section.is_section("logging") else Section(section.notes, {})
+    driver = logging.text("driver") or section.text("log_driver") or "json-file"
+    usual = f"each Pi keeps the last {USUAL_ALLOWANCE_MB} MB of its log"
+    logging.skip("options")
+    section.skip("log_opt")
+    if driver == "none":
+        return 0
+    if driver not in LOG_DEFAULTS:
+        section.notes.change(section.at("logging"), f"nothing goes to {driver}, and {usual}", "Read it with picluster logs")
+        return None
+    options = section.pairs("log_opt") | logging.pairs("options")
+    size = options.get("max-size") or LOG_DEFAULTS[driver][0]
+    files = options.get("max-file") or LOG_DEFAULTS[driver][1]
+    size_mb = megabytes(size)
+    if size_mb and re.fullmatch(r"[1-9][0-9]{0,5}", files):
+        return min(size_mb * int(files), LARGEST_MB)
+    if options.get("max-size") or options.get("max-file"):
+        section.notes.change(section.at("logging"), f"this sets no size, so {usual}", "Write max-size: 100m for more")
+    return None

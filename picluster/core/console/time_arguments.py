@@ -104,7 +104,7 @@ class LogOptions(Options):
         "--lines",
         parse=count_or_all,
         metavar="N",
-        help="lines for each node, or all (default: 50, or all --since)",
+        help="so many last lines, or all (default: 50, or all --since)",
     )
     since: datetime | None = option("--since", parse=moment, metavar="TIME", help=f"all since then: {FORMS}")
     all: bool = flag("--all", help="for a container, also the lines of systemd and Podman")

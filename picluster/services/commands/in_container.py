@@ -5,11 +5,12 @@ from __future__ import annotations
 import shlex
 import sys
 
-from picluster.agent.clients.cluster import Cluster
+from picluster.agent.commands.own_node import NODE_INVENTORY, is_on_node
 from picluster.core.console.command import Command
 from picluster.core.console.options import flag, option, repeated, words
 from picluster.core.model.inventory import Inventory, Node
-from picluster.core.portable.processes import become
+from picluster.core.model.services import Service
+from picluster.core.portable.processes import become, capture
 from picluster.errors import PiclusterError
 from picluster.provision.commands.chosen_nodes import open_inventory, target
 from picluster.provision.commands.console import Quiet
@@ -19,9 +20,8 @@ from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.openssh import open_ssh_command
 from picluster.services.card.places import DROP_IN, HAS_ROOM, PROGRAMS
 from picluster.services.commands.exec_words import with_command_apart
+from picluster.services.commands.running_container import choose_container, find_running_nodes
 from picluster.services.commands.service_options import ServiceWord
-from picluster.services.commands.start_stop import known
-from picluster.services.control import view_of
 
 AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo "$@"'
 ON_A_FULL_CARD = f'[ ! -e {DROP_IN} ] || {HAS_ROOM} || {{ shift 2; set -- {PROGRAMS}.direct_exec "$@"; }}'
@@ -37,32 +37,32 @@ class ExecOptions(ServiceWord):
 
 
 def run(options: ExecOptions) -> int:
-    path, inventory = open_inventory(options.inventory)
-    name = options.service
+    path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
     if bare := [pair for pair in options.env if "=" not in pair]:
         raise PiclusterError(f"-e {bare[0]} has no value. Write -e {bare[0]}=VALUE")
-    parts = known(inventory, name, path)
-    service = next((part for part in parts if len(parts) == 1 or part.name == name), None)
-    if service is None and len(used := [part for part in parts if part.is_used_by_clients]) == 1:
-        [service] = used
-    if service is None:
-        choices = ", ".join(f"{name}/{part.name.removeprefix(f'{name}-')}" for part in parts)
-        raise PiclusterError(f"{name} has several containers. Name one of {choices}")
-    if service.container is None:
-        raise PiclusterError(f"{name} is not a container. Log in to its node: picluster ssh NODE")
-    with open_session(path, inventory, Quiet(inventory.nodes)) as session:
-        places = view_of(Cluster(session.pool, inventory).snapshot(), service.name).active_on
-    node = next((node for node in inventory.nodes if node.name in places), None)
-    if node is None:
-        raise PiclusterError(f"{service.name} runs nowhere; see the reason with picluster services")
+    service = choose_container(inventory, options.service, path)
     at_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not options.no_tty
     command = ["podman", "exec", "--interactive", *["--tty"] * at_terminal, *(f"--env={pair}" for pair in options.env)]
     command += [f"--user={options.user}"] if options.user else []
     command += [f"--workdir={options.workdir}"] if options.workdir else []
     command += [service.name, *(options.command or ["sh"])]
+    as_root = ["sh", "-c", f"{ON_A_FULL_CARD}; {AS_ROOT}", "-", *command]
+    if path == NODE_INVENTORY:
+        _require_local_container(service)
+        become(as_root)
+    with open_session(path, inventory, Quiet(inventory.nodes)) as session:
+        node = find_running_nodes(session, service)[0]
     program, *ssh_options = ssh_words(inventory, open_secrets(path), node)
     terminal = ["-t", "-o", "LogLevel=ERROR"] if at_terminal else []
-    become([program, *terminal, *ssh_options, shlex.join(["sh", "-c", f"{ON_A_FULL_CARD}; {AS_ROOT}", "-", *command])])
+    become([program, *terminal, *ssh_options, shlex.join(as_root)])
+
+
+def _require_local_container(service: Service) -> None:
+    if capture(["systemctl", "is-active", service.unit], None).output.strip() not in ("active", "activating"):
+        raise PiclusterError(
+            f"{service.name} does not run on this node. Run this on the computer with the inventory, or on the node that "
+            "picluster services names. In place of a cron job, write a timer; see picluster docs timers"
+        )
 
 
 def ssh_words(inventory: Inventory, secrets: Secrets, node: Node) -> list[str]:

@@ -1,34 +1,43 @@
 """Show the log of an app or service, or those of the agents.
 
-    picluster logs immich       an app or service, from the node that runs it
+    picluster logs immich       an app or service, from all nodes on which it has run
     picluster logs              the agents of all nodes; name nodes for only these
 
-For other entries of the journals: `picluster run --root -- journalctl …`.
+On a node, it shows that node's lines. For other entries of the journals: `picluster run --root -- journalctl …`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import platform
+from collections.abc import Sequence
 from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.agent.commands.own_node import NODE_INVENTORY, is_on_node
 from picluster.core.console.command import Command
+from picluster.core.console.dialogue import show_message
+from picluster.core.console.log_lines import plain_line
 from picluster.core.console.options import Completion, word, words
 from picluster.core.console.time_arguments import LogOptions
-from picluster.core.model.containers import service_of
-from picluster.core.model.inventory import Inventory
-from picluster.inventory.apps import services_named
+from picluster.core.model.inventory import Inventory, Role
+from picluster.errors import ControlError, PiclusterError
+from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.inventory_option import InventoryOption
-from picluster.monitoring.commands.logs import StreamLog, show_agent_logs
+from picluster.monitoring.commands.logs import USUAL_LINES, show_agent_logs
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import JournalLines
 from picluster.provision.commands.ssh_session import open_session
 from picluster.provision.nodes.calls import send_each
-from picluster.provision.nodes.progress import Progress
+from picluster.provision.nodes.progress import Kind, Progress
 from picluster.provision.nodes.run_command import worst
 from picluster.services.commands.start_stop import known
-from picluster.services.control import places, view_of
-from picluster.services.program_log import NOISE
+from picluster.services.control import places
+from picluster.services.logs.merging import MergedLog
+from picluster.services.logs.places import LOGS
+from picluster.services.logs.remote.reader import Query, read_lines
+from picluster.services.logs.requests import StreamServiceLog
+
+ELSEWHERE = "run this on the computer with the inventory"
 
 
 class LogsOptions(InventoryOption, LogOptions):
@@ -41,49 +50,105 @@ class ServiceLogsOptions(InventoryOption, LogOptions):
     name: str = word("NAME", completes=Completion.SERVICES, if_missing="which service?", help="an app or service")
 
 
-class _OwnLines(JournalLines):
+class MergingWatcher(JournalLines):
+    """Passes the output of the nodes through a `MergedLog`, once it has one."""
+
+    log: MergedLog | None = None
+
     def hear(self, progress: Progress) -> None:
-        head, _, text = progress.text.partition(": ")
-        if not (NOISE.fullmatch(text) and any(f" {name}" in head for name in ("podman", "picluster-", "conmon", "python"))):
-            super().hear(progress)
+        if self.log and progress.kind is Kind.OUTPUT:
+            self.log.receive(progress.node, progress.text)
+            return
+        super().hear(progress)
+        if self.log and progress.kind in (Kind.ENDED, Kind.FAILED):
+            self.log.end_past(progress.node)
+
+    def show_line(self, node: str, text: str) -> None:
+        super().hear(Progress(node, Kind.OUTPUT, text))
 
 
 def run(options: LogsOptions) -> int:
-    path, inventory = open_inventory(options.inventory)
+    path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
     name = options.names[0] if len(options.names) == 1 else ""
     if name and inventory.node(name) is None and services_named(inventory, name):
         return show_service_logs(path, inventory, name, options)
-    return show_agent_logs(path, inventory, options.names, options)
+    if path != NODE_INVENTORY:
+        return show_agent_logs(path, inventory, options.names, options)
+    if set(options.names) - {platform.node()}:
+        raise PiclusterError(f"name one app or service, or nothing for this node's agent. For other nodes, {ELSEWHERE}")
+    return _print_local_logs(_build_query(["picluster.service"], options))
 
 
 def run_service_logs(options: ServiceLogsOptions) -> int:
-    path, inventory = open_inventory(options.inventory)
+    path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
     return show_service_logs(path, inventory, options.name, options)
 
 
 def show_service_logs(path: Path, inventory: Inventory, name: str, selection: LogOptions) -> int:
-    parts = [service.name for service in known(inventory, name, path)]
-    with open_session(path, inventory, (JournalLines if selection.all else _OwnLines)(inventory.nodes)) as session:
-        return print_logs(Cluster(session.pool, inventory), parts, selection)
+    parts = known(inventory, name, path)
+    query = _build_query([part.unit for part in parts], selection)
+    if path == NODE_INVENTORY:
+        return _print_local_logs(query)
+    apps = apps_of(inventory)
+    for part in parts:
+        if part.app in apps and apps[part.app].log_allowances_mb.get(part.name) == 0:
+            show_message(f"{part.name} keeps no log, since its Compose file has the logging driver none")
+    watcher = MergingWatcher(inventory.nodes)
+    with open_session(path, inventory, watcher) as session:
+        return print_logs(Cluster(session.pool, inventory), watcher, query)
 
 
-def print_logs(cluster: Cluster, parts: Sequence[str], selection: LogOptions) -> int:
-    """Print the logs from the nodes that run these services, or else from those that could."""
-    snapshot = cluster.snapshot()
-    views = [view_of(snapshot, name) for name in parts]
-    names = [node for view in views for node in places(view)] or [report.node for report in views[0].nodes]
-    request = StreamLog(tuple(_matches([view.unit for view in views], is_whole=selection.all)), selection)
-    nodes = [node for node in cluster.inventory.nodes if node.name in names]
-    return worst(outcome.value for outcome in send_each(cluster.pool, nodes, request).values())
+def print_logs(cluster: Cluster, watcher: MergingWatcher, query: Query) -> int:
+    """Ask every member that is up, since an earlier inventory may have placed the app there."""
+    members = [node for node in cluster.inventory.nodes if node.role is Role.MEMBER]
+    silent, holders = _find_silent_nodes_and_holders(cluster, query)
+    nodes = [node for node in members if node.name not in silent]
+    for node in members:
+        if node.name in silent:
+            show_message(f"{node.name} does not answer, so its lines are missing. If you can log in there, run this on it")
+    watcher.log = MergedLog((node.name for node in nodes), query, watcher.show_line, _show_note)
+    outcomes = send_each(cluster.pool, nodes, StreamServiceLog(query))
+    for node in nodes:
+        watcher.log.end_past(node.name)
+    return worst(outcome.value for name, outcome in outcomes.items() if name in (holders or outcomes))
 
 
-def _matches(units: Sequence[str], *, is_whole: bool) -> Iterator[str]:
-    """What containers print, and why one does not start. Matches of one field are alternatives (man 1 journalctl)."""
-    if is_whole or not all(map(service_of, units)):
-        yield from (f"--unit={unit}" for unit in units)
-    else:
-        yield from (*(f"CONTAINER_NAME={service_of(unit)}" for unit in units), "+")
-        yield from (*(f"_SYSTEMD_UNIT={unit}" for unit in units), "_TRANSPORT=stdout")
+def _find_silent_nodes_and_holders(cluster: Cluster, query: Query) -> tuple[set[str], set[str]]:
+    """Without a majority of agents, nothing is known. The logs are needed most on such a day, so all nodes are tried."""
+    try:
+        snapshot = cluster.snapshot()
+    except ControlError:
+        return set(), set()
+    silent = {node.name for node in snapshot.nodes if node.uptime_s is None and snapshot.quorum.held}
+    return silent, {node for view in snapshot.services if view.unit in query.units for node in places(view)}
+
+
+def _print_local_logs(query: Query) -> int:
+    show_message(f"These are the lines of this node. For those of all nodes, {ELSEWHERE}")
+    node = platform.node()
+    log = MergedLog([node], query, lambda _node, text: print(plain_line(text), flush=True), _show_note)
+    try:
+        for batch in read_lines(query):
+            for line in batch:
+                log.receive(node, line)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise PiclusterError(f"the log cannot be read ({error}). Try it with sudo") from error
+    return 0
+
+
+def _build_query(units: Sequence[str], selection: LogOptions) -> Query:
+    lines = selection.lines
+    if lines is None and not selection.since:
+        lines = USUAL_LINES
+    since_s = selection.since.timestamp() if selection.since else 0.0
+    count = lines if isinstance(lines, int) else -1
+    return Query(LOGS, units, count, since_s, with_managers=selection.all, follows=selection.follow)
+
+
+def _show_note(text: str) -> None:
+    show_message(plain_line(text))
 
 
 COMMAND = Command(LogsOptions, run, only_looks=True)

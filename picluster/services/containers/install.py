@@ -142,7 +142,7 @@ def build_unit(
     log: str = "",
 ) -> UnitFile:
     """The unit that runs the container. `number` is the ID of its image, which declares volumes at the paths `declared`, and
-    has the health check `health`. `log` is a file that takes its output in place of the journal."""
+    has the health check `health`. `log` is a file that takes its output in place of the service's log."""
     mounts = mounts_of(service, container, declared)
     folders = list_preparations(service, mounts, declared)
     run = build_podman_command(service, container, number, mounts.bound, log)

@@ -25,6 +25,7 @@ from picluster.services.containers.docker_defaults import add_docker_defaults
 from picluster.services.containers.limits import LIMIT_OPTIONS
 from picluster.services.containers.name_server import HOOKS, INTERNAL, add_name_server, has_name_server
 from picluster.services.containers.option_names import IMPLIED_ADDRESS, IMPLIED_HOSTS
+from picluster.services.logs.places import log_path
 
 PODMAN = "/usr/bin/podman"
 IPV4 = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
@@ -34,7 +35,7 @@ def build_podman_command(
     service: Service, container: Container, number: str, bound_mounts: Sequence[Mount], log: str
 ) -> tuple[str, ...]:
     """`number` is the ID of the image, and `bound_mounts` take the place of the container's `mounts`. `log` is a file that
-    takes the output in place of the journal."""
+    takes the output in place of the service's log."""
     return (
         PODMAN,
         "run",
@@ -147,13 +148,22 @@ def _write_supervision(service: Service, container: Container, log: str) -> Iter
     if not service.restart:
         yield "--rm"
     yield from ("--sdnotify=ignore",) if container.oneshot else ("--detach", "--sdnotify=conmon")
-    driver = "none" if container.oneshot else "k8s-file" if log else "journald"  # in the foreground its output is the unit's
-    yield from ("--cgroups=disabled", "--pull=never", f"--log-driver={driver}", "--image-volume=ignore")
-    if driver == "k8s-file":
-        yield from (f"--log-opt=path={log}", "--log-opt=max-size=4mb")
+    yield from ("--cgroups=disabled", "--pull=never", *_write_logging(service, container, log), "--image-volume=ignore")
     asks_podman = service.check is not None and "healthcheck" in " ".join(service.check.target).split()
     if not asks_podman and not container.podman_health:
         yield "--no-healthcheck"  # Podman would run the image's check by a timer, and write each result to the card
+
+
+def _write_logging(service: Service, container: Container, log: str) -> Iterator[str]:
+    if not log and any(option.name.startswith("--log-") for option in container.unknown_options):
+        # The owner's options follow, and may need the journal. In the foreground the output is that of the unit.
+        yield f"--log-driver={'none' if container.oneshot else 'journald'}"
+        return
+    yield from ("--log-driver=k8s-file", f"--log-opt=path={log or log_path(service.name)}")
+    if log:
+        yield "--log-opt=max-size=4mb"
+    if container.oneshot:
+        yield "--attach=stdin"  # otherwise Podman would repeat the output in the journal
 
 
 def _write_connection(service: Service, container: Container) -> Iterator[str]:

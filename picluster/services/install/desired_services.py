@@ -35,6 +35,7 @@ from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server
 from picluster.services.install import node_services
 from picluster.services.install.draining import drain_path, drain_text, is_drained
+from picluster.services.install.logs import list_allowance_files, list_log_resources
 from picluster.services.install.node_services import (
     NodeServices,
     find_image,
@@ -61,6 +62,7 @@ from picluster.services.install.service_resources import (
 )
 from picluster.services.install.slurm_limits import is_unavailable
 from picluster.services.install.step_script import format_network_hook, list_script_resources
+from picluster.services.install.timers import list_timer_entries, list_timer_resources
 from picluster.services.links.install import list_link_modules, list_link_resources
 from picluster.services.updates.places import lasting_hook_path, release_path
 from picluster.services.updates.versions import Content, GroupVersion
@@ -142,8 +144,11 @@ def files(context: NodeContext) -> Iterator[Resource]:
     if any(map(has_name_server, able)):
         yield TextFile(PART, HOOK, format_network_hook().encode())
     yield from list_link_resources(context, services.expected)
+    if any(service.container for service in able):
+        yield from list_log_resources(context)
     yield from services.images
     for service in able:
+        yield from list_allowance_files(context, service)
         yield from (file for file in services.list_files(service) if not _is_of_another_unit(file))
 
 
@@ -170,6 +175,8 @@ def handlers(context: NodeContext) -> Iterator[Resource]:
             unit = drain_unit(service.name)
             drain = ServiceFile(PART, drain_path(service.name), drain_text(service).encode(), unit=unit)
             yield from (drain, Everywhere(PART, unit, (drain,), service=service.name))
+    for service in services.able:
+        yield from list_timer_resources(context, service)
     yield from old_images(PART, services.images, context.facts)
 
 
@@ -236,6 +243,8 @@ def _entries(services: NodeServices, service: Service) -> Iterator[str]:
     if services.list_folders(service):
         yield file_entry(folders_drop_in_path(service.unit))
     yield from (file_entry(path) for path, _ in list_seed_pieces(services.context, service))
+    yield from (file_entry(file.path) for file in list_allowance_files(services.context, service))
+    yield from list_timer_entries(services.context, service)
     yield unit_entry(service.unit)
     if service.run is Run.ONCE:
         yield file_entry(drop_in_path(service.unit))

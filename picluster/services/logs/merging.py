@@ -48,9 +48,9 @@ class MergedLog:
             return
         past = list(merge(*self._past.values(), key=lambda pair: pair[1].time_s))
         self._past.clear()
-        is_cut = 0 <= self._query.count <= len(past)
+        is_cut = 0 <= self._query.last_lines <= len(past)
         if is_cut:
-            del past[: len(past) - self._query.count]
+            del past[: len(past) - self._query.last_lines]
         if past or not is_cut:
             for note in self._describe_record(past[0][1].time_s if is_cut else self._query.since_s, has_lines=bool(past)):
                 self._show_note(note)

@@ -5,6 +5,8 @@ import time
 
 import pytest
 
+from picluster.services.logs.places import LOGS
+from picluster.services.logs.remote.reader import LogFile
 from tests.docker_judge import docker, images, story
 from tests.docker_judge.expected import expected
 from tests.machines.apps.test_data_of_an_app import begin
@@ -38,7 +40,12 @@ class Pis:
         self.owner.asks(f"services start {app}", 0)
 
     def lines(self):
-        return "\n".join(self.stage.pi(name).run("journalctl", "--output=cat", "--all") for name in ("pi1", "pi2", "pi3"))
+        return "\n".join(
+            entry.text
+            for name in self.stage.names
+            for file in self.stage.pi(name).inside(LOGS).glob("*.log")
+            for entry in LogFile(file, file.stem).read_entries()
+        )
 
     def until(self, condition, what):
         try:

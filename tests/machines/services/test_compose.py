@@ -92,7 +92,7 @@ def test_services_of_a_compose_file_reach_each_other(stage):
 
     pi = stage.pi("pi2")
     assert answer(stage, "prepared") == "open $esame 100%"
-    assert "wget" not in pi.run("journalctl", "--output=cat", "--unit=container-stack-prepare"), "it had to try only once"
+    assert "wget" not in pi.run("cat", "/var/lib/picluster-logs/stack-prepare.log"), "it had to try only once"
     assert pi.run("systemctl", "show", "--value", "--property=MemoryMax", "container-stack-front").strip() == str(96 << 20)
 
     # The addresses of containers that were killed are free again, and Docker's firewall does not block them.

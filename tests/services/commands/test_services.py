@@ -14,17 +14,16 @@ from picluster.agent.control import Control
 from picluster.agent.reloads import Reloads
 from picluster.agent.system.control import ControlSocket
 from picluster.cli.main import main
-from picluster.core.console.time_arguments import LogOptions
 from picluster.core.model.executor_messages import Restart
 from picluster.core.model.serialization import plain
 from picluster.core.model.services import Run, ServiceOrder, ServiceReport, ServiceState
 from picluster.core.model.snapshot import DataView, ServiceNodeView, ServiceView
-from picluster.provision.commands.console import Prefixed
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
-from picluster.services.commands.logs import print_logs
+from picluster.services.commands.logs import MergingWatcher, print_logs
 from picluster.services.commands.service_lines import lines_of, show
 from picluster.services.commands.start_stop import finish
+from picluster.services.logs.remote.reader import Query
 from tests.agent.support.workbench import Bench
 from tests.controller.shells import Answering, inventory_of, nodes_of
 from tests.dashboard.example import HEALTHY, HOUSE, SCENES
@@ -141,28 +140,27 @@ def test_what_is_not_clear_is_asked_for(node, capsys, words, said):
     assert said in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(
-    ("service", "unit", "places"),
-    [
-        ("home", "home-assistant.service", ["pi3"]),
-        ("photos", "photoprism.service", ["pi1", "pi2", "pi3"]),  # it runs nowhere: wherever it could
-    ],
-)
-def test_its_log_is_read_where_it_runs(capsys, service, unit, places):
-    shells = {}
+def test_the_logs_of_all_nodes_that_are_up_are_merged_by_time(capsys):
+    times_s = {"pi2": (1, 4), "pi3": (2, 5), "pi4": (3,)}
+    scene = SCENES["services"]
+    scene = replace(scene, nodes=tuple(replace(node, uptime_s=None) if node.name == "pi1" else node for node in scene.nodes))
 
     def enter(node):
         def program(line, _root):
-            status = {"ok": True, "status": {"cluster": plain(SCENES["services"])}}
-            return 0, ["hello" if "journalctl" in line else json.dumps(status)]
+            if "home-assistant.service" in line:
+                return 0, [f"{time_s}.0 home: line {time_s}" for time_s in times_s[node.name]]
+            return 0, [json.dumps({"ok": True, "status": {"cluster": plain(scene)}})]
 
-        return shells.setdefault(node.name, Answering(program=program))
+        return Answering(program=program)
 
     nodes = nodes_of("pi1", "pi2", "pi3", "pi4")
-    with NodePool(enter, Prompts(Prefixed(nodes))) as pool:
-        assert print_logs(Cluster(pool, replace(inventory_of("pi1"), nodes=nodes)), [service], LogOptions(lines=7)) == 0
-    assert [name for name in sorted(shells) if any(f"--unit={unit}" in line for line in shells[name].commands)] == places
-    assert sorted(capsys.readouterr().out.splitlines()) == [f"{name} │ hello" for name in places]
+    watcher = MergingWatcher(nodes)
+    with NodePool(enter, Prompts(watcher)) as pool:
+        cluster = Cluster(pool, replace(inventory_of("pi1"), nodes=nodes))
+        assert print_logs(cluster, watcher, Query("", ["home-assistant.service"], 4)) == 0
+    output, errors = capsys.readouterr()
+    assert [line[:4] + line[-1] for line in output.splitlines()] == ["pi3 2", "pi4 3", "pi2 4", "pi3 5"]
+    assert "pi1 does not answer, so its lines are missing" in errors
 
 
 def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):

@@ -21,7 +21,7 @@ TOGETHER = (
     "cap_add: [CHOWN], cap_drop: [cap_chown]",
     "cap_add: [ALL, KILL], cap_drop: [ALL, KILL]",
 )
-NEEDS_A_NODE = ("--volume", "--mount", "--device", "--env-file", "--hooks-dir", "--log-driver", "--init", "--detach", "$")
+NEEDS_A_NODE = ("--volume", "--mount", "--device", "--env-file", "--hooks-dir", "--log-", "--init", "--detach", "$")
 
 
 @pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")

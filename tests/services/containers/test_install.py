@@ -72,7 +72,8 @@ def test_the_unit_runs_the_container_in_its_own_control_group():
     assert words(text, "ExecStart")[16:] == [
         "--cgroups=disabled",
         "--pull=never",
-        "--log-driver=journald",
+        "--log-driver=k8s-file",
+        "--log-opt=path=/var/lib/picluster-logs/notes.log",
         "--image-volume=ignore",
         "--no-healthcheck",
         "--hostname=notes",

@@ -56,13 +56,15 @@ def test_the_start_lasts_until_the_command_passes_or_the_container_ends(podman, 
 
 def test_a_oneshot_container_has_started_only_after_its_success(podman, image):
     def start(code):
-        unit = unit_of(f'{APP}oneshot = true\ncommand = ["sh", "-c", "echo worked; exit {code}"]', image)
+        unit = unit_of(f'{APP}oneshot = true\ncommand = ["sh", "-c", "/busybox sleep 1; echo worked; exit {code}"]', image)
         return begun(podman, words(unit, "ExecStart"), NOTIFY_SOCKET=systemd.getsockname())
 
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(str(podman.place / "notify"))
         with start(3) as failing:
-            assert (failing.wait(120), failing.stdout.read()) == (3, "worked\n")
+            assert failing.wait(120) == 3
+            assert "worked" not in failing.stdout.read()
+        assert (podman.script.root / "var/lib/picluster-logs/app.log").read_text().endswith(" stdout F worked\n")
         with pytest.raises(BlockingIOError):
             systemd.recv(100, socket.MSG_DONTWAIT)
         systemd.settimeout(120)
@@ -77,11 +79,10 @@ def test_a_systemd_that_reads_late_can_still_tell_whose_container_is_ready(podma
     """It looks the sender up when it reads a message, and knows the process that it has started (man 3 sd_notify)."""
     volume = f'[volumes.data]\nnodes = ["pi1"]\npath = "{tmp_path}"\n'
     unit = unit_of(f'{volume}{APP}volumes = ["data/db:/data"]\ncommand = ["sleep", "600"]', image)
-    here = {"--log-driver=journald": "--log-driver=none"}
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         systemd.bind(str(podman.place / "late"))
-        command = [here.get(word, word) for word in words(unit, "ExecStart")]
+        command = words(unit, "ExecStart")
         with begun(podman, command, NOTIFY_SOCKET=systemd.getsockname()) as started:
             assert started.wait(120) == 0
         heard = []

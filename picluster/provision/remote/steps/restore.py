@@ -21,6 +21,7 @@ WHOLLY_OURS = (
     "/var/cache/picluster-backup",
     "/var/lib/picluster-rehearsals",
     "/var/lib/picluster-orders",
+    "/var/lib/picluster-logs",
 )
 """Directories that are removed with their content."""
 

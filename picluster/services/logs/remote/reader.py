@@ -28,6 +28,8 @@ BLOCK_BYTES = 65_536
 TRIM_MARK = b"#"
 ANCHOR_BYTES = 16_384
 """conmon begins an entry at least every 8 kB, so this much of a file has a time that makes it unique."""
+LONGEST_LINE_BYTES = 49_152
+"""Longer lines are split here, since the controller would split them without their time."""
 FOLLOW_S = 0.25
 STREAMS = (b"stdout", b"stderr")
 TIMER_STREAM = "timer:"
@@ -57,7 +59,7 @@ class Entry(NamedTuple):
 class Query(NamedTuple):
     folder: str
     units: Sequence[str]
-    count: int = -1
+    last_lines: int = -1
     """How many of the last lines are wanted. A negative number means all."""
     since_s: float = 0.0
     only_this_boot: bool = False
@@ -136,7 +138,7 @@ class LogFile:
             if self._is_wanted(stream):
                 text = self._pieces.get(stream, (0.0, b""))[1] + match[5]
                 self._pieces[stream] = (_read_time(match), text)
-                if match[4] == b"F" or len(text) >= BLOCK_BYTES:
+                if match[4] == b"F" or len(text) >= LONGEST_LINE_BYTES:
                     yield self._finish_line(stream)
 
     def _is_wanted(self, stream: bytes) -> bool:
@@ -206,8 +208,8 @@ def _parse_journal(output: bytes, query: Query) -> Iterator[Entry]:
 
 
 def _read_journal(query: Query) -> list[Entry]:
-    options = [f"--lines={'all' if query.count < 0 else query.count + NOISE_LINES}"]
-    if query.count < 0 and query.since_s:  # with both options, some versions print the first lines and not the last
+    options = [f"--lines={'all' if query.last_lines < 0 else query.last_lines + NOISE_LINES}"]
+    if query.last_lines < 0 and query.since_s:  # with both options, some versions print the first lines and not the last
         options.append(f"--since=@{int(query.since_s)}")
     with _start_journalctl(query, *options) as journalctl:
         output = journalctl.communicate()[0]
@@ -231,14 +233,16 @@ def read_lines(query: Query) -> Iterator[list[str]]:
     journal = _read_journal(query)
     beginnings = []
     for file in files:
-        file.skip_old_entries(query.count, since_s)
+        file.skip_old_entries(query.last_lines, since_s)
         if beginning := file.find_beginning():
             beginnings.append(f"{BEGINNING} {beginning[0]} {file.name} {'trimmed' if beginning[1] else 'whole'}")
     if journal and not any(Path(query.folder, f"{file.name}.log").exists() for file in files):
         beginnings.append(f"{BEGINNING} {journal[0].time_s} - journal")
     yield beginnings
     sources = (journal, *(file.read_entries() for file in files))
-    for entry in merge_entries([(entry for entry in source if entry.time_s >= since_s) for source in sources], query.count):
+    for entry in merge_entries(
+        [(entry for entry in source if entry.time_s >= since_s) for source in sources], query.last_lines
+    ):
         yield [entry.format()]
     yield [PRESENT]
     if query.follows:

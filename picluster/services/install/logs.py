@@ -1,0 +1,31 @@
+"""What a node needs for the logs of containers. None of it is a part of an app's version, so it restarts no container."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from picluster.agent.install.companion import UNITS
+from picluster.core.model.services import Service
+from picluster.inventory.apps import apps_of
+from picluster.provision import restarts
+from picluster.provision.node_context import NodeContext
+from picluster.provision.resources import Directory, Resource, TextFile
+from picluster.services.install.node_services import PART
+from picluster.services.install.service_resources import ServiceFile
+from picluster.services.logs.places import ALLOWANCES, LOGS
+
+UNIT = "picluster-logs.service"
+TIMER = "picluster-logs.timer"
+
+
+def list_log_resources(context: NodeContext) -> Iterator[Resource]:
+    """They stay when the last container leaves, since its log is deleted later."""
+    unit, timer = (TextFile(PART, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (UNIT, TIMER))
+    yield from (Directory(PART, LOGS, 0o750, "root:systemd-journal"), unit, timer, restarts.Service(PART, TIMER, (timer,)))
+
+
+def list_allowance_files(context: NodeContext, service: Service) -> Iterator[ServiceFile]:
+    app = apps_of(context.inventory).get(service.app)
+    if app and service.name in app.log_allowances_mb:
+        content = f"{app.log_allowances_mb[service.name]}\n".encode()
+        yield ServiceFile(PART, f"{ALLOWANCES}/{service.name}", content, unit=service.unit)
