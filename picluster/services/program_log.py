@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from datetime import datetime
+from collections.abc import Sequence
 
 from picluster.services.containers.image import page_size_advice
 from picluster.services.logs.remote.reader import NOISE
@@ -18,15 +16,6 @@ STARTERS = (" picluster-step", " picluster-start-")
 """The script that starts a container, and that of 0.5.0. It reports its own end if the container has ended first."""
 COPY_LOGS = "/run/picluster-rehearsal/logs"
 """In memory. In the app's log, a rehearsal's lines would wear the card, and pass for those of the app."""
-
-
-def as_journal(log: str, since_s: float, until_s: float = 0.0) -> Iterator[str]:
-    """From the format of Podman's driver `k8s-file`: `2026-01-31T09:00:00.123456789+00:00 stdout F text`."""
-    for line in log.split("\n"):
-        with suppress(ValueError):  # it is still being written
-            time, _stream, _part, text = line.split(" ", 3)
-            if since_s <= (time_s := datetime.fromisoformat(time).timestamp()) <= (until_s or time_s):
-                yield f"{time_s:.6f} copy: {text}"
 
 
 def program_lines(journal: Sequence[str], *, only_own: bool = False, most: int = LINES) -> list[str]:

@@ -8,7 +8,8 @@ from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.services import Run, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView, ServiceView
 from picluster.services.answering import JOINING_S, until_all_answer
-from picluster.services.program_log import as_journal, program_lines
+from picluster.services.logs.remote.reader import read_program_lines
+from picluster.services.program_log import program_lines
 from tests.dashboard.example import SCENES
 
 HOME = Service("home", "home.service", Run.ONCE, "web")
@@ -105,10 +106,12 @@ def test_the_programs_own_lines_are_shown_once():
     assert program_lines(run[-1:], only_own=True) == []
 
 
-def test_the_log_of_a_second_copy_is_read_as_the_journal_is():
+def test_the_log_of_a_second_copy_is_read_as_the_journal_is(tmp_path):
     log = "".join(f"1970-01-01T01:00:0{number}.123456789+01:00 stderr F line: {number}\n" for number in range(4)) + "1970-01"
-    assert program_lines(list(as_journal(log, 1.0))) == ["line: 1", "line: 2", "line: 3"]
-    assert program_lines(list(as_journal(log, 1.0, 3.0))) == ["line: 1", "line: 2"]
+    file = tmp_path / "log"
+    file.write_text(log)
+    assert program_lines(read_program_lines(file, 9, 1.0)) == ["line: 1", "line: 2", "line: 3"]
+    assert program_lines(read_program_lines(file, 9, 1.0, 3.0)) == ["line: 1", "line: 2"]
 
 
 @pytest.mark.parametrize(("works_s", "waited_s"), [(0, 60), (150, 180), (10**6, 3_600)])
