@@ -35,7 +35,7 @@ from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server
 from picluster.services.install import node_services
 from picluster.services.install.draining import drain_path, drain_text, is_drained
-from picluster.services.install.logs import list_allowance_files, list_log_resources
+from picluster.services.install.logs import LOG_FOLDER, list_allowance_files
 from picluster.services.install.node_services import (
     NodeServices,
     find_image,
@@ -145,7 +145,7 @@ def files(context: NodeContext) -> Iterator[Resource]:
         yield TextFile(PART, HOOK, format_network_hook().encode())
     yield from list_link_resources(context, services.expected)
     if any(service.container for service in able):
-        yield from list_log_resources(context)
+        yield LOG_FOLDER
     yield from services.images
     for service in able:
         yield from list_allowance_files(context, service)

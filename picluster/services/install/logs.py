@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from picluster.agent.install.companion import PART as AGENT
 from picluster.agent.install.companion import UNITS
 from picluster.core.model.services import Service
 from picluster.inventory.apps import apps_of
 from picluster.provision import restarts
-from picluster.provision.node_context import NodeContext
+from picluster.provision.node_context import NodeContext, services_of
 from picluster.provision.resources import Directory, Resource, TextFile
 from picluster.services.install.node_services import PART
 from picluster.services.install.service_resources import ServiceFile
@@ -16,12 +17,14 @@ from picluster.services.logs.places import ALLOWANCES, LOGS
 
 UNIT = "picluster-logs.service"
 TIMER = "picluster-logs.timer"
+LOG_FOLDER = Directory(PART, LOGS, 0o750, "root:systemd-journal")
 
 
-def list_log_resources(context: NodeContext) -> Iterator[Resource]:
+def list_log_units(context: NodeContext) -> Iterator[Resource]:
     """They stay when the last container leaves, since its log is deleted later."""
-    unit, timer = (TextFile(PART, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (UNIT, TIMER))
-    yield from (Directory(PART, LOGS, 0o750, "root:systemd-journal"), unit, timer, restarts.Service(PART, TIMER, (timer,)))
+    if any(service.container for service in services_of(context.inventory, context.node)):
+        unit, timer = (TextFile(AGENT, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (UNIT, TIMER))
+        yield from (unit, timer, restarts.Service(AGENT, TIMER, (timer,)))
 
 
 def list_allowance_files(context: NodeContext, service: Service) -> Iterator[ServiceFile]:
