@@ -87,8 +87,6 @@ class Replicator:
         node, volume = self._node, self._volume(name)
         end_ns = node.now_ns() + PATIENCE_S * NS_PER_S
         self._wanted.add(name)
-        if self._starts is not None:
-            self._starts.starting(service)
         while True:
             try:
                 with self._locks[name]:
@@ -109,6 +107,8 @@ class Replicator:
                 node.write_note(name, note_text(reason_of(error)))
                 raise
             threading.Event().wait(RETRY_S)
+        if self._starts is not None:  # only now, since the recorder would take a long wait for the end of the start
+            self._starts.starting(service)
         self._note_role(volume)
         try:
             node.fit_owners(volume)

@@ -10,6 +10,7 @@ from picluster.volumes.daemon.warm_starts import LONGEST_BYTES, READ_S, SEND_AGA
 from picluster.volumes.rules import messages
 from picluster.volumes.system.start_lists import StartListFiles
 from tests.patience import until
+from tests.volumes.daemon import house
 
 
 class Lists(StartListFiles):
@@ -104,3 +105,14 @@ def test_a_list_of_an_unknown_service_or_without_an_end_is_refused(tmp_path, ser
     with pytest.raises(VolumeError):
         Pair(tmp_path).successor.receive(messages.TakeStartList("data", service), iter([bytes(size)]))
     assert not list(tmp_path.iterdir())
+
+
+def test_a_start_is_recorded_only_when_its_volume_is_open():
+    nodes = house.House(house.DIARY)
+    was_open = []
+    nodes.replicators["pi1"]._starts = SimpleNamespace(starting=lambda _: was_open.append(nodes.disks["pi1"].mounted))
+    try:
+        nodes.start("pi1")
+    finally:
+        nodes.up.clear()
+    assert was_open == [True]
