@@ -128,7 +128,7 @@ zoo: $(VENV)/dev
 	@$(BIN)/python -m tests.zoo $(LABS) $(ARGS)
 
 check: $(VENV)/dev
-	@$(BIN)/shellcheck picluster/services/systemd/picluster-step
+	@$(BIN)/shellcheck picluster/services/systemd/picluster-step picluster/services/systemd/picluster-links
 	@$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/python -m tests.portable.check_types
 
 format: $(VENV)/dev
