@@ -22,6 +22,7 @@ from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan import report as report_text
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.plan.new_apps import describe_new_apps, new_apps
+from picluster.controller.plan.next_commands import hints
 from picluster.controller.plan.node_planner import Images, NodePlanner
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.up import Survey, Up, Updates
@@ -392,7 +393,8 @@ class UpRun:
         return replace(report, took_s=self._session.pool.working_s() - began_s)
 
     def _hints(self, report: Report) -> list[str]:
-        names = names_to_enter(self._inventory) if report.exit_code == 0 and report.changed else []
+        are_sites_ready = report.exit_code == 0 and report.changed and not report.not_moved
+        names = names_to_enter(self._inventory) if are_sites_ready else []
         advice = "  enter these names in your router, or let the Pis answer them: picluster services add dns"
         entered = [advice] if names else []
         return [
@@ -538,22 +540,3 @@ def listed(nodes: Sequence[str]) -> str:
 def reach(floating: FloatingAddress, port: int) -> bool:
     """Whether the address answers; also true if this machine cannot tell, since the agents have reported it."""
     return answers(floating.address, port, REACH_S) is not False
-
-
-def hints(report: Report, path: Path, limit: Sequence[str] = (), verb: str = "up") -> list[str]:
-    """The next commands, after a run with this `--limit`. A command that has just failed is none by itself."""
-    commands, failed = [], [node.node for node in report.failed]
-    if report.is_unfinished or (failed and verb != "up"):  # only `up` has --limit
-        commands.append(f"correct the cause above, then: picluster {verb} {path}")
-    elif failed and len(failed) == len(report.nodes):
-        again = f" --limit {','.join(failed)}" if limit else ""
-        commands.append(f"correct the cause above, then: picluster up {path}{again}")
-    elif failed:
-        commands.append(f"correct the cause above, then: picluster up {path} --limit {','.join(failed)}")
-    if any(node.awaits_reboot for node in report.nodes):
-        commands.append(f"picluster up {path} --reboot")
-    if report.troubles:
-        commands += [f"picluster doctor -i {path}", "picluster logs"]
-    if report.exit_code == 0 and report.changed:
-        commands.append(f"picluster watch {path}")
-    return [f"  next: {command}" for command in commands]
