@@ -70,6 +70,11 @@ class ProxyFate:
         """Whether the front door gets the ports once the apps have stopped."""
         return self.has_door and (not self.find_need() if self.proxies else self.has_app_at_web_ports)
 
+    @property
+    def needs_ports(self) -> bool:
+        """Whether Docker needs the ports while it runs the apps."""
+        return bool(self.proxies and self.list_apps_behind()) or self.has_app_at_web_ports
+
     def find_need(self) -> str:
         """Say why the proxy has to stay after the move, or nothing."""
         sites = self._list_sites()
@@ -117,11 +122,21 @@ class ProxyFate:
                     f"! {site.key} is dead, since no proxy on {self.machine} has a route for it. Publish its port there, "
                     f'and replace service and port by to = "{self.address or "ADDRESS"}:PORT" in [sites."{site.key}"]'
                 )
+        if has_returned:
+            yield from self._advise_on_other_sites()
+
+    def describe_return(self) -> Iterator[str]:
+        if self.has_door and self.needs_ports and not any(proxy.is_running for proxy in self.proxies):
+            yield f"{self.names or 'Docker'} gets ports 80 and 443 of {self.machine} back from the front door."
+            yield from self._advise_on_other_sites()
+
+    def _advise_on_other_sites(self) -> Iterator[str]:
+        """Name the sites that stay with the Pis, and that the proxy does not serve."""
+        exported = self._list_sites_of(self.moving.values())
         served = {
             route.key for route in self.routes if all(container.is_running for container in self._list_containers(route))
         }
-        others = [key for key, site in self._list_sites().items() if site not in exported and key not in served]
-        if has_returned and others:
+        if others := [key for key, site in self._list_sites().items() if site not in exported and key not in served]:
             yield self._advise_on_names(others)
 
     @property

@@ -76,6 +76,9 @@ class OldProxy:
     def describe_move(self) -> list[str]:
         return [line for _, fate in self._fates for line in fate.describe_move()]
 
+    def describe_return(self) -> list[str]:
+        return [line for _, fate in self._fates for line in fate.describe_return()]
+
     def describe_export(self) -> list[str]:
         return [
             line for host, fate in self._fates for line in fate.describe_export(has_returned=host.name in self._returned)
@@ -106,8 +109,7 @@ class OldProxy:
         """Give the ports back to Docker, if the apps need that. Call it before they start there."""
         lines = []
         for host, fate in self._fates:
-            is_needed = host.name in self._retired or (fate.proxies and fate.list_apps_behind()) or fate.has_app_at_web_ports
-            if not host.node or not is_needed:
+            if not host.node or not (host.name in self._retired or fate.needs_ports):
                 continue
             was_stopped = host.name in self._retired or not any(proxy.is_running for proxy in fate.proxies)
             self._retired.discard(host.name)
