@@ -357,7 +357,7 @@ class Tenancies:
         for address, held_address in self._addresses.items():
             for task in held_address.tasks:
                 if task.name == service and not held_address.leaving:
-                    self._queue.let_pass(address, task, now_ns)
+                    self._queue.let_pass(address, task)
                     held_address.retries.pop(service, None)
                     held_address.asked[service] = (Stop, now_ns, 1)
                     return [Stop(task)]

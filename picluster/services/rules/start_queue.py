@@ -29,12 +29,15 @@ class StartQueue:
         self._finished: set[str] = set()
         self._budget_mb = 0
         """What was free before the apps that are still growing began, less their needs."""
+        self._kept_mb: dict[str, int] = {}
+        """By app, what it has taken from that budget."""
+        self._ordered: set[str] = set()
         self.waiting: dict[str, Reason] = {}
         """By service, after the last `admit`."""
 
-    def let_pass(self, address: str, task: Task, now_ns: int) -> None:
+    def let_pass(self, address: str, task: Task) -> None:
         """Let the app of this service start now, since the owner wants that."""
-        self._began_ns.setdefault(_name_app(address, task), now_ns)
+        self._ordered.add(_name_app(address, task))
 
     def admit(
         self, now_ns: int, wanted: Mapping[str, Sequence[Task]], alive: Collection[str], settled: Collection[str]
@@ -42,6 +45,8 @@ class StartQueue:
         """`wanted` has the tasks that should run, by address. `alive` and `settled` are services: those with processes, and
         those whose start has come to an end."""
         apps = _group_by_app(wanted)
+        for gone in self._kept_mb.keys() - apps.keys():
+            self._budget_mb += self._kept_mb.pop(gone)
         self._began_ns = {app: began_ns for app, began_ns in self._began_ns.items() if app in apps}
         for app in (app for app, tasks in apps.items() if any(task.name in alive for task in tasks)):
             self._began_ns.setdefault(app, LONG_AGO)  # an earlier executor has started it
@@ -52,14 +57,17 @@ class StartQueue:
         }
         self.waiting = {}
         for app in sorted(apps.keys() - self._began_ns.keys(), key=lambda app: (*_rank(apps[app]), app)):
-            if why := self._hindrance(now_ns, apps, apps[app]):
+            if why := self._hindrance(now_ns, apps, app):
                 self.waiting.update((task.name, why) for task in apps[app])
             else:
                 self._began_ns[app] = now_ns
+        self._ordered.clear()
 
-    def _hindrance(self, now_ns: int, apps: Mapping[str, Sequence[Task]], tasks: Sequence[Task]) -> Reason | None:
+    def _hindrance(self, now_ns: int, apps: Mapping[str, Sequence[Task]], app: str) -> Reason | None:
         """Only apps with at least its priority hold one back. If none does, the app's memory is set aside."""
-        ahead = {app for app in self._began_ns if _rank(apps[app])[0] <= _rank(tasks)[0]}
+        tasks = apps[app]
+        begun = () if app in self._ordered else self._began_ns
+        ahead = {other for other in begun if _rank(apps[other])[0] <= _rank(tasks)[0]}
         if len(ahead - self._finished) >= self._cores:
             return Reason(Code.QUEUED)
         is_growing = any(now_ns < began_ns + GROWING_NS for began_ns in self._began_ns.values())
@@ -68,6 +76,7 @@ class StartQueue:
         if ahead and needs_mb > max(0, free_mb):
             return reason(Code.AWAITS_MEMORY, needs_mb)
         self._budget_mb = free_mb - needs_mb
+        self._kept_mb = (self._kept_mb if is_growing else {}) | {app: needs_mb}
         return None
 
 

@@ -120,3 +120,20 @@ def test_the_containers_of_an_app_have_one_turn_and_add_their_memory():
 def test_an_address_counts_as_one_app_if_the_agent_names_none():
     node = Node(*(replace(app(name, takes_s=2), app="") for name in "abc")).run(1)
     assert len(node.began_s) == (3 if node.has_one_address else CORES)
+
+
+def test_a_restart_by_order_right_after_a_boot_holds_no_other_app_back():
+    """`up` orders such restarts. A new executor has not yet looked how much memory is free."""
+    node = Node(app("first", used_mb=10))
+    node.tenancies.hold("first", 9 * S, node.tasks)
+    node.tenancies.restart("first", 0)
+    node.run(5).tasks.append(app("returning", used_mb=10))
+    assert node.run(130).began_s["returning"] == 5
+
+
+def test_an_app_that_returns_does_not_wait_for_the_memory_that_was_kept_for_itself():
+    node = Node(app("other", used_mb=10), app("large", used_mb=600)).run(5)
+    large = node.tasks.pop()
+    node.run(15).tasks.append(large)
+    del node.began_s["large"]
+    assert node.run(130).began_s["large"] == 20
