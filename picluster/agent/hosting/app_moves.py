@@ -1,6 +1,8 @@
 """Whether an app that fails here should move. A move cures only a fault of the Pi, and it interrupts all parts.
 
     a side part fails                       it is restarted in place
+    unless it worked on the last Pi,
+    and never here                          it counts as a main part
     it has never answered                   it stays: a first start must not be cut short
     a part fails while one that it needs
     is starting                             it stays, as long as that one may take
@@ -23,6 +25,8 @@ from picluster.inventory.app_parts import App
 
 ANSWERED_S = 10
 """So long all main parts have to run together, on any node."""
+PROVEN_S = 120
+"""If a side part fails after so long a run on this node, its takeover is not the cause."""
 OLD_VERSION_S = 86_400
 """A version of this age has had its first start, also if all agents have forgotten that in a power cut."""
 CHECKED_S, UNCHECKED_S = 30, 120
@@ -46,6 +50,8 @@ class AppMoves:
         self._failure: ServiceReport | None = None
         self._failed_ns = 0
         self._stays_until_ns = 0
+        self._worked_elsewhere: set[str] = set()
+        """The parts that worked on the last node, until they have worked here too."""
 
     @property
     def failure(self) -> ServiceReport | None:
@@ -58,7 +64,9 @@ class AppMoves:
 
     def hear(self, now_ns: int, reports: Reports, *, is_unable: bool) -> None:
         """From another node. `is_unable`: whether that wants others to have the app's address."""
-        self._has_answered = self._has_answered or self._answers(reports)
+        if self._answers(reports):
+            self._has_answered = True
+            self._worked_elsewhere = {part.name for part in self.app.parts if _has_worked(reports.get(part.name))}
         fails_there = any(reports[part.name].state.is_trouble for part in self._main if part.name in reports)
         if fails_there and (is_unable or self._failure or now_ns < self._stays_until_ns):
             self._failure, self._stays_until_ns = None, now_ns + CALM_NS
@@ -69,6 +77,7 @@ class AppMoves:
         newest = max((reports[part.name] for part in self.app.parts), key=lambda report: report.version)
         if newest.digest not in ("", self._digest):
             self._has_answered = self._has_answered and not self._digest
+            self._worked_elsewhere = set() if self._digest else self._worked_elsewhere
             self._digest = newest.digest
             self.forget()
         self._has_answered = self._has_answered or self._answers(reports) or 0 < newest.version < wall_s - OLD_VERSION_S
@@ -80,7 +89,9 @@ class AppMoves:
                 causes = (cause for cause in self._failure.reasons if cause.code is not Code.RUNS_AGAIN)
                 told[own.service] = replace(own.having(ServiceState.FAILED, *causes), for_s=for_s)
             return told
-        failing = (reports[part.name] for part in self._main if self._fails(part, reports, passed))
+        self._worked_elsewhere = {name for name in self._worked_elsewhere if not _has_worked(reports[name], PROVEN_S)}
+        arrived = [part for part in self.app.parts if part.name in self._worked_elsewhere and part.essential is not False]
+        failing = (reports[part.name] for part in (*self._main, *arrived) if self._fails(part, reports, passed))
         if (failure := next(failing, None) if self._has_answered else None) and now_ns < self._stays_until_ns:
             self._stays_until_ns = now_ns + CALM_NS
             if failure.state.is_trouble:
@@ -103,16 +114,28 @@ class AppMoves:
         is_late = report.state is ServiceState.STARTING or (report.state is ServiceState.UNWELL and part.name not in passed)
         if is_late or not report.state.is_trouble:
             return is_late and report.for_s > max(LONGEST_START_S, part.start_s)
+        if self._cannot_start(report):
+            return True
         needs = self.app.needs_of(part)
         return not any(_is_starting(other, reports[other.name], max(LEAST_START_S, other.start_s)) for other in needs)
+
+    def _cannot_start(self, report: ServiceReport) -> bool:
+        """Tell whether a part that has just come here has failed in a way that no database cures, as by a taken port."""
+        return report.service in self._worked_elsewhere and bool(report.because(Code.ENDED))
 
     def _excused(self, part: Service, reports: Reports) -> ServiceReport | None:
         """Many programs wait for their database by ending."""
         report = reports[part.name]
-        for other in self.app.needs_of(part) if report.state is ServiceState.FAILED else ():
+        for other in (
+            self.app.needs_of(part) if report.state is ServiceState.FAILED and not self._cannot_start(report) else ()
+        ):
             if _is_starting(other, reports[other.name], UNCHECKED_S):
                 return report.having(ServiceState.STARTING, reason(Code.ENDS_EARLY, other.name))
         return None
+
+
+def _has_worked(report: ServiceReport | None, least_s: int = ANSWERED_S) -> bool:
+    return report is not None and report.state is ServiceState.RUNNING and report.for_s >= least_s
 
 
 def _is_starting(part: Service, report: ServiceReport, unchecked_s: int) -> bool:

@@ -16,6 +16,8 @@ from tests.apps.compose.folder import HOME
 from tests.support.tables import cases
 
 S, NEVER = 1_000_000_000, None
+REFUSED = 126
+"""Podman's exit code if a port is taken. The container never runs then."""
 PART = '[services.{}]\nimage = "a:1"\naddress = "web"\napp = "shop"\nstart_s = 300\n{}\n'
 WEB = '[addresses.web]\naddress = "192.168.1.60"\n'
 PARTS = {"db": "", "server": 'ports = ["80"]\nafter = ["db"]\ncheck = { tcp = 80 }', "learning": "check = { tcp = 81 }"}
@@ -35,7 +37,8 @@ class Pi:
         permits = SimpleNamespace(read=dict, write=lambda *_: None, note_start=lambda *_: None)
         world = World(lambda: home.now_s * S, self, self, processes, permits, bool, 1_024, pytest.fail, str)
         notes = {"own_note": lambda note: self.notes.get(note, ""), "version": lambda _: (self.version, self.digest)}
-        self.executor = Executor(replace(world, **notes))
+        details = {"Result": "exit-code", "ExecMainStatus": str(REFUSED)}
+        self.executor = Executor(replace(world, detail=lambda _unit, name: details.get(name, ""), **notes))
         boot = SimpleNamespace(service_orders=tuple, maintenance=tuple, uptime_ns=int)
         self.services = LocalServices(self, boot, name, home.inventory, lambda: 10**6 + home.age_s)
         self.say, self.read, self.look, self.forget, self.fileno = self.to_agent.append, lambda: True, id, id, int
@@ -56,6 +59,9 @@ class Pi:
         return "active" if service_of(unit) in self.began else self.states.get(service_of(unit), "inactive")
 
     def start(self, unit):
+        if self.home.lives(service_of(unit), self.name, self.home.now_s, 0) == REFUSED:
+            self.states[service_of(unit)] = "failed"
+            return
         self.began[service_of(unit)] = self.home.now_s
         self.home.starts.append(service_of(unit))
 
@@ -99,6 +105,17 @@ class Home:
                 self.holders, self.is_leaving = [*self.holders, other.name], False
             elif not self.is_leaving and holder.services.unable(now_ns) and not other.services.unable(now_ns):
                 self.is_leaving = holder.services.stop("web")
+        return self
+
+    def lose_holder(self, time_s):
+        """pi2 takes over, and pi1 boots after this time."""
+        self.holders.append("pi2")
+        for _ in range(time_s):
+            self.now_s += 1
+            self.pis["pi2"].services.held("web", (self.now_s + 9) * S)
+            self.pis["pi2"].live()
+            self.pis["pi2"].services.reports(self.now_s * S)
+        self.pis["pi1"] = Pi(self, "pi1")
         return self
 
     def told(self, node, part):
@@ -183,3 +200,23 @@ def test_a_failure_ends_with_the_version_on_every_pi():
 )
 def test_the_main_parts(more, main):
     assert [part.name for part in apps_in(inventory(**more).services)["shop"].main] == main
+
+
+@pytest.mark.parametrize("off_s", [40, 700])
+@pytest.mark.parametrize(("part", "how"), [*((part, REFUSED) for part in PARTS), ("db", 132), ("learning", 132)])
+def test_after_a_takeover_that_failed_the_app_runs_again_as_soon_as_its_pi_is_back(part, how, off_s):
+    home = Home(fails(part, how, on=["pi2"], after_s=0)).after(100).lose_holder(off_s).after(25)
+    assert [home.told("pi1", name) for name in PARTS] == ["running"] * 3
+
+
+@cases(
+    "lives, more, holders",
+    {
+        "it had failed before": (fails("learning", 1, 50), {}, 2),
+        "it has worked here first": (fails("learning", 1, 400, on=["pi2"]), {}, 2),
+        "the owner can do without it": (fails("learning", 1, on=["pi2"]), {"learning": "essential = false"}, 2),
+        "it fails back home too": (fails("learning", 1, 111), {}, 3),
+    },
+)
+def test_a_side_part_moves_its_app_only_once_and_only_if_the_takeover_has_broken_it(lives, more, holders):
+    assert len(Home(lives, **more).after(100).lose_holder(40).after(800).holders) == holders
