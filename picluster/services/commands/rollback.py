@@ -33,6 +33,7 @@ from picluster.provision.nodes.node_client import ask_facts
 from picluster.services.commands.container_images import container_images
 from picluster.services.commands.service_options import ServiceWord
 from picluster.services.updates.last_update import LastUpdate
+from picluster.services.updates.other_data import list_data_users, list_outside_data
 from picluster.services.updates.requests import GetLastUpdate, SetContainers, StageRollback
 from picluster.services.updates.rollout import Ending, Rollout
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, Verdict, admit
@@ -68,9 +69,13 @@ def run(options: RollbackOptions) -> int:
         units = last.units or [service.unit for service in whole.services if service.name in last.changed]
         members = tuple(service for service in whole.services if service.unit in units)
         group = Group(last.name, members or whole.services)
-        left = [] if options.keep_data else left_out(whole, units, known[node].unsaved)
+        left = (
+            [] if options.keep_data else left_out(whole, units, (*known[node].unsaved, *list_outside_data(inventory, whole)))
+        )
         left += [f"{' and '.join(others)} is left as it is, and needs picluster up afterwards"] if others else []
         with_data = last.uses_data and not options.keep_data
+        if with_data and (users := list_data_users(inventory, group)):
+            left.append(f"whatever {' and '.join(users)} wrote to it since its update goes back too")
         moves = with_data and node not in places
         session.watcher.leave()
         if not options.json:
@@ -120,7 +125,7 @@ def left_out(group: Group, units: Collection[str], unsaved: Sequence[str]) -> li
         for other in (*group.services, *group.outside)
         if other.unit not in units and (other.volumes or other.container)
     )
-    names = " and ".join((*unsaved, *(service.name for service in others)))
+    names = " and ".join(dict.fromkeys((*unsaved, *(service.name for service in others))))
     line = f"the data of {names} is not put back, and the earlier version may not be able to read it. See picluster restore"
     return [line] if names else []
 

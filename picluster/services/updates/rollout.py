@@ -28,6 +28,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change
 from picluster.provision.steps import Stamp
 from picluster.provision.versions import Version, stamp_name
+from picluster.services.updates.other_data import list_data_users, list_outside_data
 from picluster.services.updates.record import Conclusion, Result, TrialOptions, UpdateRecord, Verdict, offer_name
 from picluster.services.updates.requests import FinishUpdate, StageUpdate, TryUpdate, UpdateRequest
 
@@ -137,7 +138,7 @@ class Rollout:
                 continue
             waiting.remove(name)
             if result.verdict is not Verdict.PROVEN:
-                ending.failure = _describe_failure(result, name, ending, group)
+                ending.failure = describe_failure(result, name, ending, group, self._inventory)
                 ending.is_undone = True
                 break
             ending.updated.append(name)
@@ -299,9 +300,11 @@ def _is_of(view: ServiceView, group: Group) -> bool:
     return any(view.name == service.name or view.app_name == service.app_name for service in group.services)
 
 
-def _describe_failure(result: Result, node: str, ending: Ending, group: Group) -> str:
+def describe_failure(result: Result, node: str, ending: Ending, group: Group, inventory: Inventory) -> str:
+    """Say why the update has failed, and whose data has gone back with it."""
     names = ending.subject
-    left = " and ".join((*result.unsaved, *(service.name for service in group.outside)))
+    outside = (*(service.name for service in group.outside), *list_outside_data(inventory, group))
+    left = " and ".join(dict.fromkeys((*result.unsaved, *outside)))
     if result.verdict is Verdict.REFUSED:
         text = f"{names} stays as it was, since the new version failed in its rehearsal on {node}: {result.reason}"
     elif left or result.is_down:
@@ -311,4 +314,7 @@ def _describe_failure(result: Result, node: str, ending: Ending, group: Group) -
     else:
         text = f"{names} is back as it was on {node}, since the new version failed: {result.reason}"
     others = [f"{' and '.join(ending.updated)} kept the new version, which works there"] if ending.updated else []
+    if result.verdict is Verdict.UNDONE and not ending.reloads and (users := list_data_users(inventory, group)):
+        fate = "may have gone back" if result.unsaved or group.outside else "has gone back"
+        others.append(f"Whatever {' and '.join(users)} wrote to it during the trial {fate} with its data")
     return "\n".join([text, *(f"| {line}" for line in result.lines), *others])

@@ -1,0 +1,47 @@
+"""An undo says whose data it has taken back, and whose it has not."""
+
+from picluster.inventory.groups import group_of
+from picluster.services.updates.record import Result, Verdict
+from picluster.services.updates.rollout import Ending, describe_failure
+from tests.services.links.homes import write_home
+from tests.support.tables import cases
+
+PUBLISHED = 'ports: ["5432:5432"]'
+JOINED = "networks: [proxy]"
+
+
+def undo(inventory, app, verdict=Verdict.UNDONE):
+    return describe_failure(Result(verdict, "it ended"), "pi1", Ending((app,)), group_of(inventory.services, app), inventory)
+
+
+@cases(
+    "database, wiki, is_used",
+    {
+        "by name": (f"{PUBLISHED}, {JOINED}", f"{JOINED}, environment: [DB_HOST=db]", True),
+        "in a URL with a password": (
+            f"{PUBLISHED}, {JOINED}",
+            f'{JOINED}, environment: ["URL=pg://me:s3cret@db/wiki"]',
+            True,
+        ),
+        "by its floating address": (PUBLISHED, "environment: [DB_HOST=192.168.1.61]", True),
+        "by a setting among its data": (JOINED, JOINED, True),
+        "only behind the same proxy": (f"{PUBLISHED}, {JOINED}", JOINED, False),
+        "a similar address": (PUBLISHED, "environment: [DB_HOST=192.168.1.6]", False),
+    },
+)
+def test_a_database_in_another_app(tmp_path, database, wiki, is_used):
+    inventory = write_home(
+        tmp_path,
+        db=f'db: {{image: "db:1", volumes: ["./data:/data"], {database}}}',
+        wiki=f'wiki: {{image: "wiki:1", ports: ["80:80"], {wiki}}}',
+    )
+    assert ("The data of db was not put back" in undo(inventory, "wiki")) is is_used
+    assert ("as it was" in undo(inventory, "wiki")) is not is_used
+    assert ("Whatever wiki wrote to it" in undo(inventory, "db")) is is_used
+    assert "wiki" not in undo(inventory, "db", Verdict.REFUSED)
+
+
+def test_a_share_does_not_go_back(tmp_path):
+    wiki = 'wiki: {image: "wiki:1", volumes: ["/mnt/nas/pages:/pages", "/mnt/nas/films:/films:ro"]}'
+    inventory = write_home(tmp_path, wiki=(wiki, 'shares = ["/mnt/nas"]'))
+    assert "The data of /mnt/nas/pages was not put back" in undo(inventory, "wiki")
