@@ -100,7 +100,7 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
     origins: dict[KeyPath, KeyPath] = {}
     apps: list[AppSource] = []
     all_folders = [draft.folders for draft in drafts]
-    _link_drafts(drafts, root.findings.source)
+    _link_drafts(drafts)
     for draft in drafts:
         _warn_of_idle_shares(draft)
         _warn_of_clashing_exports(draft, apps)
@@ -235,7 +235,7 @@ def _written_address(address: str, content: Mapping[str, Any]) -> str:
     return next((str(section.get("address")) for section in sections if isinstance(section, dict)), address)
 
 
-def _link_drafts(drafts: Sequence[_Draft], inventory_path: str) -> None:
+def _link_drafts(drafts: Sequence[_Draft]) -> None:
     apps = []
     for draft in drafts:
         changes = draft.keys["services"] if isinstance(draft.keys.get("services"), dict) else {}
@@ -244,7 +244,7 @@ def _link_drafts(drafts: Sequence[_Draft], inventory_path: str) -> None:
         apps.append(
             LinkedApp(draft.name, draft.imported, draft.address, draft.ip_address, read_link_keys(draft.table), containers)
         )
-    link_apps(apps, inventory_path)
+    link_apps(apps)
 
 
 def _preview_changes(container: Container, keys: object) -> Container:

@@ -267,6 +267,8 @@ class Stack:
         """The modes of those that are programs."""
         self.private: dict[str, str] = {}
         """The same for the directory of secrets."""
+        self.file_texts: dict[str, str] = {}
+        """The mounted files that need no copy, by their path from the inventory."""
 
     def volume(self, origin: str, word: str, path: str = "", *, known: bool = True, folder: str = "") -> str:
         """The name of the volume for the data that is there now, or would be (`known`)."""
@@ -295,6 +297,7 @@ class Stack:
         """Where a file of the compose file's folder is, seen from the inventory; one that is elsewhere is copied."""
         there = posixpath.normpath(posixpath.join(self.target.folder, path))
         if not there.startswith(("../", "/")) and not path.startswith(("/", "~")):
+            self.file_texts[there] = self.files.text(path) or ""
             return there
         inside = "/".join(part for part in path.split("/") if part not in ("", ".", "..", "~"))
         copy = f"{self.target.name}/{inside}"

@@ -70,6 +70,8 @@ class Imported:
     """The same as `hosts`, for names such as `notes-app-1`."""
     exports: Mapping[str, str]
     """The folders of file servers that its containers use, by their mount points."""
+    file_texts: Mapping[str, str]
+    """The texts of all `files` of its services."""
 
 
 def convert(document: Document, variables: Mapping[str, str], files: Files, target: Target) -> Imported:
@@ -134,6 +136,7 @@ def convert(document: Document, variables: Mapping[str, str], files: Files, targ
         tuple(notes.weighed),
         list_docker_names(stack),
         stack.exports,
+        stack.file_texts | stack.copies,
     )
 
 

@@ -7,11 +7,9 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.network import add_docker_names, add_peers
-from picluster.apps.compose.project import Folder
 from picluster.apps.compose.stack import Imported
 from picluster.apps.links.mentions import find_mentions, guess_ports, name_port_owner
 from picluster.core.model.containers import Container, Links
@@ -66,13 +64,12 @@ def read_link_keys(table: Table) -> LinkKeys:
     return LinkKeys(old_address, tuple(map(int, old_ports)), tuple(calls))
 
 
-def link_apps(apps: Sequence[LinkedApp], inventory_path: str) -> None:
+def link_apps(apps: Sequence[LinkedApp]) -> None:
     """Change the drafts of their services. Two files with the same project name do not share its default network."""
     users = Counter(network for app in apps for network in {network for network, _ in app.imported.hosts})
     shared_networks = {network for app in apps for network in app.imported.networks if users[network] > 1}
     if not shared_networks and not any(app.keys.old_address for app in apps):
         return
-    home = Folder(Path(inventory_path).resolve().parent)
     for app in apps:
         others = [other for other in apps if other is not app]
         other_hosts = [host for other in others for host in other.hosts if host[0] in shared_networks]
@@ -83,7 +80,7 @@ def link_apps(apps: Sequence[LinkedApp], inventory_path: str) -> None:
             owner = services.get(service.network.owner, service)
             reachable_names = {alias for network, alias in other_hosts if network in owner.networks} - owner.peers.keys()
             machines = _add_machine_names(old_ports, owner, app.keys.old_address)
-            text = "\n".join(_list_settings(app, service, home)) if reachable_names or machines else ""
+            text = "\n".join(_list_settings(app, service)) if reachable_names or machines else ""
             names = (host for host, address in app.hosts.items() if address == service.network.address)
             links = Links(
                 tuple(host for host in names if host[0] in shared_networks),
@@ -115,12 +112,12 @@ def _add_machine_names(
     return machines | {host.name: machines[host.address] for host in service.network.hosts if host.address in machines}
 
 
-def _list_settings(app: LinkedApp, service: ServiceDraft, home: Folder) -> Iterator[str]:
+def _list_settings(app: LinkedApp, service: ServiceDraft) -> Iterator[str]:
     """Mounted folders can be large, so only `services add` searches them. It writes what it finds into the key `calls`."""
     variables = service.environment | service.passwords | dict(app.containers[service.name].environment)
     yield from (f"{name}={value}" for name, value in variables.items())
     yield " ".join(service.plain_command)
-    yield from (app.imported.files.get(source) or home.text(source) or "" for source in service.files.values())
+    yield from (app.imported.file_texts.get(source, "") for source in service.files.values())
     yield from (app.imported.secrets.get(name, "") for name in service.secrets.values())
     yield from app.keys.calls
 

@@ -18,7 +18,6 @@ from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse
 from picluster.services.containers.name_server import CONTAINERS
 from picluster.services.links.calls import list_links
-from picluster.sites.settings import Sites
 
 MOST_FILES = 12
 
@@ -86,9 +85,8 @@ def _extend_keys(editor: TomlEditor, additions: Mapping[tuple[str, str], Sequenc
 
 
 def _find_sites_address(inventory: Inventory) -> str:
-    name = next((setting.address for setting in inventory.settings if isinstance(setting, Sites)), "")
-    floating = inventory.configuration.floating(name)
-    return str(floating.address) if floating else ""
+    """Only the front door has `answers_at`."""
+    return next((service.answers_at for service in inventory.services if service.answers_at), "")
 
 
 def _describe_gaps(machine: OldMachine, containers: Sequence[PlacedContainer]) -> Iterator[str]:

@@ -12,6 +12,7 @@ from picluster.inventory.files import read_inventory
 from picluster.inventory.keys import all_keys
 from picluster.inventory.toml.writer import write_section
 from picluster.services.containers.podman_command import write_options
+from picluster.services.links.peers import list_linked_hosts
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
 from tests.support.tables import cases
@@ -142,7 +143,7 @@ def test_an_app_knows_only_the_names_of_apps_in_its_networks(desk, network, know
     file = "services: {%s: {image: a, networks: [one]}}\nnetworks: {one: {name: %s}}"
     desk.write({"news/compose.yml": file % ("web", "front"), "proxy/compose.yml": file % ("nginx", network)})
     proxy = desk.keys('[apps.proxy]\ncompose = "proxy"\naddress = "news"').services()["proxy-nginx"]
-    assert ("--add-host=web:" in str(write_options(proxy.container))) is knows
+    assert ("web" in [host.name for host in list_linked_hosts(read_inventory(desk.path), proxy)]) is knows
 
 
 @pytest.mark.parametrize("key", all_keys()["apps.*"])
