@@ -14,6 +14,11 @@ from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, RemoteRequest, Reply, UploadRequest
 
 INCOMING = ".incoming"
+ATTRIBUTES = ("user.*", "trusted.*", "security.capability", "security.NTACL", "system.posix_acl_*")
+"""ACLs travel as attributes, since `--acls` would match users by name. Labels of SELinux belong to one machine."""
+TAR = "tar --numeric-owner --xattrs --xattrs-exclude='*.picluster.*'" + "".join(
+    f" --xattrs-include='{pattern}'" for pattern in ATTRIBUTES
+)
 Value = TypeVar("Value")
 
 
@@ -71,7 +76,7 @@ class StageArchive(VolumeCommand[None], UploadRequest[None]):
 
     def command(self) -> str:
         names = f"--transform='s,^[.]/,{self.number}/,S;s,^[^/]*$,{self.number},SH'"
-        unpack = f"tar -x --numeric-owner --same-owner -p -f - {names} -C {INCOMING}"
+        unpack = f"{TAR} -x --same-owner -p --delay-directory-restore -f - {names} -C {INCOMING}"
         return in_volume(self.volume.path, f"mkdir -p {INCOMING}", unpack)
 
     def pieces(self) -> Iterable[bytes]:

@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from picluster.errors import PiclusterError
+from picluster.services.incoming_data import TAR
 
 EXPORT_PREFIX = ".picluster-export-"
 """An export keeps folders with such names within a mount point. They are no part of the data."""
@@ -20,11 +21,6 @@ FIND_DATA = f"-name '{EXPORT_PREFIX}*' -prune -o ! -type s"
 LIST = rf"""{{ [ ! -e "$1" ] ||
     find -H "$1" -ignore_readdir_race {FIND_DATA} -printf '%y %s %b %T@ %Cs %D:%i %U %G %m\0%P\0%l\0'
 printf %s $?; }} 2>/dev/null | gzip -1 | base64 -w 4000"""
-ATTRIBUTES = ("user.*", "trusted.*", "security.capability", "security.NTACL", "system.posix_acl_*")
-"""ACLs travel as attributes, since `--acls` would match users by name. Labels of SELinux belong to one machine."""
-TAR = "tar --numeric-owner --xattrs --xattrs-exclude='*.picluster.*'" + "".join(
-    f" --xattrs-include='{pattern}'" for pattern in ATTRIBUTES
-)
 PACK = f"""[ -d "$1" ] || exec {TAR} -c --format=posix --sparse -h $2 -f - -C "$(dirname "$1")" --no-unquote "./${{1##*/}}"
 cd "$1" && exec {TAR} -c --format=posix --sparse --no-recursion $2 -f - --null -T -"""
 """This reads the names of a folder's files from its input. `$2` has further options."""

@@ -14,8 +14,11 @@ from picluster.apps.moves.commands.exchange import Exchange
 from picluster.apps.moves.commands.transfer import Transfer
 from picluster.apps.moves.folders import FolderPair
 from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.apps.moves.system.old_data import OldMachine
 from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
+from picluster.provision.nodes.calls import send
+from picluster.services.incoming_data import StageArchive
 from tests.apps.moves.trees import DEFAULT, access_list, change, describe, set_attribute
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not os.path.exists("/proc/self"), reason="it needs GNU's find")]  # noqa: PTH110
@@ -184,3 +187,13 @@ def test_a_missing_folder_is_not_an_empty_one(places):
     (places[0] / "old").rmdir()
     with pytest.raises(PiclusterError, match="is missing on old"):
         places[2].stage(is_last=False)
+
+
+def test_the_copy_of_a_stopped_app_is_exact_too(places):
+    top, node, _ = places
+    chance = random.Random(1)
+    for _ in range(200):
+        change(top / "old", chance)
+    for number, name in enumerate(("old", "a.db")):
+        send(node, StageArchive(Volume("v", str(top / "volume"), ()), number, OldMachine("old", (), str(top)).archive(name)))
+        assert describe(top / f"volume/.incoming/{number}") == describe(top / name)

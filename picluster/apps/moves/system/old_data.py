@@ -43,8 +43,9 @@ done
 """
 """Prints a line for each path: its size in KiB, `none`, or `mounted` for a volume that Docker mounts from elsewhere."""
 PACK = """cd "$1" || exit
-[ ! -f "$2" ] || { cd "$(dirname "$2")" && exec tar -c -h --numeric-owner -f - -- "$(basename "$2")"; exit; }
-cd "$2" && exec tar -c --numeric-owner -f - ."""
+exact=; ! tar --version 2>/dev/null | grep -q GNU || exact='--format=posix --sparse --xattrs --xattrs-include=*'
+[ ! -f "$2" ] || { cd "$(dirname "$2")" && exec tar -c $exact -h --numeric-owner -f - -- "$(basename "$2")"; exit; }
+cd "$2" && exec tar -c $exact --numeric-owner -f - ."""
 """The names of a folder's files begin with a dot and a slash, and that of a single file does not."""
 
 
