@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -16,7 +15,6 @@ from picluster.apps.commands.app_sites import AppSites
 from picluster.apps.commands.app_sizes import propose_mirror_size, warn_of_much_data
 from picluster.apps.commands.import_services import imported_before, notes_of, with_imported, words_of
 from picluster.apps.commands.site_plan import SitePlan
-from picluster.apps.compose.apps import names_one_of
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import Target, joined
 from picluster.apps.compose.file_servers import find_clashes
@@ -24,6 +22,10 @@ from picluster.apps.compose.mounts import DOCKER, REMOVABLE
 from picluster.apps.compose.project import ComposeProject, Folder, compose_file
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
 from picluster.apps.compose.stack import Imported, proposed_name
+from picluster.apps.docker_tools import leave_out_tools
+from picluster.apps.mounts.fates import Fate, describe_mounts
+from picluster.apps.mounts.old_folders import OldFolders, has_media
+from picluster.apps.mounts.plan import FolderPlan, NewApp, plan_folders
 from picluster.apps.recipes.commands.answers import collect_answers
 from picluster.apps.recipes.commands.usual_keep import choose_keep, describe_keep, find_ssd_nodes
 from picluster.apps.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, members
@@ -44,23 +46,19 @@ from picluster.inventory import load
 from picluster.inventory.apps import apps_of, part_name, services_named
 from picluster.inventory.files import read_document
 from picluster.inventory.loader import warnings_of
+from picluster.inventory.survival import PROXIES as PROXIES  # noqa: PLC0414
 from picluster.inventory.survival import describe_survival, is_reached, program_of, survives
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.writer import write_section
 from picluster.provision.secrets import place_of
 from picluster.services.containers.image import Reference, read_exposed_ports
 from picluster.services.containers.inventory import full_reference
+from picluster.services.links.calls import describe_links
 from picluster.services.system.image_registry import ImageRegistry, layer_directory
 from picluster.services.system.registry_logins import Logins
 from picluster.volumes.inventory import EVERY_WRITE
 
-MEDIA = re.compile(
-    r"(?<![a-z])(?:nas|nfs|smb|cifs|shares?|media|movies|films|tv|series|shows|videos?|music|(?:audio|e)?books|downloads)(?![a-z])",
-    re.IGNORECASE,
-)
-OWN_DATA = re.compile(r"docker|appdata|config|database|postgres|mysql|mariadb|mongo|redis|/db\b", re.IGNORECASE)
 SETTINGS = ("address", "nodes", "name", "size", "keep", "shares", "site", "port")
-PROXIES = ("caddy", "nginx-proxy-manager", "npmplus", "swag", "nginx", "haproxy")
 ROLES = ("app", "server", "web", "main")
 
 
@@ -69,8 +67,6 @@ class Known:
     """What the Docker that runs an app tells, and what follows from other apps."""
 
     origin: str = ""
-    shares: Sequence[str] | None = None
-    data_bytes: int | None = None
     images: Mapping[str, str] = field(default_factory=dict)
     """These two by service of the file: the images that were built, and the ports."""
     exposed: Mapping[str, Sequence[int]] = field(default_factory=dict)
@@ -85,6 +81,7 @@ class Known:
     ssd_nodes: frozenset[str] = frozenset()
     read_file: Callable[[str, str], str] | None = None
     """Returns the text that a service of the file has at a path in its container."""
+    folders: OldFolders = field(default_factory=OldFolders)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +96,7 @@ class Added:
     data_bytes: int | None
     notes: Sequence[str]
     sites: SitePlan
+    folders: FolderPlan
     is_keep_chosen: bool = False
     """Whether `keep` follows from the storage of its nodes, and not from the owner's word."""
 
@@ -117,6 +115,7 @@ def add_app(path: Path, compose: Path, given: Mapping[str, str], *, asks: bool, 
     if as_json:
         data = [{"from": data.origin, "volume": data.volume, "folder": data.path} for data in apps_of(after)[name].data]
         told = {"inventory": str(path), "app": name, "keys": added.keys, **words_of(added.imported), "data": data}
+        told["mounts"] = [fate.as_json() for fate in added.folders.fates]
         routes = [fate.as_json() for fate in added.sites.fates]
         print(json.dumps({**told, "routes": routes, "survives": survives(after, name, services)}, indent=2))
         return 0
@@ -125,6 +124,7 @@ def add_app(path: Path, compose: Path, given: Mapping[str, str], *, asks: bool, 
         *(f"    {line}" for line in added.sections.splitlines()),
         *notes_of(replace(added.imported, left=find_new_warnings(added.text, document.text, str(path)))),
         *describe_keep(services if added.is_keep_chosen else ()),
+        *describe_mounts(fate for fate in added.folders.fates if fate.fate is Fate.SHARED or fate.warnings),
         *describe_fates(added.sites.fates),
         *added.notes,
         *(_next_steps(name, added.data_bytes, has_volume=bool(apps_of(after)[name].volume)) if old else ()),
@@ -140,28 +140,33 @@ def check_answers(given: Mapping[str, str]) -> None:
 
 
 def added_app(
-    project: ComposeProject, text: str, path: Path, given: Mapping[str, str], known: Known, *, asks: bool
+    whole_project: ComposeProject, text: str, path: Path, given: Mapping[str, str], known: Known, *, asks: bool
 ) -> Added:
     """`text` is that of the inventory at this path. Nothing is written. Raises PiclusterError."""
     inventory = load(text, str(path))
-    name = given.get("name") or _proposed_name(project, inventory)
+    name = given.get("name") or _proposed_name(whole_project, inventory)
+    project, tool_notes = leave_out_tools(whole_project)
     _refuse_again(inventory, name, project, path)
     target = Target(name, "", is_app=True, part_images=known.images)
     replaced = {} if known.origin else imported_before(inventory, project.converted(Target(name, ""), path))
     main = next((part for part, old in replaced.items() if old.name == name != part_name(name, part)), "")
     without_shares = project.converted(target, path)
-    shares = _shares(without_shares, given, known)
+    settled = _places_of_data(without_shares, replaced)
+    new_app = NewApp(
+        name, known.project, str(project.folder), without_shares, given.get("address", ""), _read_shares(given), settled
+    )
+    folders = plan_folders(new_app, inventory, known.folders)
+    shares = list(folders.shares)
     shares += [clash.free_place for clash in find_clashes(name, without_shares.exports, apps_of(inventory).values())]
     imported = project.converted(replace(target, main=main, shares=shares), path)
-    draft, places = TomlEditor(text), _places_of_data(imported, replaced)
+    draft, places = TomlEditor(text), _places_of_data(imported, replaced) | folders.volumes
     for service in replaced.values():
         draft.remove_named(("services", service.name))
     keys: dict[str, object] = {"compose": _from_inventory(project, path), **({"from": known.origin} if known.origin else {})}
     address = next((service.address for service in replaced.values() if service.address), "")
-    proposed = {"nodes": " ".join(known.nodes)} if known.nodes else {}
-    proposed = {"address": beside} if (beside := _neighbour(inventory, imported)) and "address" not in given else proposed
-    keys |= {"address": address} if address else _place(inventory, path, proposed | dict(given), asks=asks)
-    data_bytes = known.data_bytes if known.origin else _size_of(project, imported, places)
+    answers = _propose_place(inventory, imported, given, known, folders)
+    keys |= {"address": address} if address else _place(inventory, path, answers, asks=asks)
+    data_bytes = folders.data_bytes if known.origin else _size_of(project, imported, places)
     has_volume = bool(known.origin) or any(volume.folder not in places for volume in imported.volumes)
     if has_volume or not replaced:  # `up` may find a volume in an image
         nodes = cast("list[str]", keys.setdefault("nodes", _nodes_of(inventory, address)))
@@ -169,14 +174,15 @@ def added_app(
         if given.get("size") or keys["keep"] == EVERY_WRITE:
             images = (service.image for service in imported.services)
             keys["size"] = given.get("size") or propose_mirror_size(data_bytes or 0, images)
-    more = (("shares", shares), ("volumes", places), ("folders", _folders_apart(imported)), ("main", main))
-    keys |= {key: value for key, value in more if value}
+    renamed = _folders_apart(imported) | folders.folders
+    more = {"shares": shares, "volumes": places, "folders": renamed, "main": main, "leave_out": list(project.left_out)}
+    keys |= {key: value for key, value in more.items() if value}
     sections = write_section(("apps", name), keys)
     sections += "".join(
         write_section(("apps", name, "services", part), {"image": own}) for part, own in known.images.items()
     )
     whole = with_imported(draft.text, str(path), sections)
-    routes = read_routes(imported.labelled) if known.routes is None else known.routes
+    routes = read_routes(whole_project.converted(target, path).labelled) if known.routes is None else known.routes
     plan = SitePlan(path, whole, routes, known.machine_address, dict(known.site_secrets))
     sites = AppSites(
         name, imported, given, asks and has_keyboard(), partial(_ports_of_image, imported, known, path), plan, known.project
@@ -184,17 +190,21 @@ def added_app(
     plain = load(whole, str(path))
     sites.add_to_plan(is_reached=is_reached(plain, services_named(plain, name)))
     notes = [
+        *tool_notes,
         *sites.list_warnings(is_proxy_known=bool(known.origin)),
-        *_share_lines(shares, () if known.origin else _maybe_shared(imported)),
+        *(() if known.origin else _share_lines(shares, imported, places)),
     ]
     notes += _describe_replaced(replaced) if replaced else () if known.origin else _describe_twin(inventory, imported)
     notes += warn_of_much_data(data_bytes or 0)
     notes += warn_of_late_saving(name, project, imported, Folder(path.parent), known.read_file)
     after = load(plan.text, str(path))
+    notes += () if known.origin else describe_links(after, name)
     copied = _seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*imported.changed, *copied))
     is_keep_chosen = "keep" not in given and not _find_earlier_keep(replaced)
-    return Added(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, is_keep_chosen)
+    return Added(
+        name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders, is_keep_chosen
+    )
 
 
 def _find_earlier_keep(replaced: Mapping[str, Service]) -> str:
@@ -225,14 +235,14 @@ def _ports_of_image(imported: Imported, known: Known, path: Path, part: str) -> 
 
 
 def _neighbour(inventory: Inventory, imported: Imported) -> str:
-    """The address of an app in one of its networks that it has to be beside: the owner's proxy, or one that it names."""
+    """Return the address of the owner's proxy in one of its networks, if only that can lead to the app."""
     is_closed = not read_routes(imported.labelled) and not any(keys.ports or keys.host_network for keys in imported.services)
     for app in apps_of(inventory).values():
         hosts = {alias for network, alias in app.hosts if network in imported.networks}
         parts = services_named(inventory, app.name)
         is_proxy = any(port.inside in (80, 443) and port.number == port.inside for part in parts for port in part.ports)
         is_proxy &= any(program_of(part.container.image) in PROXIES for part in parts if part.container)
-        if hosts and ((is_proxy and is_closed) or names_one_of(imported, hosts)):
+        if hosts and is_proxy and is_closed:
             return parts[0].address or ""
     return ""
 
@@ -272,22 +282,23 @@ def _from_inventory(project: ComposeProject, inventory: Path) -> str:
     return Path(relative_place(project.folder, inventory.resolve().parent), project.path.name).as_posix()
 
 
-def _shares(imported: Imported, given: Mapping[str, str], known: Known) -> list[str]:
-    """Those that the user names. Else folders of media where people mount shares; many keep an app's own data there too."""
-    if "shares" in given:
-        return [path.strip() for path in given["shares"].split(",") if path.strip()]
-    if known.shares is not None:
-        return list(known.shares)
-    return [path for path in _maybe_shared(imported) if REMOVABLE.match(path) and _has_media(path)]
+def _read_shares(given: Mapping[str, str]) -> list[str] | None:
+    return [path.strip() for path in given["shares"].split(",") if path.strip()] if "shares" in given else None
 
 
-def _maybe_shared(imported: Imported) -> list[str]:
-    paths = (volume.origin for volume in imported.volumes if volume.origin.startswith("/"))
-    return [path for path in paths if REMOVABLE.match(path) or _has_media(path)]
-
-
-def _has_media(path: str) -> bool:
-    return bool(MEDIA.search(path) and not OWN_DATA.search(path))
+def _propose_place(
+    inventory: Inventory, imported: Imported, given: Mapping[str, str], known: Known, folders: FolderPlan
+) -> dict[str, str]:
+    """Return the answers for `address` and `nodes` that the owner has given, or that follow from other apps."""
+    beside = folders.address or ("" if "address" in given or folders.node else _neighbour(inventory, imported))
+    answers = {"address": beside} if beside else {"nodes": " ".join(known.nodes)} if known.nodes else {}
+    answers |= {"nodes": folders.node} if folders.node else {}
+    answers |= given
+    floating = inventory.configuration.floating(answers.get("address", ""))
+    if floating and folders.node and folders.node not in (floating.homes or floating.candidate_names):
+        problem = f"it needs a folder of {folders.node}, where the apps at the address {floating.name} do not run"
+        raise PiclusterError(f"{problem}. Add {folders.node} to their nodes first")
+    return answers
 
 
 def _place(inventory: Inventory, path: Path, given: Mapping[str, str], *, asks: bool) -> dict[str, object]:
@@ -359,7 +370,11 @@ def _size_of(project: ComposeProject, imported: Imported, elsewhere: Mapping[str
     return None if any(isinstance(error, PermissionError) for error in errors) else total
 
 
-def _share_lines(shares: Sequence[str], others: Sequence[str]) -> Iterator[str]:
+def _share_lines(shares: Sequence[str], imported: Imported, elsewhere: Mapping[str, str]) -> Iterator[str]:
+    paths = (
+        volume.origin for volume in imported.volumes if volume.origin.startswith("/") and volume.folder not in elsewhere
+    )
+    others = [path for path in paths if REMOVABLE.match(path) or has_media(path)]
     if shares:
         yield f"Taken for shares, which each Pi has to mount, and nothing copies or backs up: {', '.join(shares)}"
         yield "  Delete a path from shares if its data belongs on the Pis."

@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections.abc import Collection
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -49,7 +50,7 @@ class CopyOptions(InventoryOption, YesOption, DryRunOption):
 
 def run(options: CopyOptions) -> int:
     path, inventory = open_inventory(options.inventory)
-    app = _app_named(inventory, options.service, path)
+    app = _leave_out_shared_folders(_app_named(inventory, options.service, path), inventory)
     services = services_named(inventory, app.name)
     machine, folder = _old_machine(options.source or app.folder, inventory, path)
     try:
@@ -86,6 +87,17 @@ def _app_named(inventory: Inventory, name: str, path: Path) -> AppSource:
     if not any(data.origin for data in apps[name].data):
         raise PiclusterError(f"the Compose file of {name} has no folder and no named volume, so there is nothing to copy")
     return apps[name]
+
+
+def _leave_out_shared_folders(app: AppSource, inventory: Inventory) -> AppSource:
+    """A folder in the volume of another app comes with that one, which may have changed it since."""
+    owners = {other.volume: other.name for other in apps_of(inventory).values() if other.name != app.name}
+    own_data = tuple(data for data in app.data if data.volume not in owners)
+    if not own_data:
+        return app
+    for data in (data for data in app.data if data not in own_data):
+        show_message(f"! {data.path} stays as it is, since it is in the volume of {owners[data.volume]}")
+    return replace(app, data=own_data)
 
 
 def _old_machine(source: str, inventory: Inventory, path: Path) -> tuple[OldMachine, str]:

@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from picluster.apps.compose.apps import address_keys
 from picluster.apps.recipes.commands.catalogue import recipes
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message
@@ -17,7 +16,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
-from picluster.inventory.apps import services_named
+from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_document
 from picluster.inventory.site_paths import RESERVED, find_outer_key, split_site_key
@@ -64,8 +63,8 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
     stopping += companions
     for service in stopping:
         draft.remove_item(("backup", "without"), service)
-    if name in _sections(content, "apps") and before and (address := _shared_address(before, name, content["apps"][name])):
-        draft.text += f"\n{address}"
+    if name in _sections(content, "apps") and before:
+        draft.text += "".join(f"\n{section}" for section in _write_shared_sections(before, name))
     closed_paths = _close_left_paths(_sections(content, "sites"), paths)
     draft.text += "".join(f"\n{write_section(('sites', key), keys)}" for key, keys in closed_paths.items())
     after = _checked(draft.text, str(path), name)
@@ -130,10 +129,12 @@ def _readable(text: str, source: str, *, is_app: bool) -> Inventory | None:
         raise
 
 
-def _shared_address(inventory: Inventory, app: str, keys: Mapping[str, Any]) -> str:
-    """The section for the app's own address, if others follow it. They go on as they are."""
-    is_followed = any(service.app != app for service in inventory.services_of(app))
-    return write_section(("addresses", app), address_keys(keys)) if is_followed and address_keys(keys) else ""
+def _write_shared_sections(inventory: Inventory, app: str) -> list[str]:
+    """Return sections for the app's own address and volume, if others use them. These go on as they are."""
+    others = [service for service in inventory.services if service.app != app]
+    used = {("addresses", service.address) for service in others}
+    used |= {("volumes", volume.name) for service in others for volume in service.volumes}
+    return [write_section(path, keys) for path, keys in apps_of(inventory)[app].other_sections.items() if path in used]
 
 
 def _checked(text: str, source: str, name: str) -> Inventory:

@@ -80,12 +80,18 @@ def _place_folders(table: Table, volumes: Sequence[Volume]) -> dict[str, DataFol
         place = apart.get(volume.origin) or apart.get(volume.folder, f"{own_volume}/{folder}")
         name, _, path = place.partition("/")
         places[volume.name] = DataFolder(volume.origin, name, path if name else place)
-    _check_apart(table, [place for place in places.values() if place.volume])
+    separate = [
+        places[volume.name]
+        for volume in volumes
+        if places[volume.name].volume not in ("", own_volume) or not {volume.origin, volume.folder} & apart.keys()
+    ]
+    _check_apart(table, separate, [place for place in places.values() if place.volume])
     return places
 
 
-def _check_apart(table: Table, places: Sequence[DataFolder]) -> None:
-    for inner, outer in product(places, places):
+def _check_apart(table: Table, separate: Sequence[DataFolder], places: Sequence[DataFolder]) -> None:
+    """Only the key `volumes` may put one mount into another, and only in the app's own volume."""
+    for inner, outer in product(separate, places):
         if inner is not outer and _is_inside(inner, outer):
             problem = f"two mounts of the Compose file would share the folder {quoted(f'{outer.volume}/{outer.path}')}"
             example = quoted(inner.origin or outer.origin)

@@ -17,9 +17,6 @@ from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, apps_of, services_named
 from picluster.inventory.survival import program_of
 
-OF_ONE_WIDTH = ("postgres", "postgis", "pgvector", "pgvecto-rs", "timescaledb", "mongo")
-"""Programs whose files do not open on a processor with another width of words."""
-NARROW = ("arm", "armhf", "386")
 MovingApps = Sequence[tuple[AppSource, OldProject]]
 """Apps that move together, each with its containers under Docker."""
 
@@ -73,13 +70,6 @@ def parts_with_data(inventory: Inventory, app: AppSource) -> dict[str, Service]:
     """Return the app's services that have a volume, by their names in the Compose file."""
     services = {service.name: service for service in services_named(inventory, app.name) if service.volumes}
     return {part: services[name] for part, name in app.parts.items() if name in services and part not in app.without}
-
-
-def paired_folders(inventory: Inventory, app: AppSource, project: OldProject) -> tuple[Volume | None, list[FolderPair]]:
-    copies = choose_copies(inventory, [(app, project)], {})
-    if len(copies) > 1:
-        raise PiclusterError(f"its data is in several volumes. Move it without the key volumes of [apps.{app.name}]")
-    return next(iter(copies.items()), (None, []))
 
 
 def choose_copies(inventory: Inventory, moving: MovingApps, real_paths: Mapping[str, str]) -> dict[Volume, list[FolderPair]]:
@@ -198,8 +188,3 @@ def _carries(outer: FolderPair, inner: FolderPair) -> bool:
     if path is None or any(is_within(path, skipped) for skipped in outer.without):
         return False
     return inner.source == posixpath.normpath(f"{outer.source}/{path}")
-
-
-def unfit_data(image: str, made_on: str, wanted: str) -> bool:
-    """Whether the files of this image do not open on the other architecture, as Docker or Debian names these."""
-    return program_of(image) in OF_ONE_WIDTH and (made_on in NARROW) != (wanted in NARROW)

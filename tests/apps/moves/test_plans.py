@@ -2,7 +2,7 @@
 
 import pytest
 
-from picluster.apps.moves.folders import paired_folders, unfit_data
+from picluster.apps.moves.folders import choose_copies
 from picluster.apps.moves.projects import OldContainer, OldMount, OldProject, projects_in
 from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.errors import PiclusterError
@@ -23,8 +23,10 @@ DB = container("db", ("/docker/db", "/var/lib/postgresql/data"), ("/etc/localtim
 def pairs(tmp_path, *containers, keys=""):
     inventory = read_inventory(Desk(tmp_path).keys(f'from = "me@old"\n{keys}').path)
     assert all(service.is_held for service in inventory.services)
-    found = paired_folders(inventory, apps_of(inventory)["news"], OldProject("news", "/n", (), containers))[1]
-    return {pair.folder: pair.source for pair in found}
+    [copied] = choose_copies(
+        inventory, [(apps_of(inventory)["news"], OldProject("news", "/n", (), containers))], {}
+    ).values()
+    return {pair.folder: pair.source for pair in copied}
 
 
 def test_each_folder_comes_from_where_its_container_saw_it(tmp_path):
@@ -36,20 +38,6 @@ def test_each_folder_comes_from_where_its_container_saw_it(tmp_path):
 def test_a_container_that_is_gone_has_unknown_data(tmp_path):
     with pytest.raises(PiclusterError, match="no container for db"):
         pairs(tmp_path, WEB)
-
-
-@pytest.mark.parametrize(
-    ("image", "old", "new", "is_unfit"),
-    [
-        ("postgres:16", "arm", "arm64", True),
-        ("ghcr.io/immich-app/postgres:14", "arm64", "armhf", True),
-        ("postgres:16", "arm", "armhf", False),
-        ("postgres:16", "amd64", "arm64", False),
-        ("mariadb:11", "arm", "arm64", False),
-    ],
-)
-def test_data_of_another_processor(image, old, new, is_unfit):
-    assert unfit_data(image, old, new) is is_unfit
 
 
 def test_a_volume_of_another_driver_is_refused(tmp_path):

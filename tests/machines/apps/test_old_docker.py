@@ -8,8 +8,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from picluster.apps.moves.commands.transfer import Transfer
-from picluster.apps.moves.folders import FolderPair, paired_folders
+from picluster.apps.moves.commands.exchange import Exchange
+from picluster.apps.moves.commands.transfer import Transfer, plan_copies
+from picluster.apps.moves.folders import FolderPair
 from picluster.apps.moves.old_routes import read_old_routes
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_data import OldMachine
@@ -70,7 +71,7 @@ def test_each_kind_of_volume_arrives_as_its_container_saw_it_or_is_refused(tmp_p
     with old_machine() as (docker, host):
         docker.run(PREPARE)
         inventory = start_app(docker, VOLUMES)
-        volume, pairs = paired_folders(inventory, apps_of(inventory)["news"], host.project("news"))
+        [(volume, pairs)] = plan_copies(inventory, [(apps_of(inventory)["news"], host.project("news"))], host).items()
         transfer = Transfer(host, Node(), Volume("news", str(tmp_path), ()), pairs)
         transfer.stage(is_last=False)
         docker.stop("news")
@@ -84,14 +85,16 @@ def test_each_kind_of_volume_arrives_as_its_container_saw_it_or_is_refused(tmp_p
             page = tmp_path / folders[f"/{name}"] / "page"
             assert page.read_text() == name
             page.write_text("newer\n")
-        transfer.give_back("before")
+        exchange = Exchange(host, "before")
+        exchange.stage(Node(), Volume("news", str(tmp_path), ()), pairs)
+        exchange.commit()
         docker.start("news")
         assert docker.run("docker exec news-web-1 sh -c 'cat /*/page'").split() == ["newer"] * len(VOLUMES)
 
         start_app(docker, {"disk": ({"driver_opts": OVERLAY}, "")})
         inventory = start_app(docker, {"news_disk": ({"external": True}, "")})
         with pytest.raises(PiclusterError, match="Docker mounts /news_disk of news-web-1 from overlay"):
-            paired_folders(inventory, apps_of(inventory)["news"], host.project("news"))
+            plan_copies(inventory, [(apps_of(inventory)["news"], host.project("news"))], host)
 
         source = "/var/lib/docker/volumes/news_disk/_data"
         transfer = Transfer(host, Node(), Volume("news", str(tmp_path), ()), [FolderPair("disk", source)])

@@ -6,14 +6,15 @@ import json
 import shutil
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from picluster.apps.commands.add_app import PROXIES, Known
 from picluster.apps.compose.draft import joined
-from picluster.apps.compose.mounts import SYSTEM
 from picluster.apps.compose.project import OUTSIDE, ComposeProject
 from picluster.apps.moves.commands.old_files import FileFetcher, OldFiles
+from picluster.apps.moves.commands.old_folders import survey_folders
 from picluster.apps.moves.commands.old_settings import digest_settings, locate_record
 from picluster.apps.moves.commands.processors import warn_of_processors
 from picluster.apps.moves.commands.survey import Proposal, Survey
@@ -21,18 +22,11 @@ from picluster.apps.moves.crontabs import READ_CRONTABS, offer_timers
 from picluster.apps.moves.old_routes import choose_machine_address, read_old_routes
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.core.model.containers import is_within
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.inventory.survival import program_of
 from picluster.services.containers.limits import megabytes
 
-MEASURE = r"""for path; do
-    case $(findmnt --noheadings --output=FSTYPE --target "$path" | tail -n 1) in
-    nfs*|cifs|smb*|fuse.sshfs|fuse.rclone|glusterfs|fuse.glusterfs|ceph) echo share ;;
-    *) bytes=$(du -sbH "$path" 2>/dev/null); echo "0${bytes%%[!0-9]*}" ;;
-    esac
-done"""
 ADDRESSES = 'set -- $SSH_CONNECTION; echo "$3"; hostname -I 2>/dev/null || :'
 MEMORY = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"
 
@@ -53,6 +47,7 @@ class DockerSurvey(Survey):
         self._machine_address = choose_machine_address(host.output(ADDRESSES, as_login=True).split(), self.inventory)
         self._routes = read_old_routes(self._projects, host.read_files, self._machine_address)
         self._memory_mb = _measure_memory(host, selected)
+        self._folders = survey_folders(host, self._projects, selected)
         self._crontabs = host.output(READ_CRONTABS)
         self.project_names = [project.name for project in sorted(selected, key=self._rank)]
 
@@ -94,7 +89,7 @@ class DockerSurvey(Survey):
         fix = f"To add one, name it: --from {self._host.name}:{self._skipped[0]}"
         return [f"Stopped and without a Compose file, and so left with Docker: {', '.join(self._skipped)}. {fix}"]
 
-    def _open(self, project_name: str, moving: Collection[str]) -> tuple[ComposeProject, Known]:  # noqa: ARG002
+    def _open(self, project_name: str, moving: Collection[str]) -> tuple[ComposeProject, Known]:
         name = joined(project_name, "")
         if name in apps_of(self.inventory):
             raise PiclusterError("the inventory has it already")
@@ -105,15 +100,9 @@ class DockerSurvey(Survey):
         project = files.facts.project
         if project.name != project_name:
             raise PiclusterError(f"{project_name} would get the same name as {project.name}. Rename one of them in Docker")
-        sources = sorted(
-            {mount.source for old in project.containers for mount in old.mounts if not SYSTEM.fullmatch(mount.source)}
-        )
-        sources = [path for path in sources if not any(is_within(path, outer) for outer in sources if outer != path)]
-        sizes = dict(zip(sources, self._host.output(MEASURE, *sources).split(), strict=True))
         return files.compose, Known(
             origin=f"{self._host.name}:{project.name}",
-            shares=[path for path, answer in sizes.items() if answer == "share" and not is_within(path, "/var/lib/docker")],
-            data_bytes=sum(int(answer) for answer in sizes.values() if answer != "share"),
+            folders=replace(self._folders, moving=frozenset(moving)),
             images=files.built_images,
             exposed={container.part: container.exposed for container in project.containers},
             read_file=partial(_read_in_container, self._host, project),

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from picluster.apps.commands.add_app import Added, find_new_warnings
 from picluster.apps.commands.import_services import notes_of
 from picluster.apps.compose.apps import DOCKER_TOOLS
+from picluster.apps.mounts.fates import describe_mounts
 from picluster.apps.moves.commands.survey import Candidate, Proposal
 from picluster.apps.recipes.commands.usual_keep import describe_keep
 from picluster.apps.routes.fates import Outcome, describe_fates, qualify_verdict
@@ -39,6 +40,7 @@ def describe_changes(proposal: Proposal, earlier: Proposal) -> Iterator[str]:
 
 def _list_paragraphs(proposal: Proposal) -> Iterator[list[str]]:
     yield from map(list, proposal.notes.values())
+    yield list(describe_mounts(fate for app in proposal.apps for fate in app.folders.fates))
     yield list(describe_fates(proposal.sites.fates))
 
 
@@ -89,6 +91,7 @@ def list_fields(candidate: Candidate, proposal: Proposal) -> dict[str, object]:
         "keys": candidate.added.keys,
         "sites": [site for part in parts for site in part.sites],
         "routes": [fate.as_json() for fate in candidate.added.sites.fates],
+        "mounts": [fate.as_json() for fate in candidate.added.folders.fates],
         "notes": [*proposal.warnings.get(name, ()), *proposal.notes.get(name, ()), *proposal.notes.get("", ())],
         "survives": survives(proposal.inventory, name, parts),
     }

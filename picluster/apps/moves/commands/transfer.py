@@ -9,7 +9,6 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from picluster.apps.moves import listings
-from picluster.apps.moves.commands.exchange import Exchange
 from picluster.apps.moves.folders import FolderPair, MovingApps, Returns, choose_copies, choose_returns, overlap
 from picluster.apps.moves.listings import Listing, as_input, check_copy, count_stored_bytes
 from picluster.apps.moves.projects import OldProject
@@ -108,11 +107,6 @@ class Transfer:
             for difference in differences:
                 source = list_tree(self._host, difference.pair.source, difference.pair.without)
                 check_copy(difference.pair.source, source, send(self.shell, ListFolder(self._volume, difference.place)))
-
-    def give_back(self, suffix: str) -> None:
-        exchange = Exchange(self._host, suffix)
-        exchange.stage(self.shell, self._volume, self._pairs)
-        exchange.commit()
 
     def _begin_pass(self, *, is_last: bool) -> tuple[int, int]:
         sources = [pair.source for pair in self._pairs]

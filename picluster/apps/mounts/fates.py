@@ -1,0 +1,64 @@
+"""The fate of one mount, and how a plan states it."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from picluster.core.model.readable_sizes import size
+
+
+class Fate(enum.Enum):
+    OWN = "own"
+    """The app gets a copy, which moves with it."""
+    SHARED = "shared"
+    """Several apps get one copy, and move together."""
+    LEFT = "left"
+    """It stays where it is, and nothing copies it."""
+
+
+@dataclass(frozen=True, slots=True)
+class MountFate:
+    app: str
+    source: str
+    fate: Fate
+    explanation: str
+    size_bytes: int | None = None
+    warnings: tuple[str, ...] = ()
+
+    def as_json(self) -> dict[str, object]:
+        return {
+            "source": self.source,
+            "fate": self.fate.value,
+            "explanation": self.explanation,
+            "bytes": self.size_bytes,
+            "warnings": list(self.warnings),
+        }
+
+
+def describe_mounts(fates: Iterable[MountFate]) -> Iterator[str]:
+    mounts = list(fates)
+    if not mounts:
+        return
+    yield "Mounts:"
+    width = max(len(mount.app) for mount in mounts)
+    for mount in mounts:
+        amount = f" ({size(mount.size_bytes)})" if mount.size_bytes else ""
+        yield f"  {mount.app:<{width}}  {mount.fate.value:<6}  {mount.source}{amount} {mount.explanation}"
+        yield from (f"    ! {warning}" for warning in mount.warnings)
+
+
+def describe_failover(app: str, path: str, machine: str, node: str) -> tuple[str, ...]:
+    """Say what follows from a folder that stays on the old machine, which is that node, or none."""
+    if node:
+        return (
+            f"{app} runs only on {node}, and is down while {node} is. This folder gets no copy and no backup.",
+            "For failover, put it on a NAS. To have it copied instead, add the app alone with --set shares=",
+        )
+    return (
+        f"Before picluster up, share it from {machine} by NFS or SMB, and mount it at {path} on each Pi of {app}.",
+        f"{app} then survives a dead Pi, but needs {machine} to stay on. This folder gets no copy and no backup.",
+        f"If you plug its disk into a Pi instead, name only that Pi in nodes; then {app} has no failover.",
+        "To have it copied instead, add the app alone with --set shares=",
+    )
