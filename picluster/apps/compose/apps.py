@@ -5,9 +5,8 @@ from __future__ import annotations
 
 import ipaddress
 import posixpath
-import re
 import zlib
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -254,17 +253,6 @@ def _preview_changes(container: Container, keys: object) -> Container:
     if isinstance(keys, dict) and isinstance(variables := keys.get("environment"), dict):
         container = replace(container, environment=tuple(variables.items()))
     return container
-
-
-def names_one_of(imported: Imported, hosts: Collection[str]) -> bool:
-    """Whether a variable or a command has one of these host names, other than those of its own containers."""
-    texts = (
-        text
-        for service in imported.services
-        for text in (*service.environment.values(), *service.passwords.values(), *service.container.command)
-    )
-    data = {word for text in texts for word in re.findall(r"[\w.-]+", text)}
-    return not data.difference(alias for _, alias in imported.hosts).isdisjoint(hosts)
 
 
 def _weighed(draft: _Draft, sections: Sections) -> Iterator[tuple[Weight, str]]:
