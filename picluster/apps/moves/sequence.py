@@ -147,7 +147,7 @@ class MoveIn(_Move):
             return Ending.RESUMED
         if self.docker.has_note():
             self._undo_after("an earlier run was interrupted", has_switched=True)
-        elif place is None:
+        elif place is not Place.GIVEN_AWAY:
             self.pis.mark(Place.AWAITED)
         return None
 

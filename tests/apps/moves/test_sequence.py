@@ -157,3 +157,17 @@ def test_random_lives(first_seed):
         play(world, "up")
         assert world.sides == ["pis"]
     assert places >= set(Place)
+
+
+def test_docker_gets_its_app_back_without_the_pis_if_they_fail_during_the_copy():
+    world = TwoSides()
+    moment = list_moments("up").index("copy_rest")
+    play(world, "up", events={moment: PiclusterError})
+    assert "mark" not in world.moments[moment:]
+
+
+def test_an_export_deletes_the_note_that_a_killed_move_has_left():
+    world = prepare("export")
+    world.note = "web always running"
+    play(world, "export")
+    assert_settled(world, "docker")

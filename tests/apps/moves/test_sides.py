@@ -18,7 +18,7 @@ from picluster.core.app_marks import AppMark, Place
 from picluster.core.model.services import ServiceState
 from picluster.errors import PiclusterError
 from picluster.services.commands.noted_marks import send_noted_marks
-from tests.agent.hosting.test_kept_orders import STOP, House
+from tests.agent.hosting.test_kept_orders import HOME, STOP, House
 from tests.agent.support.three_agents import NAMES
 
 DOCKER = """#!/bin/sh
@@ -98,10 +98,10 @@ def test_a_container_that_does_not_stop_or_start_is_an_error(machine):
     assert machine.states() == BEFORE
 
 
-def make_side(house, tmp_path, agents=None):
+def make_side(house, tmp_path, agents=None, apps=("home",)):
     (tmp_path / "home.secrets").mkdir(exist_ok=True)
     session = SimpleNamespace(path=tmp_path / "home.toml", inventory=house.inventory, pool=SimpleNamespace(reopen=bool))
-    return PiSide(session, ["home"], "old", lambda _pool, _inventory: agents or house.client)
+    return PiSide(session, apps, "old", lambda _pool, _inventory: agents or house.client)
 
 
 def is_stopped(house):
@@ -143,6 +143,13 @@ def test_an_app_that_still_ends_on_a_pi_has_not_stopped(tmp_path):
     agents = SimpleNamespace(wait=lambda *_: replace(snapshot, services=(ending,)))
     with pytest.raises(PiclusterError, match="does not stop"):
         make_side(house, tmp_path, agents).await_stop()
+
+
+def test_a_group_has_no_place_if_its_apps_are_on_different_sides(tmp_path):
+    house = House(HOME + HOME.replace("home", "wiki") + "held = true\n")
+    make_side(house, tmp_path).mark(Place.UNPROVED_HERE)
+    with pytest.raises(PiclusterError, match="only some of home and wiki"):
+        make_side(house, tmp_path, apps=("home", "wiki")).read_place()
 
 
 def test_a_recovery_tells_new_cards_what_was_given_away(tmp_path):

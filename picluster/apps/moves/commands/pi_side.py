@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from picluster.agent.clients.agents import CHANGE_S
 from picluster.agent.clients.cluster import ANSWER_S, Cluster
 from picluster.agent.requests import StartService, StopService
-from picluster.core.app_marks import Place
+from picluster.core.app_marks import Place, find_absence
 from picluster.core.conditions.reasons import Code
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.containers import Volume
@@ -46,8 +46,12 @@ class PiSide:
         self._stopped_by_order: set[str] = set()
 
     def read_place(self) -> Place | None:
-        """Return the place of the first app. Apps are grouped so that a killed run has left all at the same step."""
-        mark = collect_marks(self._cluster.snapshot()).get(self._apps[0])
+        """Return the place of the first app, unless another one is on the other side."""
+        marks = collect_marks(self._cluster.snapshot())
+        absences = [find_absence(part.app_name, marks.get(part.app_name), is_held=part.is_held) for part in self._services]
+        if any(absences) and not all(absences):
+            raise PiclusterError(f"the Pis have only some of {listed(self._apps)}. See picluster ps")
+        mark = marks.get(self._apps[0])
         return mark.place if mark else None
 
     def check_ready(self, *, must_start: bool) -> None:

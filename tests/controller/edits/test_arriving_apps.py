@@ -1,0 +1,53 @@
+"""What `up` decides about apps with the key `from` before it plans, and what it reports of those that have not moved."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from picluster.apps.moves.commands.consent import Consent
+from picluster.apps.moves.projects import OldProject
+from picluster.controller.commands.arrivals import ArrivingApps
+from picluster.controller.edits.holdings import Holdings
+from picluster.controller.plan.report import NodeReport, Report, State, lines
+from picluster.core.app_marks import AppMark, Place
+from picluster.errors import PiclusterError
+from picluster.inventory.files import read_inventory
+from picluster.provision.commands.console import Quiet
+from picluster.provision.commands.ssh_session import Session
+from picluster.provision.nodes.pool import Outcome
+from tests.apps.compose.test_apps import Desk
+
+
+def prepare(tmp_path, log_in, *marks):
+    """Return the report, for Pis that have the app without `from`."""
+    holdings = Holdings(read_inventory(Desk(tmp_path).path), marks=marks)
+    path = Desk(tmp_path).keys('from = "me@127.0.0.9"').path
+    pool = SimpleNamespace(each=lambda *_: {"pi1": Outcome("pi1", 0.0, holdings)}, prompts=SimpleNamespace())
+    session = Session(path, read_inventory(path), None, pool, Quiet(()))
+    apps = ArrivingApps(session, SimpleNamespace(enter_context=log_in), (), Consent(yes=True, accepts_differences=False))
+    apps.prepare(dry_run=False)
+    return "\n".join(lines(apps.add_results(Report((NodeReport("pi1", State.NOTHING),), 1.0))))
+
+
+def answer(_login):
+    return SimpleNamespace(name="me@127.0.0.9", project=lambda name: OldProject(name, "/news", (), ()))
+
+
+def stay_silent(_login):
+    raise PiclusterError("no route to host")
+
+
+def test_an_inventory_from_before_the_move_is_refused_before_docker_is_asked(tmp_path):
+    with pytest.raises(PiclusterError, match="the Pis run news already"):
+        prepare(tmp_path, stay_silent)
+
+
+def test_an_exported_app_comes_only_from_the_machine_that_has_got_it(tmp_path):
+    report = prepare(tmp_path, answer, AppMark("news", Place.GIVEN_AWAY, "me@new", 1))
+    assert "has only older data, since news was given away to me@new" in report
+
+
+def test_a_dead_machine_leaves_a_way_out_and_a_true_last_line(tmp_path):
+    report = prepare(tmp_path, stay_silent, AppMark("news", Place.AWAITED, "me@127.0.0.9", 1))
+    assert "lost for good: picluster services accept news" in report
+    assert report.splitlines()[-1].startswith("moved 0 of 1 app,")
