@@ -11,13 +11,12 @@ from collections.abc import Mapping
 from picluster.apps.moves.proof.observation import FileView, MountView
 
 TRANSIENT = re.compile(
-    r"(?:^|[/._-])(?:pid|lock|lck|sock|te?mp|swp|wal|shm|journal|logs?|cache|run|sess|sessions?|transcodes?)(?:$|[/._-])",
+    r"(?:^|[/._-])(?:pid|lock|lck|sock|te?mp|swp|logs?|cache|run|sess|sessions?|transcodes?)(?:$|[/._-])"
+    r"|-(?:wal|shm|journal)$",
     re.IGNORECASE,
 )
 """Programs delete files with such paths when they stop or start."""
 NUMBERED = re.compile(r"[A-Za-z]*[0-9][A-Za-z0-9]*")
-FEW_FILES = 3
-"""A program may replace all its files at a start, if it has fewer than these."""
 
 
 def describe_mount_change(path: str, before: MountView, after: MountView) -> str:
@@ -53,7 +52,8 @@ def _describe_loss(path: str, lasting: Mapping[str, FileView], before: MountView
     if len(missing) * 2 > len(lasting):
         return f"misses most of its files in {path}, such as {name_largest(missing)}"
     has_shrunk = sum(file.size for file in after.files.values()) * 2 < sum(file.size for file in lasting.values())
-    if (len(lasting) >= FEW_FILES or has_shrunk) and not _has_old_file(before, after):
+    # A program with a single file may replace that at each start.
+    if (len(lasting) > 1 or has_shrunk) and not _has_old_file(before, after):
         return f"has begun anew in {path}, where no file is older than its start"
     return ""
 

@@ -101,7 +101,7 @@ class Answer:
             return f"a redirect to {self.leaves_for}"
         if not self.status:
             return "no HTTP" if self.is_given else "nothing"
-        return f"{self.status} at {self.path}" if self.path not in ("", ANY_PATH) else str(self.status)
+        return f"{self.status} for {self.path}" if self.path not in ("", ANY_PATH) else str(self.status)
 
 
 ANY_PATH = "*"

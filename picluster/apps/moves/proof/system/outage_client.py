@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from picluster.apps.moves.proof.comparison import is_same_answer
-from picluster.apps.moves.proof.observation import Answer, Endpoint, Entrance, Observation
+from picluster.apps.moves.proof.observation import SILENCE, Answer, Endpoint, Entrance, Observation
 from picluster.apps.moves.proof.system.visitor import visit
 from picluster.apps.moves.proof.verdict import find_longest_gap_s
 
@@ -22,11 +22,13 @@ class OutageClient:
 
     def __init__(self, expected: Mapping[Entrance, Answer]) -> None:
         self._expected = expected
-        self._answered_s = {entrance: [time.monotonic()] for entrance in expected}
+        self._answered_s = {
+            (entrance, place): list[float]() for entrance in expected for place in (entrance.old, entrance.new)
+        }
+        self._began_s = time.monotonic()
         self._stopped = threading.Event()
-        for entrance in expected:
-            for place in {entrance.old, entrance.new}:
-                threading.Thread(target=self._keep_asking, args=(entrance, place), daemon=True).start()
+        for entrance, place in self._answered_s:
+            threading.Thread(target=self._keep_asking, args=(entrance, place), daemon=True).start()
 
     def stop(self) -> None:
         self._stopped.set()
@@ -37,7 +39,8 @@ class OutageClient:
         for entrance, expected in self._expected.items():
             answer = last.answers.get(entrance)
             if isinstance(answer, Answer) and is_same_answer(expected, answer):
-                gap_s = find_longest_gap_s([*self._answered_s[entrance], time.monotonic()])
+                answered_s = self._answered_s[entrance, entrance.old] + self._answered_s[entrance, entrance.new]
+                gap_s = find_longest_gap_s([self._began_s, *answered_s, time.monotonic()])
                 outages_s[entrance.app] = max(gap_s, outages_s.get(entrance.app, 0.0))
         return outages_s
 
@@ -47,5 +50,8 @@ class OutageClient:
         while not self._stopped.is_set():
             answer = visit(question, place, CONNECT_S)
             if isinstance(answer, Answer) and is_same_answer(expected, answer):
-                self._answered_s[entrance].append(time.monotonic())
+                self._answered_s[entrance, place].append(time.monotonic())
+            elif answer == SILENCE and not expected.status and place != entrance.old:
+                # While Podman starts a container, it accepts connections itself. Those were no answers.
+                self._answered_s[entrance, place].clear()
             self._stopped.wait(EVERY_S)
