@@ -56,6 +56,8 @@ class Report:
     moved: tuple[str, ...] = ()
     """The apps that have moved in from Docker."""
     not_moved: tuple[str, ...] = ()
+    failed_updates: tuple[str, ...] = ()
+    """Those of the troubles that a later look at the cluster would not find again."""
 
     @property
     def failed(self) -> tuple[NodeReport, ...]:

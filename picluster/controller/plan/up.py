@@ -442,7 +442,7 @@ def add_endings(report: Report, endings: Sequence[Ending]) -> Report:
         if not ending.failure
         for line in (ending.describe(), *(f"    {note}" for note in ending.notes))
     ]
-    return replace(report, troubles=(*failures, *report.troubles), updates=tuple(lines))
+    return replace(report, troubles=(*failures, *report.troubles), updates=tuple(lines), failed_updates=tuple(failures))
 
 
 def _merge_outcomes(before: Outcome[Applied] | None, after: Outcome[Applied]) -> Outcome[Applied]:
