@@ -75,9 +75,10 @@ def test_links_follow_their_apps_and_a_new_app_restarts_no_other(stage):
 
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
         owner.asks("up --yes", 0)
-        if owner.holder("mqtt") != "pi1":
+        stage.until(lambda: identify_broker("pi1") or identify_broker("pi2"), "the broker runs")
+        if identify_broker("pi2"):
             owner.asks("move mqtt --to pi1", 0)
-        stage.until(lambda: identify_broker("pi1"), "the broker runs")
+        stage.until(lambda: identify_broker("pi1"), "the broker runs on pi1", 120.0)
         first_broker = identify_broker("pi1")
         inventory.write_text(text + APP.format("notes", "notes", 63, ["pi2"]))
         owner.asks("up --yes", 0)
