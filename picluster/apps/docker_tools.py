@@ -33,7 +33,7 @@ def leave_out_tools(project: ComposeProject) -> tuple[ComposeProject, list[str]]
     tools = find_tools(images, [part for part, section in services.items() if _mounts_socket(section)])
     if len(tools) == len(services):
         return project, []
-    return project.leave_out(tools), [f"{part} is left out: {reason}." for part, reason in tools.items()]
+    return project.leave_out(tools), [f"The service {part} is left out, since {reason}." for part, reason in tools.items()]
 
 
 def _mounts_socket(service: Section) -> bool:

@@ -40,8 +40,8 @@ LEFT: Reasons = {
         "Build it for the Pis' processor, and push it to a registry from which they fetch it",
     ),
     "external_links": (
-        "containers of other compose files have no names here",
-        "Write the floating address and a port instead",
+        "its aliases are unknown here",
+        "Put both into one external network, and use the container's own name",
     ),
     "gpus": ("a Pi has no such processor", "Look whether the service works without"),
     "runtime": ("nodes run containers with Podman's own runtime", "Look whether the service works without"),
@@ -52,10 +52,10 @@ LEFT: Reasons = {
     "cgroup_parent": ("picluster has a control group for each service", "Delete it"),
 }
 WITHOUT_NEED = (
-    *("container_name", "expose", "logging", "log_driver", "log_opt", "pull_policy", "pull_refresh_after"),
+    *("expose", "pull_policy", "pull_refresh_after"),
     *("attach", "develop", "links", "profiles", "device_cgroup_rules"),
 )
-"""The journal has the logs, and services reach each other at all ports."""
+"""Services reach each other at all ports."""
 LOGIN_LABEL = re.compile(r"(?:basic|digest)_?auth|auth\.basic", re.IGNORECASE)
 """Proxies take the hashes of passwords from such labels."""
 NAME = re.compile(r"\w[\w.-]*")
@@ -101,6 +101,7 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     if section.text("network_mode") == "host":
         draft.network = Network(NetworkMode.HOST)
     section.own(*WITHOUT_NEED)
+    section.skip("container_name")
     read_command(section, draft, stack)
     read_ports(section, draft, stack)
     read_mounts(section, draft, stack)

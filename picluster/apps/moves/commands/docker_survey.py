@@ -10,24 +10,26 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from picluster.apps.commands.add_app import PROXIES, Known
+from picluster.apps.commands.add_app import Known
 from picluster.apps.compose.draft import joined
 from picluster.apps.compose.project import OUTSIDE, ComposeProject
+from picluster.apps.links.plan import plan_links
+from picluster.apps.links.system.machine_search import search_machine
 from picluster.apps.moves.commands.old_files import FileFetcher, OldFiles
 from picluster.apps.moves.commands.old_folders import survey_folders
+from picluster.apps.moves.commands.old_proxy import find_machine_address
 from picluster.apps.moves.commands.old_settings import digest_settings, locate_record
 from picluster.apps.moves.commands.processors import warn_of_processors
 from picluster.apps.moves.commands.survey import Proposal, Survey
 from picluster.apps.moves.crontabs import READ_CRONTABS, offer_timers
-from picluster.apps.moves.old_routes import choose_machine_address, read_old_routes
+from picluster.apps.moves.old_routes import read_old_routes
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
-from picluster.inventory.survival import program_of
+from picluster.inventory.survival import PROXIES, program_of
 from picluster.services.containers.limits import megabytes
 
-ADDRESSES = 'set -- $SSH_CONNECTION; echo "$3"; hostname -I 2>/dev/null || :'
 MEMORY = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"
 
 
@@ -44,10 +46,12 @@ class DockerSurvey(Survey):
         self._fetcher = FileFetcher(host, self._projects, path.parent)
         self._files: dict[str, OldFiles] = {}
         self._kept_apps: Collection[str] = ()
-        self._machine_address = choose_machine_address(host.output(ADDRESSES, as_login=True).split(), self.inventory)
+        self._machine_address = find_machine_address(host, self.inventory)
         self._routes = read_old_routes(self._projects, host.read_files, self._machine_address)
         self._memory_mb = _measure_memory(host, selected)
         self._folders = survey_folders(host, self._projects, selected)
+        self._machine = search_machine(host, self._projects, self._machine_address)
+        self._compose_warnings = _warn_of_missing_compose(host)
         self._crontabs = host.output(READ_CRONTABS)
         self.project_names = [project.name for project in sorted(selected, key=self._rank)]
 
@@ -57,10 +61,12 @@ class DockerSurvey(Survey):
         for name, old in files.items():
             proposal.warnings[name] = list(warn_of_processors(name, old.facts))
             proposal.notes[name] = old.notes
+        proposal.links = plan_links(proposal.text, str(self.path), list(files), self._machine)
+        proposal.text = proposal.links.text
         moving = {name: old.facts.project for name, old in files.items()}
         timers = offer_timers(self._crontabs, moving, self._projects, self.inventory.system.time_zone)
         proposal.text += "".join(f"\n{sections}" for sections in timers.sections.values())
-        proposal.notes[""] = [*self._describe_skipped(), *timers.notes]
+        proposal.notes[""] = [*self._compose_warnings, *self._describe_skipped(), *timers.notes]
         return proposal
 
     def write_files(self, proposal: Proposal) -> None:
@@ -122,6 +128,14 @@ def _select_projects(projects: Sequence[OldProject], selection: str, host_name: 
         missing = f"project {selection}" if selection else "Compose project, and no container that runs"
         raise PiclusterError(f"Docker on {host_name} has no {missing}. It has: {names}")
     return selected
+
+
+def _warn_of_missing_compose(host: DockerHost) -> list[str]:
+    try:
+        host.find_compose()
+    except PiclusterError as error:
+        return [f"! {error}"]
+    return []
 
 
 def _measure_memory(host: DockerHost, projects: Sequence[OldProject]) -> dict[str, int]:

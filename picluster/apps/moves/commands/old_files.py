@@ -72,7 +72,7 @@ class FileFetcher:
             notes = copy.notes
         idle_parts = [part for part in _find_idle_parts(compose, facts) if part not in tools]
         notes += [f"{part} is left out, since Docker does not run it" for part in idle_parts]
-        notes += [f"{part} is left out, and stays with Docker. {reason}" for part, reason in tools.items()]
+        notes += [f"{part} is left out, and stays with Docker, since {reason}" for part, reason in tools.items()]
         compose = compose.leave_out([*idle_parts, *(part for part in tools if part in compose.parts)])
         facts = replace(facts, project=moving.only(_list_active_parts(compose, facts)))
         lines = (*describe_unknown_settings(name, facts.project), *(f"{name}: {note}." for note in notes))

@@ -8,10 +8,11 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
-from picluster.apps.commands.add_app import PROXIES, Added, Known, added_app, check_answers
+from picluster.apps.commands.add_app import Added, Known, added_app, check_answers
 from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.draft import Target, joined
 from picluster.apps.compose.project import ComposeProject, compose_file, stacks_in
+from picluster.apps.links.plan import LinkPlan
 from picluster.apps.recipes.commands.usual_keep import find_ssd_nodes
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
@@ -20,6 +21,7 @@ from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import Weight, apps_of
+from picluster.inventory.survival import PROXIES
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +41,7 @@ class Proposal:
     sites: SitePlan
     text: str
     """The whole inventory."""
+    links: LinkPlan = field(default_factory=LinkPlan)
     warnings: dict[str, Sequence[str]] = field(default_factory=dict)
     """By app, the lines that come before all others."""
     notes: dict[str, Sequence[str]] = field(default_factory=dict)

@@ -42,13 +42,14 @@ def _list_paragraphs(proposal: Proposal) -> Iterator[list[str]]:
     yield from map(list, proposal.notes.values())
     yield list(describe_mounts(fate for app in proposal.apps for fate in app.folders.fates))
     yield list(describe_fates(proposal.sites.fates))
+    yield list(proposal.links.describe())
 
 
 def _describe_refusal(candidate: Candidate, proposal: Proposal) -> str:
     program, needs_socket, _ = candidate.why_not.partition(" needs Docker's socket")
     if not needs_socket or DOCKER_TOOLS.get(program) != "sites":
         return f"stays: {candidate.why_not}"
-    if any(fate.outcome is Outcome.CLOSED for fate in proposal.sites.fates):
+    if any(fate.outcome is Outcome.CLOSED and not fate.route.is_internal for fate in proposal.sites.fates):
         return "stays: some of its routes become no sites"
     return "not needed: its routes become sites"
 
@@ -78,7 +79,7 @@ def describe_result(proposal: Proposal, *, is_move: bool, dry_run: bool) -> Iter
         yield from ("Next:", f"  picluster up     {how}")
     for app in apps:
         verdict = describe_survival(inventory, app.name, services_named(inventory, app.name))
-        yield qualify_verdict(verdict, app.sites.fates)
+        yield proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.fates))
 
 
 def list_fields(candidate: Candidate, proposal: Proposal) -> dict[str, object]:
@@ -92,6 +93,7 @@ def list_fields(candidate: Candidate, proposal: Proposal) -> dict[str, object]:
         "sites": [site for part in parts for site in part.sites],
         "routes": [fate.as_json() for fate in candidate.added.sites.fates],
         "mounts": [fate.as_json() for fate in candidate.added.folders.fates],
+        **proposal.links.as_json(name),
         "notes": [*proposal.warnings.get(name, ()), *proposal.notes.get(name, ()), *proposal.notes.get("", ())],
         "survives": survives(proposal.inventory, name, parts),
     }
