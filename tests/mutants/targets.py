@@ -99,6 +99,9 @@ TARGETS = {
         "apps/moves/test_sequence.py apps/moves/test_sides.py agent/hosting/test_app_marks.py",
         "apps/moves/test_[!s]*.py",
     ),
+    "moves/proof": Target(
+        "apps/moves/proof/comparison.py apps/moves/proof/mount_comparison.py apps/moves/proof/verdict.py", "apps/moves/proof"
+    ),
     "services/rehearsals": Target(
         "services/rehearsals/schedule.py services/rehearsals/system/stage.py", "services/rehearsals"
     ),

@@ -136,18 +136,22 @@ def test_each_kind_of_difference_is_named():
     with docker_home() as home:
         home.desk.write({"news/www/index.html": "", "news/www/guard": "/:me:word\n", "news/data/letter": "dear"})
         web = {"command": "httpd -f -h /www -c /www/guard", "ports": ["80:80"], "volumes": ["./www:/www", "./data:/data"]}
-        home.start(web=web, db={"command": "httpd -f -p 5432", "ports": ["5432:5432"]}, worker={"command": "idle"})
+        dns = {"ports": [f"{OLD_ADDRESS}:53:53/udp"], "network_mode": "bridge"}
+        dns["command"] = f"{probes.DNSMASQ} --no-daemon --user=root --group=root --no-resolv"
+        home.start(web=web, dns=dns, db={"command": "httpd -f -p 5432", "ports": ["5432:5432"]}, worker={"command": "idle"})
         home.until(lambda: home.docker.run("docker exec news-db-1 sh -c 'busybox nc web 80 && busybox nc db 5432 && id'"))
+        home.until(lambda: "started" in home.docker.run("docker logs news-dns-1"))
         with home.make_proof() as proof:
             assert proof.observe_before() == []
             web |= {"command": "httpd -f -h /www", "volumes": ["./www:/www", "./other:/data"]}
-            home.start(web=web, db={"command": "idle", "ports": ["5432:5432"]}, worker={"command": "ls /absent"})
+            home.start(web=web, dns=dns, db={"command": "idle", "ports": ["5432:5432"]}, worker={"command": "ls /absent"})
             assert list_differences(proof) == {
                 "news/web sees no files in /data, where it had letter",
                 "port 80 of news/web answered 401 before, and answers 200 at 192.168.1.60:80",
                 "news/db no longer listens at its port 5432",
                 "port 5432 of news/db answered before, and does not at 192.168.1.60:5432",
                 "news/web no longer reaches db:5432",
+                "port 53/udp of news/dns answered before, and does not at 192.168.1.60:53",
                 "news/worker does not work",
                 "news/web no longer finds the name worker",
                 "news/db no longer finds the name worker",

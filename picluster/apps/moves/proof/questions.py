@@ -22,6 +22,7 @@ from picluster.services.links.calls import list_links
 from picluster.sites.settings import Site, Sites
 
 SCHEMES = {"http": 80, "https": 443}
+DNS_PORT = 53
 FIRST_RANDOM_PORT = 32_768
 MOST_PORTS = 16
 """Of a container with a range of ports, so many are tried."""
@@ -164,6 +165,9 @@ class Move:
                 Endpoint(moving.machine.address, docker_number), Endpoint(str(floating.address), pi_number)
             )
             yield Entrance(part.app, f"port {inside} of {part}", *places, "" if inside in NO_HTTP else "http")
+        if (DNS_PORT, "udp") in listening and (moving.container.host_network or _publishes_dns(moving)):
+            places = self._orient(Endpoint(moving.machine.address, DNS_PORT), Endpoint(str(floating.address), DNS_PORT))
+            yield Entrance(part.app, f"port {DNS_PORT}/udp of {part}", *places, is_dns=True)
 
     def _list_routes(self) -> Iterator[Entrance]:
         """Yield each route that is also an open site. The plan has named those that stay closed."""
@@ -195,6 +199,10 @@ class Move:
 
     def _orient(self, with_docker: Endpoint, on_pis: Endpoint) -> tuple[Endpoint, Endpoint]:
         return (on_pis, with_docker) if self.to_docker else (with_docker, on_pis)
+
+
+def _publishes_dns(moving: MovingPart) -> bool:
+    return any((port.number, port.protocol) == (DNS_PORT, "udp") for port in moving.container.ports)
 
 
 def _find_route(site: Site, machine: Machine) -> Route | None:

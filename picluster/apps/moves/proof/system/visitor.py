@@ -17,11 +17,16 @@ PAGE_S = 20.0
 MOST_REDIRECTS = 8
 PORTS = {"http": 80, "https": 443}
 HEADERS = {"User-Agent": "picluster", "Accept": "text/html,*/*", "Connection": "close"}
+DNS_QUERY = b"pc\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x09localhost\x00\x00\x01\x00\x01"
+"""This asks for the address of localhost (RFC 1035, section 4.1)."""
+DNS_REFUSED = 5
 URL_SIGNS = "%/:=&?~+!$,;'@()*[]"
 
 
 def meet(entrance: Entrance, place: Endpoint) -> Answer | Unknown:
     """Ask for the first time. That finds out whether a port speaks HTTP, and whether its redirects vary."""
+    if entrance.is_dns:
+        return visit(entrance, place)
     if not entrance.name:
         try:
             greeting = _await_greeting(place, CONNECT_S)
@@ -42,6 +47,8 @@ def meet(entrance: Entrance, place: Endpoint) -> Answer | Unknown:
 def visit(entrance: Entrance, place: Endpoint, connect_s: float = CONNECT_S) -> Answer | Unknown:
     """Ask at this place, and at no other machine, wherever a redirect leads."""
     try:
+        if entrance.is_dns:
+            return _ask_name_server(place, connect_s)
         if entrance.scheme:
             return _follow_redirects(entrance, place, connect_s)
         return Answer(is_given=_await_greeting(place, connect_s) != b"")
@@ -55,6 +62,15 @@ def _explain(error: OSError, place: Endpoint) -> Answer | Unknown:
     if isinstance(error, ConnectionError | ssl.SSLError):
         return SILENCE
     return Unknown(f"this machine gets no answer from {place.host}")
+
+
+def _ask_name_server(place: Endpoint, timeout_s: float) -> Answer:
+    with socket.socket(socket.AF_INET6 if ":" in place.host else socket.AF_INET, socket.SOCK_DGRAM) as connection:
+        connection.settimeout(timeout_s)
+        connection.connect((place.host, place.port))
+        connection.send(DNS_QUERY)
+        reply = connection.recv(512)
+    return Answer(is_given=len(reply) > 3 and reply[3] & 0xF != DNS_REFUSED)
 
 
 def _await_greeting(place: Endpoint, connect_s: float) -> bytes | None:
