@@ -52,8 +52,9 @@ def _build_files(timed: TimedCommand, node: str) -> tuple[ServiceFile, ServiceFi
         f"OnCalendar={times}\n" for times in parse_schedule(timed.schedule).format_calendars(timed.time_zone)
     )
     times = f"[Timer]\n{calendars}AccuracySec=100ms\n\n[Install]\nWantedBy=timers.target\n"
+    meaning = f'{timed.app} runs {timed.name} at "{timed.schedule}", in the time zone {timed.time_zone}'
     return (
         ServiceFile(PART, path, json.dumps(plain(timed)).encode(), 0o600, secret=True, unit=timer),
         ServiceFile(PART, f"{UNITS}/{unit}", (heading + settings).encode(), unit=unit),
-        ServiceFile(PART, f"{UNITS}/{timer}", (heading + times).encode(), unit=timer),
+        ServiceFile(PART, f"{UNITS}/{timer}", (heading + times).encode(), meaning=meaning, unit=timer),
     )

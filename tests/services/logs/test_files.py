@@ -9,7 +9,7 @@ import pytest
 
 from picluster.services.logs.merging import MergedLog
 from picluster.services.logs.places import ALLOWANCES, LOGS, USUAL_ALLOWANCE_MB, log_path
-from picluster.services.logs.remote.reader import PRESENT, LogFile, Query, read_program_lines
+from picluster.services.logs.remote.reader import PRESENT, LogFile, Query, parse_entries, read_program_lines
 from picluster.services.logs.requests import format_reader_command
 from tests.support.step_script import StepScript
 
@@ -144,3 +144,11 @@ def test_new_lines_wait_for_the_past_of_all_nodes_and_a_gap_is_named(last_lines,
     log.end_past("pi3")
     assert "".join(line[-1] for line in lines) == texts
     assert any(note.startswith("pi2 has dropped the lines of app") for note in notes) == has_gap
+
+
+def test_a_line_without_an_end_keeps_its_place_and_each_entry_reaches_the_controller_unchanged(file):
+    entries = [(1, "no end", "stdout P"), (9, "a: b", "timer:cron F"), (9, "", "stderr F"), (9, " c\rd", "stdout F")]
+    file.write_text("".join(format_entry(*entry) for entry in entries))
+    read = list(LogFile(file, "app").read_entries())
+    assert [entry.text for entry in read] == [text for _, text, _ in entries]
+    assert list(parse_entries(entry.format() for entry in read)) == read

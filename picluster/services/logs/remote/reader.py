@@ -30,12 +30,14 @@ ANCHOR_BYTES = 16_384
 """conmon begins an entry at least every 8 kB, so this much of a file has a time that makes it unique."""
 LONGEST_LINE_BYTES = 49_152
 """Longer lines are split here, since the controller would split them without their time."""
+PIECE_S = 1.0
+"""A piece of a line waits so long for its rest, while other lines go ahead of it."""
 FOLLOW_S = 0.25
 STREAMS = (b"stdout", b"stderr")
 TIMER_STREAM = "timer:"
 """The name of a timed command follows."""
 FILE_ENTRY = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6})\d*([+-]\d\d:\d\d) (\S+) ([FP]) ([^\n]*)\n")
-JOURNAL_ENTRY = re.compile(r"(\d+\.\d+) (\S+?): ?(.*)", re.DOTALL)
+JOURNAL_ENTRY = re.compile(r"(\d+\.\d+) (\S+):(?: |$)(.*)", re.DOTALL)
 NOISE = re.compile(r"conmon \w+ <.*|[0-9a-f]{64}|\S+: (open already|turn \d+, .*|1: printf: printf: I/O error)")
 """Podman's monitor, the ID of a container, the opening of a volume, and a health check that came too late."""
 NOISY_PROGRAMS = ("podman", "picluster-", "conmon", "python")
@@ -107,7 +109,7 @@ class LogFile:
             self._offset = offset
 
     def read_entries(self) -> Iterator[Entry]:
-        """Yield what has not been read yet. A line without its end comes last, since it may be a program's last words."""
+        """Yield what has not been read yet. That includes a line without its end, since it may be a program's last words."""
         with suppress(FileNotFoundError), self._path.open("rb", buffering=0) as file:
             blocks = file.seek(0, os.SEEK_END) // BLOCK_BYTES + 1  # the program may write faster than this reads
             while blocks and (block := self._read_block(file)):
@@ -136,8 +138,12 @@ class LogFile:
         for match in FILE_ENTRY.finditer(data):
             stream = match[3]
             if self._is_wanted(stream):
+                time_s = _read_time(match)
+                for other, (piece_s, _) in list(self._pieces.items()):
+                    if other != stream and time_s - piece_s > PIECE_S:
+                        yield self._finish_line(other)
                 text = self._pieces.get(stream, (0.0, b""))[1] + match[5]
-                self._pieces[stream] = (_read_time(match), text)
+                self._pieces[stream] = (time_s, text)
                 if match[4] == b"F" or len(text) >= LONGEST_LINE_BYTES:
                     yield self._finish_line(stream)
 
