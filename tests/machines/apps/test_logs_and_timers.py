@@ -150,8 +150,8 @@ class Story:
         print(text)
         order = r"record begins.*pi1 [^\n]*an important line.*last words.*pi2 [^\n]*after the takeover"
         self.expect(re.search(order, text, re.DOTALL), "the Pis are merged by time")
-        minutes = re.findall(r"\[timer:tick\]: tick (\S+) 33 /tmp red", text)
-        self.expect(2 <= len(minutes) == len(set(minutes)), "it runs as it was written, and never twice")
+        first, second = (set(re.findall(rf"{node} .*:tick\]: tick (\S+) 33 /tmp red", text)) for node in ("pi1", "pi2"))
+        self.expect(first and second and first.isdisjoint(second), "it runs as it was written, and on one Pi in a minute")
         groups = [re.findall(rf"/proc/{process}/cgroup:(\S+)", text) for process in ("self", "1")]
         self.expect(groups[0] == groups[1] != [], "it is paused and limited with its container")
         text = self.logs("cloud/prepare")
