@@ -210,7 +210,7 @@ class Messenger:
             self.counters[error.kind] += 1
             return
         if isinstance(report, Services):
-            self.news = self.news or report.unable != link.services.unable
+            self.news = self.news or report.unable != link.reported_unable
             link.services = report
         elif report is not None:
             link.data, link.data_ns = report, now_ns
@@ -265,9 +265,9 @@ class Messenger:
         link = self.links.get(envelope.sender)
         if link is None:
             return "stranger"
-        before, unable, place = link.heartbeat, link.services.unable, link.endpoint
+        before, unable, place = link.heartbeat, link.reported_unable, link.endpoint
         fault = link.accept(now_ns, source, envelope)
-        if link.services.unable != unable or (link.endpoint is not place and link.endpoint != place):
+        if link.reported_unable != unable or (link.endpoint is not place and link.endpoint != place):
             self.news = True
         if not fault and link.heartbeat is not None and link.heartbeat is not before:
             self._learn(now_ns, link, before, link.heartbeat)

@@ -531,7 +531,8 @@ class Member:
             if address not in self.fitness.unable or now_ns < candidacy.lease.taken_ns + calm_ns:
                 continue
             heir = self._heirs(now_ns, [candidacy])[address]
-            if heir and address not in self._peers[heir].unable:
+            # A node that has just booted lacks the newest data, which only the holder of the address can send.
+            if heir and self._peers[heir].has_reported and address not in self._peers[heir].unable:
                 candidacy.leaving.hand_over(now_ns, Cause.UNFIT, heir)
 
     def _failback_target(self, now_ns: int, candidacy: Candidacy) -> str | None:

@@ -34,6 +34,8 @@ CHECKED_S, UNCHECKED_S = 30, 120
 LEAST_START_S, LONGEST_START_S = 300, 3_600
 REMEMBER_NS = 600 * NS_PER_S
 """So long a node on which it has failed is no successor, while it works elsewhere."""
+STRANDED_NS = 10 * NS_PER_S
+"""If it starts nowhere for so long for want of its data, that node takes it back: only a holder can send the data."""
 CALM_NS = 3_600 * NS_PER_S
 """After a move, only a failure that follows so long a time without any is a new one."""
 
@@ -50,6 +52,9 @@ class AppMoves:
         self._failure: ServiceReport | None = None
         self._failed_ns = 0
         self._stays_until_ns = 0
+        self._data_missed_ns = 0
+        """When another node last said that it lacks the newest data."""
+        self._active_elsewhere_ns = 0
         self._worked_elsewhere: set[str] = set()
         """The parts that worked on the last node, until they have worked here too."""
 
@@ -67,6 +72,11 @@ class AppMoves:
         if self._answers(reports):
             self._has_answered = True
             self._worked_elsewhere = {part.name for part in self.app.parts if _has_worked(reports.get(part.name))}
+        there = [reports[part.name] for part in self.app.parts if part.name in reports]
+        if any(report.because(Code.DATA_ELSEWHERE) for report in there):
+            self._data_missed_ns = now_ns
+        elif any(report.state in (ServiceState.STARTING, ServiceState.RUNNING) for report in there):
+            self._active_elsewhere_ns = now_ns
         fails_there = any(reports[part.name].state.is_trouble for part in self._main if part.name in reports)
         if fails_there and (is_unable or self._failure or now_ns < self._stays_until_ns):
             self._failure, self._stays_until_ns = None, now_ns + CALM_NS
@@ -83,7 +93,8 @@ class AppMoves:
         self._has_answered = self._has_answered or self._answers(reports) or 0 < newest.version < wall_s - OLD_VERSION_S
         told = {part.name: found for part in self.app.parts if (found := self._excused(part, reports))}
         if not is_held:
-            self._failure = self._failure if now_ns < self._failed_ns + REMEMBER_NS else None
+            is_stranded = self._data_missed_ns > max(self._failed_ns, self._active_elsewhere_ns) + STRANDED_NS
+            self._failure = self._failure if now_ns < self._failed_ns + REMEMBER_NS and not is_stranded else None
             if self._failure and reports[self._failure.service].state in (ServiceState.STOPPED, ServiceState.STOPPING):
                 own, for_s = reports[self._failure.service], (now_ns - self._failed_ns) // NS_PER_S
                 causes = (cause for cause in self._failure.reasons if cause.code is not Code.RUNS_AGAIN)

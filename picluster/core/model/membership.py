@@ -20,3 +20,5 @@ class PeerView:
     """Addresses that other nodes should take instead: it cannot hold them, or their services would not run well there."""
     lossy: bool = False
     """Whether its own link loses packets."""
+    has_reported: bool = True
+    """Whether it has told the state of its services. Until then `unable` is incomplete."""

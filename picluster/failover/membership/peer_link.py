@@ -203,6 +203,11 @@ class Link:
         """Whether its last heartbeat announced its stop."""
         return self.heartbeat is not None and self.heartbeat.leaving
 
+    @property
+    def reported_unable(self) -> tuple[str, ...] | None:
+        """The addresses whose services would not run well there; None until its first report on services."""
+        return self.services.unable if self.services.reports or self.services.unable else None
+
     def is_heard(self, now_ns: int) -> bool:
         """Whether it is alive: a datagram arrived lately, and it has not announced its stop."""
         return self.heard_ns is not None and now_ns - self.heard_ns <= self.silent_ns and not self.left
@@ -213,7 +218,10 @@ class Link:
             return None
         holds = frozenset(held.address for held in self.heartbeat.holds)
         unable = self.heartbeat.unable.union(self.services.unable)
-        return PeerView(self.heartbeat.fit, self.heartbeat.standby, holds, self.well_since_ns, unable, self.heartbeat.lossy)
+        has_reported = self.reported_unable is not None
+        return PeerView(
+            self.heartbeat.fit, self.heartbeat.standby, holds, self.well_since_ns, unable, self.heartbeat.lossy, has_reported
+        )
 
     def hearing(self, now_ns: int) -> Hearing | None:
         """What this node's heartbeats report about datagrams from the peer; None where none were accepted."""

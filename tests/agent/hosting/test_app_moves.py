@@ -7,8 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.agent.hosting.services import LocalServices
+from picluster.core.conditions.reasons import Code, reason
 from picluster.core.model.containers import service_of
+from picluster.core.model.messages import Services
 from picluster.core.model.service_notes import end_note
+from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.inventory import load
 from picluster.inventory.app_parts import apps_in
 from picluster.services.daemon.daemon import Executor, World
@@ -220,3 +223,18 @@ def test_after_a_takeover_that_failed_the_app_runs_again_as_soon_as_its_pi_is_ba
 )
 def test_a_side_part_moves_its_app_only_once_and_only_if_the_takeover_has_broken_it(lives, more, holders):
     assert len(Home(lives, **more).after(100).lose_holder(40).after(800).holders) == holders
+
+
+@pytest.mark.parametrize("runs_elsewhere", [False, True])
+def test_a_pi_on_which_it_has_failed_takes_it_back_if_no_other_has_its_data(runs_elsewhere):
+    home = Home(fails("db", 1, on=["pi1"])).after(130)
+    first = home.pis["pi1"]
+    assert (home.holders, list(first.services.unable(home.now_s * S))) == (["pi1", "pi2"], ["web"])
+    lacking = ServiceReport("db", ServiceState.MISSING, reasons=(reason(Code.DATA_ELSEWHERE, "pi1"),))
+    for _ in range(15):
+        home.now_s += 1
+        first.live()
+        first.services.learn(home.now_s * S, Services((lacking,), ("web",)))
+        if runs_elsewhere:
+            first.services.learn(home.now_s * S, Services((ServiceReport("db", ServiceState.RUNNING),)))
+    assert bool(first.services.unable(home.now_s * S)) is runs_elsewhere
