@@ -10,6 +10,7 @@ from contextlib import closing
 from tests.docker_home.files import LOGIN
 
 AUTHORIZATION = {"Authorization": f"Basic {base64.b64encode(LOGIN.encode()).decode()}"}
+INSERTED_ONE = b"\x10n\0\x01"
 MONGO_MESSAGE = 2013
 """The code of OP_MSG in MongoDB's protocol."""
 
@@ -23,7 +24,8 @@ class House:
     def write(self, address, word):
         """Put a word into a file, Valkey, MongoDB and a retained message."""
         assert b"written" in self._visit(address, "notes.home", f"/cgi-bin/write?{word}")[1]
-        self._ask_mongo(address, {"insert": "words", "documents": [{"word": word}]})
+        insert = {"insert": "words", "documents": [{"word": word}]}
+        self._stage.until(lambda: INSERTED_ONE in self._ask_mongo(address, insert), "MongoDB confirms the write", 60.0)
         self._words.append(word)
         self._first_write_s = self._first_write_s or time.time()
         self.notices_nothing(address)
