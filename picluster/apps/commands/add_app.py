@@ -46,8 +46,7 @@ from picluster.inventory import load
 from picluster.inventory.apps import apps_of, part_name, services_named
 from picluster.inventory.files import read_document
 from picluster.inventory.loader import warnings_of
-from picluster.inventory.survival import PROXIES as PROXIES  # noqa: PLC0414
-from picluster.inventory.survival import describe_survival, is_reached, program_of, survives
+from picluster.inventory.survival import PROXIES, describe_survival, is_reached, program_of, survives
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.writer import write_section
 from picluster.provision.secrets import place_of

@@ -114,6 +114,10 @@ class _Planner:
         if not machine:
             return MountFate(self._app.name, path, Fate.LEFT, f"is a share, since {reason}. Mount it on each of its Pis")
         measure = old.measures.get(source)
+        if is_share and measure and measure.is_file:
+            raise PiclusterError(
+                f"{source} has to stay, since {reason}, but a single file cannot be a share. Mount its folder"
+            )
         warnings = describe_failover(self._app.name, path, machine, node)
         if source in around_projects:
             warnings += ("Of apps that move in, it keeps only the old files.",)

@@ -81,9 +81,6 @@ def choose_copies(inventory: Inventory, moving: MovingApps, real_paths: Mapping[
         if users := [app for path, app in in_use.items() if is_within(path, match.path_on_node)]:
             problem = f"the copy of {match.pair.source} would replace data that {users[0]} has on the Pis"
             raise PiclusterError(f"{problem}. Export {users[0]} first, and move both in together")
-        if not match.volume.is_copied:
-            problem = f"{match.pair.source} would go into the volume {match.volume.name}, which has no copies"
-            raise PiclusterError(f'{problem}. Give it keep = "60 s" for the move')
     return _join_pairs(lacking, matches)
 
 
@@ -171,6 +168,9 @@ def _join_pairs(chosen: Sequence[_Match], matches: Sequence[_Match]) -> dict[Vol
     """Drop a pair that an outer one carries. An inner folder with another source is left out of the outer one."""
     joined: dict[Volume, list[FolderPair]] = {}
     for match in sorted(chosen, key=lambda match: match.pair):
+        if not match.volume.is_copied:
+            problem = f"{match.pair.source} belongs to the volume {match.volume.name}, which has no copies"
+            raise PiclusterError(f'{problem}. Give it keep = "60 s", and run picluster up first')
         pairs = joined.setdefault(match.volume, [])
         if not any(_carries(outer, match.pair) for outer in pairs):
             others = [other.pair for other in matches if other.volume == match.volume]

@@ -183,3 +183,12 @@ def test_an_export_replaces_only_what_its_apps_alone_write(tmp_path):
     home.mounts["scanner"] = ["/in/scans:/out"]
     with pytest.raises(PiclusterError, match="scanner writes to /in/scans too"):
         export("player", "fetcher")
+
+
+def test_a_single_file_stays_one_only_on_a_node(tmp_path):
+    home = Home(tmp_path, notes="../all.db:/all.db", wiki="../all.db:/all.db")
+    home.measures = {"/stacks/all.db": Measure(is_file=True)}
+    with pytest.raises(PiclusterError, match="a single file cannot be a share"):
+        home.add("notes")
+    home.node = "pi1"
+    assert home.add("notes").sources("notes") == {"/all.db": "/stacks/all.db"}

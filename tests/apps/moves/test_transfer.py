@@ -197,3 +197,17 @@ def test_the_copy_of_a_stopped_app_is_exact_too(places):
     for number, name in enumerate(("old", "a.db")):
         send(node, StageArchive(Volume("v", str(top / "volume"), ()), number, OldMachine("old", (), str(top)).archive(name)))
         assert describe(top / f"volume/.incoming/{number}") == describe(top / name)
+
+
+def test_changes_that_no_listing_shows_arrive(places):
+    top, _, transfer = places
+    (top / "old/inner").mkdir()
+    for is_last, text in ((False, "spring"), (True, "summer")):
+        (top / "old/inner/page").write_text(text)
+        os.utime(top / "old/inner/page", (1000, 1000))
+        set_attribute(top / "old/inner", DEFAULT, access_list(os.geteuid()))
+        set_attribute(top / "old", f"user.{text}", b"x")
+        if is_last and "user.spring" in os.listxattr(top / "old"):
+            os.removexattr(top / "old", "user.spring")
+        transfer.stage(is_last=is_last)
+    assert describe(top / "volume/.incoming/0") == describe(top / "old")
