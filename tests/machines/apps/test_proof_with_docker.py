@@ -8,6 +8,7 @@ from functools import partial
 
 import pytest
 
+from picluster.apps.moves.listings import EXPORT_PREFIX
 from picluster.apps.moves.proof.commands.move_proof import Proof
 from picluster.apps.moves.proof.commands.places import observe_docker
 from picluster.apps.moves.proof.inside import SAMPLE_FILES, Search
@@ -100,7 +101,7 @@ def test_a_container_is_seen_from_within_although_it_has_no_shell():
     with docker_home() as home:
         home.docker.run("mkdir -p /home/news/films/a/b; (cd /home/news/films; seq 3000 | xargs touch; cp 1* a/b)")
         odd_name = "a 'b\" $(c)\n\udcff"
-        home.desk.write({f"news/odd/{odd_name}": "abc", "news/single": "12345"})
+        home.desk.write({f"news/odd/{odd_name}": "abc", "news/single": "12345", f"news/odd/{EXPORT_PREFIX}1/a/b": ""})
         script = "busybox ln -s /films /link; httpd -p 127.0.0.1:81; rm /bin/sh; exec busybox chroot /bin /busybox httpd -f"
         mounts = ["./films:/films:ro", "./odd:/o d", "./single:/single"]
         home.start(
@@ -125,6 +126,7 @@ def test_a_container_is_seen_from_within_although_it_has_no_shell():
         assert (films.is_read_only, films.files["2999"].is_inherited) == (True, True)
         assert (inside.mounts["/o d"].files[odd_name].size, inside.mounts["/o d"].is_read_only) == (3, False)
         assert (inside.mounts["/single"].files[""].size, inside.mounts["/absent"].kind) == (5, "missing")
+        assert list(inside.mounts["/o d"].files) == [odd_name]
         assert (views[done].works, views[done].inside) == (True, None)
 
         login = home.docker.login()

@@ -14,6 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from picluster.apps.moves.listings import EXPORT_PREFIX
 from picluster.apps.moves.proof.observation import Endpoint, FileView, InsideView, MountView, Unknown
 from picluster.provision.nodes.requests import Reply, UploadRequest
 
@@ -24,7 +25,7 @@ SAMPLE_FILES = 100
 """So many files are taken from the top two levels of a mount, and as many from below."""
 FUNCTIONS = r"""
 export LC_ALL=C
-FILE='file %s %Y %.3W %n\0'
+export FILE='file %s %Y %.3W %n\0'
 say() { printf '%s\0' "$*"; }
 
 # PATH: Sets $place. The kernel would follow an absolute link, such as /var/run, from the machine's root.
@@ -69,9 +70,15 @@ list_sockets() {
     done
 }
 
-# PLACE COUNT FILE...
+# FOLDER DEEPEST DEPTHS: `-mindepth` would keep `-prune` from working above that depth.
+sample_levels() {
+    timeout 5 find "$1/" -xdev -maxdepth "$2" -name "$SET_ASIDE*" -prune -o -type f -printf '%d %p\0' |
+        grep -z -a -E -m "$SAMPLE_FILES" "^($3) " | sed -z 's/^[0-9]* //' | xargs -0 -r stat --printf "$FILE"
+    [ "${PIPESTATUS[0]}" = 0 ] || say partial
+}
+
+# PLACE FILE...
 sample_files() {
-    local depth
     [ -e "$1" ] || { say kind missing; return; }
     [ -d "$1" ] || [ -f "$1" ] || { say kind special file; return; }
     say system "$(stat -f -c %T "$1")"
@@ -79,19 +86,17 @@ sample_files() {
     [ -w "$1" ] || say read-only
     [ -d "$1" ] || { say kind file; stat --printf "${FILE/'%n'/}" "$1"; return; }
     say kind folder
-    for depth in '-maxdepth 2' '-mindepth 3'; do
-        timeout 5 find "$1/" -xdev $depth -type f -print0 | head -z -n "$2" | xargs -0 -r stat --printf "$FILE"
-        [ "${PIPESTATUS[0]}" = 0 ] || say partial
-    done
-    [ $# = 2 ] || for name in "${@:3}"; do printf '%s\0' "$1/$name"; done | xargs -0 stat --printf "$FILE"
+    sample_levels "$1" 2 '1|2'
+    sample_levels "$1" 99 '[3-9]|[1-9][0-9]'
+    [ $# = 1 ] || for name in "${@:2}"; do printf '%s\0' "$1/$name"; done | xargs -0 stat --printf "$FILE"
     return 0
 }
 
-# PATH COUNT FILE...: A share can hang.
+# PATH FILE...: A share can hang.
 list_mount() {
     say mount "$1"
     locate "$1" && say place "$place/" || return
-    FILE=$FILE timeout -s KILL 30 bash -c "$(declare -f say sample_files); sample_files \"\$@\"" - "$place" "${@:2}" &&
+    timeout -s KILL 30 bash -c "$(declare -f say sample_levels sample_files); sample_files \"\$@\"" - "$place" "${@:2}" &&
         say listed
 }
 
@@ -157,10 +162,10 @@ class LookInside(UploadRequest[dict[str, InsideView | Unknown | None]]):
 
 def write_script(engine: str, searches: Mapping[str, Search]) -> bytes:
     """Return the input for `RUN_INPUT`. The searches are by the names or IDs that `docker` or `podman` knows."""
-    lines = [FUNCTIONS, "{ :"]
+    lines = [FUNCTIONS, f"export SAMPLE_FILES={SAMPLE_FILES} SET_ASIDE={EXPORT_PREFIX}", "{ :"]
     for container, search in searches.items():
         lines += [f"if {shlex.join(['enter', engine, container])}; then", "list_sockets"]
-        lines += [shlex.join(["list_mount", path, str(SAMPLE_FILES), *files]) for path, files in search.mounts.items()]
+        lines += [shlex.join(["list_mount", path, *files]) for path, files in search.mounts.items()]
         if search.links:
             lines.append(shlex.join(["try_links", *(f"{link.host}:{link.port}" for link in search.links)]))
         lines.append("leave; fi")
