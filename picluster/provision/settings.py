@@ -65,7 +65,7 @@ class HostName:
         if reason:
             diff = difference("/etc/hostname", _content(facts, "/etc/hostname"), f"{self.name}\n".encode())
             old_name = facts.host_name
-            meaning = f"its host name changes from {old_name} to {self.name}, so {old_name}.local stops answering"
+            meaning = f"the node's name replaces the host name {old_name}, so {old_name}.local stops answering"
             step = steps.SetHostName(self.name)
             yield Change(self.part, "host name", reason, (step,), diff, meaning="" if old_name == self.name else meaning)
 

@@ -82,7 +82,7 @@ def test_the_front_door_waits_while_a_container_has_its_ports():
     first = planned(old_pi, photos=b"one")
     notices = "\n".join(describe_plan(Plan((first,)))).partition("You will notice")[2]
     assert "Docker's container traefik has ports 80 and 443" in notices
-    assert "from oldpi to pi1" in notices
+    assert "replaces the host name oldpi" in notices
     assert states(first)["haproxy.service"] == "stopped"
     waiting = apply_steps(old_pi, first.steps)
     assert waiting.stamps[STAMP]

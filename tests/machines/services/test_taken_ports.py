@@ -67,11 +67,11 @@ def test_the_front_door_leaves_a_pi_out_until_its_ports_are_free(stage):
         assert code == 0, said
         await_page(OLD_ADDRESS, "wiki.home", "proxy")
         stage.settled(most_s=120.0)
-        assert "its ports are left to another program" in type_command(f"move web {OLD_PI}", None)
+        refusal = type_command(f"move web --to {OLD_PI}", None)
         add_site("second.home")
         assert CONFLICT in type_command("up --yes")
         await_page(WEB, "second.home", "wiki")
-        assert "✗" not in type_command("ps")
+        listing = type_command("ps", None)
         advice = re.search(rf"{CONFLICT}.*? run (docker .*?) there", type_command("doctor", None))
         stage.pi(OLD_PI).run("sh", "-c", advice[1])
         add_site("third.home")
@@ -83,3 +83,5 @@ def test_the_front_door_leaves_a_pi_out_until_its_ports_are_free(stage):
         _, said = finished(stage, "drill", "wiki", "--yes", "--force")
         print(said)
         assert re.search(r"wiki\S* was away for", said), said
+        assert "its ports are left to another program" in refusal
+        assert "✗" not in listing
