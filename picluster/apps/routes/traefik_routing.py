@@ -1,7 +1,7 @@
 """Works out which of Traefik's routers gets the requests for each name and path.
 
 Each entry point has one table of routers for plain HTTP and one for HTTPS, in which the highest priority wins. A site
-answers both alike. So a route has the guards of every router that may win in any table, and needs one that surely wins in a
+guards both alike. So a route has the guards of every router that may win in any table, and needs one that surely wins in a
 table that everybody at home reaches.
 """
 
@@ -22,6 +22,7 @@ ENTRY_POINT_OPTIONS = (
 )
 PLAIN_ENTRY_POINT = re.compile(r"web|http|insecure")
 """Where Traefik's settings are unknown, only an entry point with such a name is taken to be without TLS."""
+SECURE_ENTRY_POINT = re.compile(r"web-?secure|https|secure")
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,14 +80,15 @@ def _build_tables(traefik: Traefik, routers: Sequence[Router], reader: RouterRea
             if any(router.protocol == "tcp" for router in members):
                 obstacle = f"a TCP router takes the connections of its entry point {entry.name}"
             is_plain = traefik.is_known or PLAIN_ENTRY_POINT.fullmatch(entry.name)
-            yield _Table(tuple(members), False if is_plain else None, obstacle)
+            is_secure = SECURE_ENTRY_POINT.fullmatch(entry.name)
+            yield _Table(tuple(members), False if is_plain else True if is_secure else None, obstacle)
 
 
 def _find_route(name: str, path: str, tables: Sequence[_Table], routers: Sequence[Router]) -> Route:
     ways: list[Route] = []
     obstacles = []
     is_redirected = False
-    has_plain_way = False
+    plain_ways: list[tuple[Route, str]] = []
     for table in tables:
         contenders = _find_contenders(name, path, table.routers)
         if not contenders:
@@ -95,13 +97,16 @@ def _find_route(name: str, path: str, tables: Sequence[_Table], routers: Sequenc
             is_redirected = True
             continue
         ways += [router.route for router, _ in contenders]
-        has_plain_way |= table.has_tls is not True
+        if not table.has_tls:
+            plain_ways += [(router.route, table.obstacle) for router, _ in contenders]
         doubt = min(match.doubt for _, match in contenders)
         obstacles.append(f"its rule has {doubt}, which sites lack" if doubt else table.obstacle)
     if not ways:
         route = merge_routes([router.route for router, _ in _find_contenders(name, path, routers)])
         return route.close("it only redirects to HTTPS" if is_redirected else "Traefik has none of its entry points")
     route = merge_routes(ways).close(obstacles[0] if all(obstacles) else "")
+    usual_ways = (way for way, obstacle in plain_ways if not obstacle or all(obstacles))
+    has_plain_way = any(way.access.login or not route.access.login for way in usual_ways)
     if route.access.redirects_to_https or not has_plain_way:
         route = replace(route, access=route.access.combine(Access(is_https_only=True)))
     return route
