@@ -49,7 +49,9 @@ def on_entry_points(*options):
 HOMES = {
     "the table": (Home(CARRIED | STRICTER | CLOSED), CARRIED),
     "drawn routers": (Home(draw_cases(25)), ()),
-    "guards on entry points": (Home(FEW, on_entry_points("middlewares=login@docker", "middlewares=wide@docker")), FEW),
+    "guards on entry points": (Home(FEW, on_entry_points("middlewares=login@docker,wide@docker")), FEW),
+    # At some starts Traefik keeps only the last one.
+    "a repeated option": (Home(FEW, on_entry_points("middlewares=login@docker", "middlewares=wide@docker")), ()),
     "only HTTPS": (
         Home(FEW, ("--entrypoints.web.http.redirections.entrypoint.to=websecure", "--entrypoints.websecure.http.tls")),
         FEW,
