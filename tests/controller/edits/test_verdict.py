@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from picluster.controller.cluster.config_push import Dispatch, PushedFiles
-from picluster.controller.commands.up_run import hints
 from picluster.controller.edits.findings import Code
 from picluster.controller.edits.verdict import needs_up
+from picluster.controller.plan.next_commands import hints
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.errors import ProvisionError
 from picluster.provision.plan_text import describe_plan

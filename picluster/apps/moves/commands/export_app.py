@@ -15,6 +15,7 @@ from picluster.apps.moves.commands.delivery import DockerDelivery
 from picluster.apps.moves.commands.hosts import host_and_rest, logged_in
 from picluster.apps.moves.commands.moving_group import MovingGroup
 from picluster.apps.moves.commands.old_places import choose_export_folder
+from picluster.apps.moves.commands.old_proxy import OldProxy
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.sequence import Ending, Export
 from picluster.apps.moves.system.docker_host import DockerHost
@@ -91,6 +92,7 @@ def _export(session: Session, host: DockerHost, folder: str, options: ExportOpti
     known = {name: _find_project(old_projects, apps[name], folder) for name in names}
     projects = {name: project.name if project else name for name, project in known.items()}
     folders = {name: folder or choose_export_folder(host, apps[name], known[name]) for name in names}
+    members = [(apps[name], host, project) for name, project in known.items() if project]
     with MovingGroup(session, host, projects, to_docker=True) as group:
         group.pis.check_ready(must_start=False)
         if names[0] in marks and marks[names[0]].place.is_in_export:
@@ -104,6 +106,7 @@ def _export(session: Session, host: DockerHost, folder: str, options: ExportOpti
             *(f"{name} stops on the Pis, and starts on {host.name} in {folders[name]}." for name in names),
             "What is replaced there is kept.",
             *(f"! {warning}" for warning in describe_cut_links(inventory, names)),
+            *OldProxy(inventory, members).describe_return(),
         )
         if options.dry_run or not confirm("Go on?", yes=options.yes):
             return 0
