@@ -85,13 +85,13 @@ class ArrivingApps:
             try:
                 last = install(list(self._moved))
             except PiclusterError as error:
-                last = replace(report, troubles=(f"the Pis have not got the new inventory: {error}",))
+                last = replace(report, troubles=(*report.troubles, f"the Pis have not got the new inventory: {error}"))
             report = replace(
                 report,
                 standing=last.standing,
                 takeovers=last.takeovers,
                 warnings=last.warnings,
-                troubles=tuple(dict.fromkeys((*report.troubles, *last.troubles))),
+                troubles=tuple(dict.fromkeys((*report.failed_updates, *last.troubles))),
             )
         return replace(report, took_s=report.took_s + self._session.pool.working_s() - began_s)
 

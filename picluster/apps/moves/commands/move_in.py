@@ -39,7 +39,10 @@ def resume_move(group: MovingGroup, consent: Consent) -> list[str]:
         ending = MoveIn(group.pis, group.docker, group, group, consent, _IncomingFolders(group, {})).resume()
     except PiclusterError as error:
         raise UnfinishedMoveError(str(error)) from error
-    return group.describe(ending, "moved in") if ending else []
+    if ending is None:
+        return []
+    show_message(f"the interrupted move of {group.names} is finished")
+    return group.describe(ending, "moved in")
 
 
 def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, str]) -> list[str]:
