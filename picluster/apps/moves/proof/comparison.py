@@ -169,7 +169,17 @@ def _compare_answers(entrance: Entrance, questions: Questions, before: Observati
         yield finding
     elif entrance.app not in questions.apps_without_data or (old.status in REFUSALS and new.status < 400):
         difference = f"{entrance.label} answered {old} before, and answers {new} at {entrance.new}"
-        yield replace(finding, difference=difference, patience_s=WRONG_S if new.status and is_served else STARTING_S)
+        yield replace(finding, difference=difference, patience_s=_choose_patience_s(new, after))
+
+
+def _choose_patience_s(answer: Answer, observation: Observation) -> float:
+    """Traefik says 404 until a container is healthy, and so do some programs until they have loaded their pages."""
+    if not answer.status or not answer.is_working:
+        return STARTING_S
+    if answer.is_served:
+        return WRONG_S
+    is_starting = any(isinstance(view, ContainerView) and view.is_starting for view in observation.containers.values())
+    return STARTING_S if is_starting else FAILING_S
 
 
 def _get_other_scheme(entrance: Entrance, observation: Observation) -> Answer:

@@ -124,6 +124,8 @@ class Entrance:
     path: str = "/"
     needs_switch_of: str = ""
     """It counts only if the move stops or starts the proxy of this machine."""
+    is_guarded: bool = False
+    """The proxy itself may refuse a visitor, also while the app is down."""
     is_dns: bool = False
     """A name server is asked by UDP."""
 

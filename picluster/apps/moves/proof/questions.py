@@ -19,6 +19,7 @@ from picluster.core.model.services import Service
 from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.site_paths import EXACT
 from picluster.services.links.calls import list_links
+from picluster.services.name_records import is_pihole
 from picluster.sites.settings import Site, Sites
 
 SCHEMES = {"http": 80, "https": 443}
@@ -180,6 +181,8 @@ class Move:
 
     def _list_entrances(self, app: str, site: Site, route: Route, machine: Machine) -> Iterator[Entrance]:
         path = site.path.removesuffix(EXACT) or "/"
+        if path == "/" and any(is_pihole(service) for service in self.inventory.services if service.name == site.service):
+            path = "/admin/"  # the front door redirects there, where Pi-hole itself refuses
         published = [port for container in machine.containers if is_label_proxy(container) for port in container.published]
         for scheme in ("https",) if route.access.is_https_only else SCHEMES:
             number = SCHEMES[scheme]
@@ -188,7 +191,9 @@ class Move:
             places = self._orient(
                 Endpoint(machine.address, proxy_number), Endpoint(find_sites_address(self.inventory), number)
             )
-            entrance = Entrance(app, f"{scheme}://{site.name}{path}", *places, scheme, site.name, path)
+            entrance = Entrance(
+                app, f"{scheme}://{site.name}{path}", *places, scheme, site.name, path, is_guarded=site.is_guarded
+            )
             yield entrance if app else replace(entrance, needs_switch_of=machine.name)
             if machine.is_node and not self.to_docker:  # the home's DNS still leads there
                 yield replace(entrance, new=Endpoint(machine.address, number), needs_switch_of=machine.name)

@@ -7,10 +7,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from picluster.apps.moves.proof.comparison import STARTING_S, Finding
+from picluster.apps.moves.proof.comparison import REFUSALS, STARTING_S, Finding
+from picluster.apps.moves.proof.observation import Answer, Entrance, Observation
 from picluster.core.texts.amounts import duration, listed
 
 PAUSE_S = 2.0
+WATCHED_ENTRANCES = 3
 KINDS = ("mount", "port", "name", "link", "route")
 
 
@@ -40,8 +42,9 @@ class Verdict:
         amounts = listed(f"{counts[kind]} {kind}{'s' * (counts[kind] > 1)}" for kind in KINDS if counts[kind])
         evidence = f"{amounts or 'nothing'} {'are' if counts.total() > 1 else 'is'} as before"
         if not findings:
-            evidence = "with nothing to compare but that it runs"
-        return f"away for {duration(self.outages_s[app])}; {evidence}" if app in self.outages_s else evidence
+            return "with nothing to compare but that it runs"
+        outage = f"away for {duration(self.outages_s[app])}" if app in self.outages_s else "outage not measured"
+        return f"{outage}; {evidence}"
 
 
 def await_equality(
@@ -61,6 +64,18 @@ def await_equality(
         if not differing or any(asked_s >= deadlines_s[key] for key in differing):
             return findings
         pause(PAUSE_S)
+
+
+def choose_watched(before: Observation) -> dict[Entrance, Answer]:
+    """Choose a few entrances of each app for measuring its outage. Their answer has to be the app's own, and no proxy's."""
+    watched: dict[Entrance, Answer] = {}
+    for entrance, answer in before.answers.items():
+        if not isinstance(answer, Answer) or not answer.is_working or entrance.needs_switch_of:
+            continue
+        is_from_proxy = (entrance.name and not answer.is_served) or (entrance.is_guarded and answer.status in REFUSALS)
+        if not is_from_proxy and sum(other.app == entrance.app for other in watched) < WATCHED_ENTRANCES:
+            watched[entrance] = answer
+    return watched
 
 
 def find_longest_gap_s(answered_s: Sequence[float]) -> float:

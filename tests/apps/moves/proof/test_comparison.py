@@ -21,7 +21,7 @@ from picluster.apps.moves.proof.observation import (
     Questions,
     Unknown,
 )
-from picluster.apps.moves.proof.verdict import Verdict, await_equality, find_longest_gap_s
+from picluster.apps.moves.proof.verdict import Verdict, await_equality, choose_watched, find_longest_gap_s
 from tests.support.tables import cases
 
 OLD = FileView(100, 1, is_inherited=True)
@@ -182,8 +182,9 @@ def test_a_route_that_this_machine_cannot_ask_is_a_doubt():
     "statuses, is_equal, ends_s",
     {
         "at once": ({0: 401}, True, 0),
-        "a slow start": ({0: 503, 100: 404, 200: 200, 210: 401}, True, 210),
+        "a slow start": ({0: 503, 150: 404, 200: 200, 210: 401}, True, 210),
         "an open page is not left open": ({0: 200}, False, 16),
+        "a page is gone": ({0: 404}, False, 60),
         "it never starts": ({0: 503}, False, 300),
         "it keeps changing": ({at_s: 200 if at_s % 20 else 503 for at_s in range(0, 999, 10)}, False, 30),
     },
@@ -208,3 +209,24 @@ def test_the_report_has_only_what_was_observed():
     assert verdict.describe("other") == "with nothing to compare but that it runs"
     assert (verdict.differences_of("news"), verdict.differences_of("other")) == (differences, ("nas.home is gone",))
     assert (verdict.is_proven, Verdict(doubts=("dark",)).is_proven, Verdict().is_proven) == (False, False, True)
+
+
+def test_traefik_gets_more_time_while_a_container_is_not_healthy_yet():
+    after = replace(visit(404, 404), containers={WEB: ContainerView(works=True, is_starting=True)})
+    [finding] = compare_observations(Questions(entrances=ROUTES), visit(200, 404), after)
+    assert finding.patience_s == 300
+
+
+@cases(
+    "changes, status, is_watched",
+    {
+        "the app's login": ({}, 401, True),
+        "the proxy's login": ({"is_guarded": True}, 401, False),
+        "an allowed address": ({"is_guarded": True}, 200, True),
+        "no route": ({}, 404, False),
+        "a port without a first page": ({"name": ""}, 404, True),
+        "an error": ({"name": ""}, 500, False),
+    },
+)
+def test_only_the_apps_own_answer_measures_its_outage(changes, status, is_watched):
+    assert bool(choose_watched(Observation(answers={replace(ROUTES[0], **changes): Answer(True, status)}))) is is_watched

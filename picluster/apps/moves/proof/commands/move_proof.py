@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from operator import attrgetter
 from typing import Self
 
 from picluster.apps.moves.commands.old_proxy import Member, find_machine_address
@@ -19,18 +20,16 @@ from picluster.apps.moves.proof.observation import Answer, Entrance, MountView, 
 from picluster.apps.moves.proof.questions import Machine, Move, MovingPart
 from picluster.apps.moves.proof.system.outage_client import OutageClient
 from picluster.apps.moves.proof.system.visitor import meet, visit
-from picluster.apps.moves.proof.verdict import Verdict, await_equality
+from picluster.apps.moves.proof.verdict import Verdict, await_equality, choose_watched
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory
-from picluster.core.texts.amounts import listed
+from picluster.core.texts.amounts import duration, listed
 from picluster.errors import PiclusterError
 from picluster.provision.commands.ssh_session import Session
 
 LOGIN_ADDRESS = 'set -- $SSH_CONNECTION; echo "${3:-127.0.0.1}"'
 VISITORS = 8
-WATCHED_ENTRANCES = 3
-"""The client that measures the outage asks so many entrances of each app."""
 PROGRESS_S = 10.0
 Observer = Callable[[Mapping[Part, Search]], Views]
 
@@ -51,6 +50,7 @@ class Proof:
         self._after = Observation()
         self._doubts: list[str] = []
         self._client = OutageClient({})
+        self._shown: set[Finding] = set()
         self._shown_s = 0.0
 
     def __enter__(self) -> Self:
@@ -70,7 +70,7 @@ class Proof:
         self._before = replace(containers, answers=_ask_all(entrances, lambda entrance: meet(entrance, entrance.old)))
         self._doubts = [doubt.difference for doubt in (*list_doubts(self._before), *move.list_dead_sites())]
         self._client.stop()
-        self._client = OutageClient(self._choose_watched())
+        self._client = OutageClient(choose_watched(self._before))
         return self._doubts
 
     def observe_after(self, now_s: Callable[[], float] = time.monotonic) -> Verdict:
@@ -109,14 +109,6 @@ class Proof:
                 searches[part] = Search(dict.fromkeys(asked.mounts, ()), asked.links)
         return searches
 
-    def _choose_watched(self) -> dict[Entrance, Answer]:
-        watched: dict[Entrance, Answer] = {}
-        for entrance, answer in self._before.answers.items():
-            has_room = sum(other.app == entrance.app for other in watched) < WATCHED_ENTRANCES
-            if isinstance(answer, Answer) and has_room and not entrance.needs_switch_of:
-                watched |= {entrance: answer} if (answer.is_served if entrance.name else answer.is_working) else {}
-        return watched
-
     def _list_unswitched_proxies(self) -> set[str]:
         names = set()
         for host, machine in self._machines.items():
@@ -129,10 +121,13 @@ class Proof:
         containers = self._observe_new(self._list_searches())
         self._after = Observation(containers, _ask_all(self._questions.entrances, self._visit_new))
         findings = compare_observations(self._questions, self._before, self._after)
-        difference = next((finding.difference for finding in findings if finding.difference), "")
-        if difference and time.monotonic() >= self._shown_s + PROGRESS_S:
+        urgent = min((finding for finding in findings if finding.difference), key=attrgetter("patience_s"), default=None)
+        if urgent and urgent not in self._shown and time.monotonic() >= self._shown_s + PROGRESS_S:
+            self._shown.add(urgent)
             self._shown_s = time.monotonic()
-            show_message(f"asking again, since {difference}")
+            show_message(
+                f"{urgent.difference}. Asking again for up to {duration(urgent.patience_s)}; Ctrl-C undoes the move"
+            )
         return findings
 
     def _visit_new(self, entrance: Entrance) -> Answer | Unknown:

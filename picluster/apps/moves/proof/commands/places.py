@@ -46,7 +46,11 @@ def _observe_host(host: DockerHost, apps: Mapping[str, str], searches: Mapping[P
         read_views(host.output(RUN_INPUT, fed=write_script("docker", running)).splitlines(), running) if running else {}
     )
     return {
-        part: ContainerView(not container.has_failed and container.health != "unhealthy", inside=insides.get(container.id))
+        part: ContainerView(
+            not container.has_failed and container.health != "unhealthy",
+            container.health == "starting" and not container.has_failed,
+            insides.get(container.id),
+        )
         for part, container in containers.items()
     }
 
@@ -73,6 +77,6 @@ def observe_pis(session: Session, searches: Mapping[Part, Search]) -> Views:
         inside: InsideView | Unknown | None = None
         if outcome := outcomes.get(holders.get(part, "")):
             inside = outcome.value[service.name] if outcome.value else Unknown(f"{holders[part]} fails: {outcome.failure}")
-        is_starting = not any(report.state.is_trouble for report in service.nodes)
+        is_starting = not service.runs_on and not any(report.state.is_trouble for report in service.nodes)
         views[part] = ContainerView(working[service.name], is_starting, inside)
     return views
