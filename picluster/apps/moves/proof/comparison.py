@@ -41,7 +41,7 @@ class Finding:
 
     app: str
     kind: str
-    """This is `container`, `mount`, `port`, `name`, `link` or `route`."""
+    """This is `container`, `mount`, `port`, `name`, `link`, `route`, or `guard` for a route at which only the proxy was seen."""
     subject: str
     difference: str = ""
     """This is a sentence, or empty if the thing is as before."""
@@ -162,7 +162,8 @@ def _compare_answers(entrance: Entrance, questions: Questions, before: Observati
         return
     finding = Finding(entrance.app, "port", entrance.label)
     if entrance.name:
-        finding = Finding(entrance.app, "route", entrance.name + entrance.path)
+        kind = "guard" if entrance.is_guarded and old.status in REFUSALS else "route"
+        finding = Finding(entrance.app, kind, entrance.name + entrance.path)
     if isinstance(new, Unknown) or not new.is_given:
         yield replace(finding, difference=f"{entrance.label} answered before, and does not at {entrance.new}")
     elif is_same_answer(old, new):

@@ -13,7 +13,7 @@ from picluster.core.texts.amounts import duration, listed
 
 PAUSE_S = 2.0
 WATCHED_ENTRANCES = 3
-KINDS = ("mount", "port", "name", "link", "route")
+KINDS = ("mount", "port", "name", "link", "route", "guard")
 
 
 @dataclass(frozen=True, slots=True)

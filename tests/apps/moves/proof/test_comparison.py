@@ -230,3 +230,10 @@ def test_traefik_gets_more_time_while_a_container_is_not_healthy_yet():
 )
 def test_only_the_apps_own_answer_measures_its_outage(changes, status, is_watched):
     assert bool(choose_watched(Observation(answers={replace(ROUTES[0], **changes): Answer(True, status)}))) is is_watched
+
+
+def test_a_proxys_refusal_proves_its_guard_and_not_the_route():
+    guarded = replace(ROUTES[0], is_guarded=True)
+    refused = Observation(answers={guarded: Answer(True, 401)})
+    findings = compare_observations(Questions(entrances=(guarded,)), refused, refused)
+    assert Verdict(findings=tuple(findings)).describe("news") == "outage not measured; 1 guard is as before"
