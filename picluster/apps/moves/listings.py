@@ -7,7 +7,6 @@ arguments, and need GNU's find and tar.
 from __future__ import annotations
 
 import base64
-import os
 import zlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -71,7 +70,7 @@ def read_listing(lines: Sequence[str], path: str, without: Collection[str] = (),
         raise PiclusterError(f"{path} cannot be listed: {' '.join(lines)[-200:]}") from None
     if code != b"0" and is_strict:
         raise PiclusterError(f"not all of {path} can be read. Log in as root, or as a user who may use sudo")
-    skipped = tuple(os.fsencode(f"{inner}/") for inner in without)
+    skipped = tuple(f"{inner}/".encode(errors="surrogateescape") for inner in without)
     first_names: dict[bytes, bytes] = {}
     listing = {}
     for name, about, target in sorted(zip(fields[1::3], fields[::3], fields[2::3], strict=True)):

@@ -7,7 +7,6 @@ renamed, so its entries are exchanged instead, and the old ones stay in a hidden
 from __future__ import annotations
 
 import base64
-import os
 import posixpath
 import shlex
 from collections.abc import Collection, Iterator, Sequence
@@ -175,7 +174,9 @@ class Exchange:
 
     def _run(self, steps: Sequence[Step]) -> None:
         if steps:
-            self._host.output(RUN_WHOLE, fed=os.fsencode("\n".join(["{", STEPS, *map(shlex.join, steps), "}"])))
+            self._host.output(
+                RUN_WHOLE, fed="\n".join(["{", STEPS, *map(shlex.join, steps), "}"]).encode(errors="surrogateescape")
+            )
 
 
 def _split_by_disks(pair: FolderPair, mount_points: Collection[str]) -> Iterator[FolderPair]:

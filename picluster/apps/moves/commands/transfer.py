@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import posixpath
 from collections.abc import Iterable, Sequence
 from contextlib import closing
@@ -157,7 +156,7 @@ def _check_way_to_inner_folders(pair: FolderPair, source: Listing) -> None:
     for inner in pair.without:
         above = inner
         while above := posixpath.dirname(above):
-            if (entry := source.get(os.fsencode(above))) and not entry.is_folder:
+            if (entry := source.get(above.encode(errors="surrogateescape"))) and not entry.is_folder:
                 problem = f"{pair.source}/{inner} is mounted by way of the link {above}"
                 raise PiclusterError(
                     f"{problem}. Name its real path in both Compose files, and run docker compose up -d there"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Collection, Iterable
 
@@ -42,4 +41,4 @@ def read_mount_points(host: DockerHost) -> dict[str, str]:
 
 
 def _read_words(host: DockerHost, script: str, *words: str) -> list[str]:
-    return os.fsdecode(b"".join(host.stream(script, *words))).split("\0")[:-1]
+    return b"".join(host.stream(script, *words)).decode(errors="surrogateescape").split("\0")[:-1]
