@@ -19,6 +19,7 @@ from pathlib import Path
 
 from picluster.agent.requests import CheckResult, RestartService, UpdateEnded, Updating
 from picluster.agent.system.control import ask, local_status
+from picluster.core.conditions.working import compare_containers, list_excused, observe_containers
 from picluster.core.model.service_notes import note_path, seed_note
 from picluster.core.model.services import Run, Service
 from picluster.core.model.snapshot import ServiceView
@@ -180,7 +181,8 @@ class Updater:
             notes += (f"{' and '.join(unsaved)} is too large to copy, so {way_back}",)
         with self._files.run_file("trial").open("w") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
-            result = self._try(update, changed if reloads else services, options, reloads=reloads)
+            bystanders = _find_bystanders(update, services, views)
+            result = self._try(update, changed if reloads else services, bystanders, options, reloads=reloads)
         return replace(result, notes=(*notes, *result.notes), unsaved=unsaved)
 
     def _back_up(self, services: Sequence[Service], paths: Collection[str]) -> str:
@@ -211,7 +213,15 @@ class Updater:
         except ERRORS as error:
             return Result(Verdict.IDLE, notes=(f"{_names(update)} could not be rehearsed: {error}",))
 
-    def _try(self, update: UpdateRecord, services: Sequence[Service], options: TrialOptions, *, reloads: bool) -> Result:
+    def _try(
+        self,
+        update: UpdateRecord,
+        services: Sequence[Service],
+        bystanders: Sequence[Service],
+        options: TrialOptions,
+        *,
+        reloads: bool,
+    ) -> Result:
         is_short = reloads or not options.first
         update = replace(update, phase=Phase.TRIAL, proven_s=time.time())
         is_saved = all(volume.saved for volume in update.volumes)
@@ -233,6 +243,8 @@ class Updater:
                 systemctl("reload", *trials) if reloads else _restart(kept)
                 on_answer = partial(self._say_answering, update, trials.values())
                 unit, reason = follow(trials, progress, partial(_interruption, services), on_answer)
+            if not reason:
+                unit, reason = _judge_bystanders(bystanders, services)
             reason = reason or self.commit()
         except ERRORS as error:
             unit, reason = "", str(error)
@@ -242,7 +254,7 @@ class Updater:
             unused = (line for service in services for line in read_note(seed_note(service.name)).splitlines())
             return Result(Verdict.PROVEN, notes=tuple(dict.fromkeys(unused)))
         lines = journal_since(unit or services[0].unit, update.proven_s)
-        notes, problem = self._undo(_earlier(update, services) if update.app else services, earlier, reason)
+        notes, problem = self._undo(_earlier(update, services) if update.app else services, bystanders, earlier, reason)
         notes += [f"the earlier version does not work either: {problem}"] if problem else []
         self._announce(update, f"was undone: {reason}", is_undone=True)
         if reason == LEFT or (self._files.open() is not None and any(volume.mirrored for volume in update.volumes)):
@@ -294,7 +306,9 @@ class Updater:
             self._files.conclude(update, Side.NEW)
         return ""
 
-    def _undo(self, services: Sequence[Service], earlier: dict[str, Trial], reason: str) -> tuple[list[str], str]:
+    def _undo(
+        self, services: Sequence[Service], bystanders: Sequence[Service], earlier: dict[str, Trial], reason: str
+    ) -> tuple[list[str], str]:
         """Returns notes for the user, and why the earlier version does not work."""
         self._say(f"{reason}; bringing the earlier version back")
         with self._files.locked():
@@ -314,11 +328,16 @@ class Updater:
             problem = str(error)
         if not problem:
             _restart(kept)
-            problem = follow(earlier, None, partial(_interruption, services))[1]
+            problem = (
+                follow(earlier, None, partial(_interruption, services))[1] or _judge_bystanders(bystanders, services)[1]
+            )
         _release(services, answer=not problem)
-        return [
-            f"what the new version wrote is in {data.trial} for a week" for data in volumes if data.trial.exists()
-        ], problem
+        notes = [
+            f"the data in {volume.path} was put back; what the new version wrote is in {data.trial} for a week"
+            for volume, data in zip(update.volumes if update else (), volumes, strict=True)
+            if data.trial.exists()
+        ]
+        return notes, problem
 
 
 def services_of(update: UpdateRecord, text: str = "") -> list[Service]:
@@ -354,10 +373,37 @@ def _parts_known(app: str) -> set[str]:
 
 
 def _failing_side_parts(update: UpdateRecord, views: Sequence[ServiceView]) -> tuple[str, ...]:
-    """Return the side containers that do not work, unless nothing else would be judged."""
-    side_parts = (view for view in views if view.unit in update.units and view.is_side_part)
-    failing = tuple(view.name for view in side_parts if not view.runs_on and not view.stopped)
-    return failing if len(failing) < len(services_of(update)) else ()
+    """Return the containers that need not work. The main ones always have to, or a broken app would get a ✓."""
+    side_parts = (view for view in views if view.unit in update.units and view.is_side_part and not view.stopped)
+    names = [service.name for service in services_of(update)]
+    before = observe_containers(side_parts)
+    return list_excused(before, dict.fromkeys((*names, *before)))
+
+
+def _find_bystanders(update: UpdateRecord, services: Sequence[Service], views: Sequence[ServiceView]) -> list[Service]:
+    """Return the containers of the same app that work, and that this update does not restart."""
+    apps = {service.app for service in services if service.app and service.run is Run.ONCE}
+    works = observe_containers(views)
+    parts = (service for service in load_installed(update.inventory).services if service.app in apps)
+    return [part for part in parts if part.unit not in update.units and works.get(part.name)]
+
+
+def _judge_bystanders(bystanders: Sequence[Service], services: Sequence[Service]) -> tuple[str, str]:
+    """Return the unit that no longer works and why, or two empty texts. It first gets a restart, since it may only have lost
+    its connection to one of the restarted `services`."""
+    before = {service.name: True for service in bystanders}
+    now = observe_containers(view for view in (_ask_views() if bystanders else ()) if view.name in before)
+    comparison = compare_containers(before, now)
+    if comparison.works:
+        return "", ""
+    broken = [service for service in bystanders if service.name in comparison.broken]
+    unobserved = [service for service in bystanders if service.name in comparison.unobserved]
+    progress = StartProgress(lambda _text: None, ())
+    trials = trials_of(broken, progress, None) | trials_of(unobserved, progress, 0, restarts=False)
+    for service in broken:
+        trials[service.unit].crashes_allowed = 1  # it may end once more before its restart
+    _restart(broken)
+    return follow(trials, None, partial(_interruption, services))
 
 
 def _without_stopped(services: Sequence[Service], views: Sequence[ServiceView]) -> list[Service]:
