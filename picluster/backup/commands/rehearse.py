@@ -87,11 +87,12 @@ def rehearsed(node: Here, service: Service, version: Version) -> tuple[str, floa
     """Why copies of it and of the services that it belongs to do not run with that version, or an empty text; and how long
     they took to be ready."""
     from picluster.backup.commands.on_node import say  # noqa: PLC0415  as above
+    from picluster.services.rehearsals.system.installed import find_installed  # noqa: PLC0415  as above
     from picluster.services.rehearsals.system.second_copy import SecondCopy, lack_of_memory  # noqa: PLC0415  as above
     from picluster.services.rehearsals.system.stage import stage  # noqa: PLC0415  as above
 
     inventory = node.place.inventory
-    group = group_of(inventory.services, service.name).services
+    group = [find_installed(part) or part for part in group_of(inventory.services, service.name).services]
     # A part that needs a device cannot run twice, and one that is left out of backups has no data.
     able = [
         part for part in group if part.name == service.name or (not part.devices and {*part.volumes} <= {*service.volumes})

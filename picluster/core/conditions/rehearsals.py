@@ -1,7 +1,8 @@
 """Whether a node has proven that it could take an app over. Whatever shows that, or waits for it, asks here.
 
 A rehearsal has no network and no devices, which not every program can do without. So a failure counts only if a later
-rehearsal on another node gets further, and a second one on this node fails again.
+rehearsal on another node gets further, and a second one on this node fails again. If the node itself lacks something,
+such as a free port, the second one is enough.
 """
 
 from __future__ import annotations
@@ -54,9 +55,9 @@ def verdict_on(service: ServiceView, node: str) -> Verdict | None:
 
 
 def is_confirmed(service: ServiceView, failure: Rehearsal) -> bool:
-    """Whether the part that has failed has answered in a later rehearsal on another node."""
+    """Whether the part that has failed has answered in a later rehearsal on another node, or needs no such proof."""
     later = (other for other in service.rehearsals if other.node != failure.node and other.age_s <= failure.since_s)
-    return any(other.outcome is Outcome.PASSED or failure.part in other.answered for other in later)
+    return failure.blames_node or any(other.outcome is Outcome.PASSED or failure.part in other.answered for other in later)
 
 
 def control_of(service: ServiceView, failure: Rehearsal) -> Rehearsal | None:

@@ -104,7 +104,7 @@ def rehearse_on(agents: Agents, names: list[str], read_lines: Callable[[Rehearsa
         print(json.dumps({name: told.get(name) for name in names}, indent=2))
     for name in () if as_json else names:
         if name in late:
-            show_lines(f"! {name}: its rehearsal has not begun, and follows when its successor is idle")
+            show_lines(f"! {name}: its successor is busy, or could not set the rehearsal up. It follows by itself")
         elif name in results:
             show_lines(*takeover_lines(name, *results[name], app_lines.get(name, ())))
         else:

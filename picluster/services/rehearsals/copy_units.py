@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from picluster.core.model.containers import Container, Mount, NetworkMode, health_file, is_within
-from picluster.core.model.services import Check, CheckKind, Run, Service
+from picluster.core.model.containers import health_file
+from picluster.core.model.services import Check, CheckKind, Service
 from picluster.core.unit_steps import UnitStep, format_step
 from picluster.services.containers.install import UnitFile
 from picluster.services.sections.resolution import READ_HEALTH
@@ -21,12 +21,10 @@ SLICE = "picluster_rehearsal.slice"
 ALLOWED = f"/run/{NAME}.allowed"
 GUARD = tuple(f"{key}=/usr/bin/test -e {ALLOWED}" for key in ("ExecCondition", "ExecStop", "ExecStopPost"))
 """Begins each unit. Copies that were killed then call Podman no more, whose locks a takeover needs."""
+BINDS = re.compile(r"^\s*Bind(?:ReadOnly)?Paths\s*= *\S", re.MULTILINE)
+"""These would lead out of the copy's overlay. An empty BindPaths= resets both lists (man 5 systemd.exec)."""
 DIRECTORIES = ("RuntimeDirectory", "StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory")
 """systemd would make these on the node itself, and remove the first one when the copy ends (man 5 systemd.exec)."""
-REACHING = ("--ip", "--network", "--publish", "--device", "--volume", "--mount", "--read-only", "--log-driver", "--log-opt")
-"""Unknown options whose names begin like this would let a container reach the node, or the first copy."""
-DBUS = ("/run/dbus", "/var/run/dbus")
-"""A socket also works in a read-only mount. By this one, a copy of Home Assistant could switch Bluetooth devices."""
 
 
 def slice_text(memory_bytes: int) -> str:
@@ -48,51 +46,6 @@ def confine_unit(unit: UnitFile, network: str = "") -> UnitFile:
     return replace(unit, service=(*GUARD, *unit.service, *limits))
 
 
-def container_copy(
-    service: Service, container: Container, place: str, name: str = NAME, layers: Mapping[str, str] | None = None
-) -> tuple[Service, Container]:
-    """The container with its volumes from below `place`. It uses the network of its unit. Other files of the node are
-    read-only, unless `layers` has a stand-in for them."""
-    volumes = {volume.path for volume in service.volumes}
-
-    def copied(mount: Mount) -> Mount:
-        if any(is_within(mount.source, path) for path in volumes):
-            return replace(mount, source=f"{place}{mount.source}")
-        layer = (layers or {}).get(mount.source)
-        return replace(mount, source=layer) if layer else replace(mount, read_only=True)
-
-    mounts = tuple(copied(mount) for mount in container.mounts if not any(is_within(mount.source, bus) for bus in DBUS))
-    moved = tuple(replace(volume, path=f"{place}{volume.path}") for volume in service.volumes)  # no link in them is followed
-    copy = replace(service, name=name, unit=f"{name}.service", run=Run.ONCE, volumes=moved, devices=(), ports=(), after=())
-    container = _isolate_container(replace(container, mounts=mounts))
-    return replace(copy, container=container), container
-
-
-def _isolate_container(container: Container) -> Container:
-    """Remove all by which it would reach the node, or the first copy. It is not read-only, since it has to write where the
-    first one has a folder of the node for a volume of its image."""
-    network = replace(
-        container.network,
-        mode=NetworkMode.HOST,
-        owner="",
-        podman_networks=(),
-        address="",
-        mac_address="",
-        unmanaged_ports=(),
-    )
-    return replace(
-        container,
-        network=network,
-        namespaces=replace(container.namespaces, ipc="", uts="", pid=""),
-        unmanaged_mounts=(),
-        devices=(),
-        sysctls=(),
-        is_privileged=False,
-        is_read_only=False,
-        unknown_options=tuple(option for option in container.unknown_options if not option.name.startswith(REACHING)),
-    )
-
-
 def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], root: str, place: str) -> UnitFile:
     """From the files of the unit. `shown` has its properties `User`, `Group` and `RuntimeDirectory`; `root` is a directory
     that looks like the whole system, and forgets what is written there."""
@@ -106,7 +59,7 @@ def unit_copy(texts: Iterable[str], service: Service, shown: Mapping[str, str], 
         f"RootDirectory={root}",
         "MountAPIVFS=yes",
         "PrivateDevices=yes",
-        *(f"{kind}=" for kind in (*DIRECTORIES, "PIDFile", "ExecCondition", "Slice", "Sockets")),
+        *(f"{kind}=" for kind in (*DIRECTORIES, "PIDFile", "ExecCondition", "Slice", "Sockets", "BindPaths")),
         *(f"BindPaths={place}{volume.path}:{volume.path}" for volume in service.volumes),
         f"TimeoutStartSec={service.start_s}",
         f"TimeoutStopSec={service.stop_s}",

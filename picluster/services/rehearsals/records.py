@@ -7,6 +7,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
+from picluster.core.model.containers import Port
 from picluster.core.model.services import Outcome, Rehearsal
 
 PLACE = "/var/lib/picluster-rehearsals"
@@ -16,6 +17,12 @@ REQUEST = "/run/picluster/rehearse"
 UNIT = "picluster-rehearser.service"
 PAUSE_S = 600
 """After a rehearsal that has not ended: it may have been too much for the power supply."""
+HITCH_PAUSE_S = 120
+LASTING_HITCH_S = 3_600
+"""If no rehearsal can be set up for so long, the last verdict no longer counts."""
+HITCH = "picluster could not set its rehearsal up; see journalctl --unit=picluster-rehearser there"
+WATCHED_PORTS = 64
+"""A record has at most so many, since an app may publish thousands."""
 AMPLE_MB = 8_000
 SHOWN_LINES, LINE_BYTES = 3, 300
 """A request to the agent has to hold a cause of this length."""
@@ -30,6 +37,13 @@ class Machine:
     digest: str = ""
     """Of its processor, memory, kernel, packages and mounts."""
     free_mb: int = 0
+    listeners: tuple[Port, ...] = ()
+    """The ports that its programs have."""
+
+    def list_rivals(self, ports: Collection[Port]) -> set[Port]:
+        """Return those listeners that could be in the way of these ports."""
+        numbers = {port.number for port in ports}
+        return {listener for listener in self.listeners if listener.number in numbers and any(map(listener.collides, ports))}
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +57,10 @@ class Record:
     """When the first of its `attempts` ended."""
     begun_s: float = 0.0
     """Of a later one that has not ended."""
+    hitch_s: float = 0.0
+    """Since when later ones could not be set up."""
+    ports: tuple[Port, ...] = ()
+    """The ports of the node that the app needs."""
 
     def at(self, now_s: float, machine: Machine) -> Rehearsal:
         """Return what the cluster may know of the rehearsal now. A clock that was set back makes it outdated.
@@ -53,13 +71,21 @@ class Record:
         is_outdated = self._has_changed(machine) or now_s < self.ended_s - PAUSE_S
         return replace(self.rehearsal, age_s=age_s, since_s=since_s, is_outdated=is_outdated, lines=())
 
+    def watching(self, ports: Iterable[Port]) -> Record:
+        """Return a record that becomes outdated when another program takes one of these ports, or leaves it."""
+        watched = tuple(ports)[:WATCHED_PORTS]
+        return replace(
+            self, ports=watched, machine=replace(self.machine, listeners=tuple(self.machine.list_rivals(watched)))
+        )
+
     def is_paused(self, now_s: float) -> bool:
-        return abs(now_s - self.begun_s) < PAUSE_S
+        return abs(now_s - self.begun_s) < (HITCH_PAUSE_S if self.hitch_s else PAUSE_S)
 
     def _has_changed(self, machine: Machine) -> bool:
         before_mb, now_mb = (min(AMPLE_MB, one.free_mb) for one in (self.machine, machine))
         has_other_room = 2 * now_mb < before_mb if self.rehearsal.outcome is Outcome.PASSED else now_mb > 2 * before_mb
-        return machine.digest != self.machine.digest or has_other_room
+        has_other_rivals = machine.list_rivals(self.ports) != self.machine.list_rivals(self.ports)
+        return machine.digest != self.machine.digest or has_other_room or has_other_rivals
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,10 +106,20 @@ def after(last: Record | None, rehearsal: Rehearsal, machine: Machine, now_s: fl
     if last is None or last.rehearsal.version != rehearsal.version:
         return Record(rehearsal, machine, now_s, now_s)
     is_alike = (last.rehearsal.outcome, last.rehearsal.part) == (rehearsal.outcome, rehearsal.part)
+    is_alike = is_alike and last.rehearsal.blames_node == rehearsal.blames_node
     if not is_alike or is_asked or last.at(now_s, machine).is_outdated:
         return Record(rehearsal, machine, now_s, now_s)
     ran_here = rehearsal.ran_here or (last.rehearsal.ran_here and rehearsal.outcome is Outcome.FAILED)
     return Record(replace(rehearsal, attempts=last.rehearsal.attempts + 1, ran_here=ran_here), machine, now_s, last.first_s)
+
+
+def note_hitch(last: Record | None, blank: Rehearsal, machine: Machine, now_s: float, *, is_asked: bool) -> Record:
+    """Return the record after a rehearsal that could not be set up. That says nothing of the app, so its verdict stays."""
+    if last and last.rehearsal.version == blank.version and last.rehearsal.cause not in (HITCH, blank.cause):
+        hitch_s = last.hitch_s or now_s
+        if abs(now_s - hitch_s) < LASTING_HITCH_S:
+            return replace(last, begun_s=now_s, hitch_s=hitch_s)
+    return after(last, replace(blank, outcome=Outcome.SKIPPED, cause=HITCH), machine, now_s, is_asked=is_asked)
 
 
 def screened(line: str, secrets: Iterable[str]) -> str:

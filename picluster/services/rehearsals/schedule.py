@@ -15,6 +15,8 @@ COPIED_S = 5
 """The age of a copy may have been reported so long ago."""
 BOOTED_S = 300
 """What can wait is left until a node has been up for so long."""
+STEADY_S = 120
+"""A container that was left out of a rehearsal has recovered when it has run for so long."""
 CHANGING = (ServiceState.STARTING, ServiceState.STOPPING)
 
 
@@ -77,11 +79,13 @@ def _urgency(parts: Sequence[ServiceView], node: str) -> int:
         return 0
     if holder == node:
         return _urgency_of_control(parts, own)
-    if not could_take_over(parts, node) or not _is_copied(parts):
+    if not could_take_over(parts, node) or not _is_copied(parts) or _is_starting(parts, holder):
         return 0
     if own is None or own.is_asked or (own.outcome is Outcome.FAILED and own.attempts == 1 and is_confirmed(service, own)):
         return 2
-    is_retried = own.outcome is Outcome.SKIPPED or _has_failed(service, node)
+    if any(part.name in own.excused and _runs_steadily(part, holder) for part in parts):
+        return 2
+    is_retried = (own.outcome is Outcome.SKIPPED and not own.answered) or _has_failed(service, node)
     return int(own.is_outdated or own.age_s >= (_pause_s(own) if is_retried else WEEK_S))
 
 
@@ -102,6 +106,17 @@ def _urgency_of_control(parts: Sequence[ServiceView], own: Rehearsal | None) -> 
 
 def _pause_s(last: Rehearsal) -> int:
     return min(DAY_S, RETRY_S << min(last.attempts - 1, 8))
+
+
+def _is_starting(parts: Sequence[ServiceView], holder: str) -> bool:
+    """Tell whether it is still unknown which containers work on the holder."""
+    reports = filter(None, (part.report_of(holder) for part in parts))
+    return any(report.state is ServiceState.STARTING and report.for_s < BOOTED_S for report in reports)
+
+
+def _runs_steadily(part: ServiceView, holder: str) -> bool:
+    report = part.report_of(holder)
+    return report is not None and report.state is ServiceState.RUNNING and report.for_s >= STEADY_S
 
 
 def _is_copied(parts: Sequence[ServiceView]) -> bool:

@@ -7,6 +7,8 @@ FAILED = 255
 RECORDS = "/var/lib/picluster/updates"
 OPEN = "open.json"
 PREVIOUS = "previous.json"
+RESTORED = "restored-{}.toml"
+"""The inventory of the version that an undo has brought back, by the digest of that version."""
 RUN = "/run/picluster-updates"
 PREPARED = "prepared"
 """A trial locks this file while a start needs no preparation. The lock ends with the trial's process."""

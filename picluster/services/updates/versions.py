@@ -164,6 +164,12 @@ def can_exchange(old: Sequence[Service], new: Sequence[Service]) -> bool:
     return needs(old) == needs(new)
 
 
+def has_settings_of(service: Service, version: Version) -> bool:
+    """Tell whether the service has the settings of that version. Any fit a version that has recorded none."""
+    digest = _digest(collect_version_settings(service))
+    return all(part.digest == digest for part in version.parts_of(service.name) if part.kind is PartKind.SETTINGS)
+
+
 def stamps_of(version: Version) -> tuple[Stamp, ...]:
     return tuple(Stamp(stamp_name(name), version.written()) for name in version.services)
 

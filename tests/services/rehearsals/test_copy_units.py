@@ -4,7 +4,8 @@ from picluster.core.model.containers import Container, Mount, Port, Volume
 from picluster.core.model.services import Check, CheckKind, Run, Service
 from picluster.services.containers.install import build_unit
 from picluster.services.containers.option_reader import read_options
-from picluster.services.rehearsals.copy_units import NAME, confine_unit, container_copy, inner_check, unit_copy
+from picluster.services.rehearsals.copy_settings import copy_service
+from picluster.services.rehearsals.copy_units import NAME, confine_unit, inner_check, unit_copy
 
 HOME = Volume("home", "/srv/home", ("pi1",))
 
@@ -15,7 +16,8 @@ def test_a_container_gets_the_restored_data_and_nothing_else_of_the_node():
     container = read_options(Container("registry/home:1", mounts=mounts), options)
     service = Service("home", "container-home.service", Run.ONCE, "web", devices=("/dev/ttyUSB0",), ports=(Port(80, 8123),),
         volumes=(HOME,), container=container)  # fmt: skip
-    text = confine_unit(build_unit(*container_copy(service, container, "/spare"), "abc")).format()
+    copy = copy_service(service, NAME, "/spare", {"/media": Mount("/media", "/media", read_only=True)})
+    text = confine_unit(build_unit(copy, copy.container, "abc")).format()
     [run] = [line for line in text.splitlines() if line.startswith("ExecStart=")]
     assert "--volume=/spare/srv/home:/config " in run
     assert "--volume=/media:/media:ro " in run
@@ -35,7 +37,7 @@ def test_a_unit_writes_to_a_system_that_is_forgotten():
     shown = {"User": "anna", "Group": "", "RuntimeDirectory": "home"}
     text = unit_copy([unit, "[Service]\nUser=anna\n"], service, shown, "/run/root", "/spare").format()
     assert "ExecStart=/bin/home --name=home.service\n" in text
-    assert "BindPaths=/spare/srv/home:/srv/home\n" in text
+    assert "BindPaths=\nBindPaths=/spare/srv/home:/srv/home\n" in text
     assert "RootDirectory=/run/root\n" in text
     assert "other.service" not in text
     assert "Alias" not in text

@@ -40,6 +40,9 @@ def home(tmp_path):
         "the holder cannot compare": ([IS_SKIPPED], [FAILS], "not-tried", (1, 1)),
         "which another processor does not need": ([IS_SKIPPED], [CRASHES], "failed", (1, 1)),
         "both volumes are too full": ([IS_FULL], [IS_FULL], "failed", (1, 1)),
+        "it needs the network, and its port is taken": ([FAILS], [replace(FAILS, blames_node=True)], "failed", (0, 2)),
+        "its port was taken for a moment": ([FAILS], [replace(FAILS, blames_node=True), PASSES], "tried", (0, 2)),
+        "a copy that lacks something shows a failure": ([replace(IS_SKIPPED, answered=("app",))], [FAILS], "failed", (1, 2)),
         "the successor lacks memory": ([PASSES], [IS_SKIPPED], "not-tried", (0, 1)),
     },
 )

@@ -6,9 +6,11 @@ fails, the old one is rehearsed too, and only a difference between them counts.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from picluster.core.model.services import Service
@@ -16,7 +18,10 @@ from picluster.errors import GaveWayError, PiclusterError
 from picluster.inventory.groups import Group, group_of
 from picluster.inventory.stored import load_installed
 from picluster.services.program_log import LINES
-from picluster.services.rehearsals.system.second_copy import Ending, SecondCopy, lack_of_memory
+from picluster.services.rehearsals.hitches import retry_hitches
+from picluster.services.rehearsals.results import Ending
+from picluster.services.rehearsals.system.installed import find_installed
+from picluster.services.rehearsals.system.second_copy import SecondCopy, lack_of_memory
 from picluster.services.rehearsals.system.snapshots import obstacle_of, snapshots_of
 from picluster.services.rehearsals.system.stage import stage
 from picluster.services.updates.items import Item
@@ -30,12 +35,13 @@ REPEATS = 2
 
 def rehearse(update: UpdateRecord, say: Callable[[str], None]) -> Result:
     """The verdict is `IDLE` if it cannot be rehearsed. Raises PiclusterError or OSError."""
+    attempt = partial(retry_hitches, partial(_rehearse, update, say), say, time.sleep)
     for _ in range(REPEATS):
         try:
-            return _rehearse(update, say)
+            return attempt()
         except GaveWayError as error:
             say(f"{error}; rehearsing again")
-    return _rehearse(update, say)
+    return attempt()
 
 
 def _rehearse(update: UpdateRecord, say: Callable[[str], None]) -> Result:
@@ -63,7 +69,7 @@ def _rehearse(update: UpdateRecord, say: Callable[[str], None]) -> Result:
         earlier = list(
             group_of([*before.values()], next(one.name for one in before.values() if one.app == update.app)).services
         )
-    if outcome(earlier, ()).reason:
+    if outcome([find_installed(service) or service for service in earlier], ()).reason:
         return Result(Verdict.IDLE, notes=(f"{skipped}, since a copy without network fails with the earlier version too",))
     return Result(
         Verdict.REFUSED,

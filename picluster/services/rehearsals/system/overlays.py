@@ -10,6 +10,8 @@ from pathlib import Path
 
 from picluster.errors import BackupError
 
+MS_NODEV = 4
+MS_NOEXEC = 8
 PR_SET_SECUREBITS = 28
 SECBIT_NO_SETUID_FIXUP = 4
 """With this bit a thread keeps its capabilities when it changes its user (man 7 capabilities)."""
@@ -30,8 +32,9 @@ def mount_overlay(folder: str, place: Path) -> None:
     options = ",".join(f"{name}={_escape_path(path)}" for name, path in layers.items())
     is_root_admitted = os.access(folder, os.R_OK | os.W_OK | os.X_OK)
     user, group = (0, 0) if is_root_admitted else (status.st_uid, status.st_gid)
+    flags = MS_NODEV | (MS_NOEXEC if os.statvfs(folder).f_flag & os.ST_NOEXEC else 0)
     with ThreadPoolExecutor(1) as thread:
-        error = thread.submit(_mount_as, user, group, place, options).result()
+        error = thread.submit(_mount_as, user, group, place, options, flags).result()
     if error:
         raise BackupError(f"no overlay can be mounted over {folder}: {os.strerror(error)}")
 
@@ -40,13 +43,13 @@ def _escape_path(path: Path) -> str:
     return re.sub(r"[,:\\]", r"\\\g<0>", str(path))
 
 
-def _mount_as(user: int, group: int, place: Path, options: str) -> int:
+def _mount_as(user: int, group: int, place: Path, options: str, flags: int) -> int:
     """Return the number of the error, or 0. The calling thread keeps that user (man 2 setfsuid), so it has to end."""
     library = ctypes.CDLL(None, use_errno=True)
     if user and library.prctl(PR_SET_SECUREBITS, ctypes.c_ulong(SECBIT_NO_SETUID_FIXUP), None, None, None):
         return ctypes.get_errno()
     library.setfsgid(group)
     library.setfsuid(user)
-    if library.mount(b"overlay", bytes(place), b"overlay", ctypes.c_ulong(0), os.fsencode(options)):
+    if library.mount(b"overlay", bytes(place), b"overlay", ctypes.c_ulong(flags), os.fsencode(options)):
         return ctypes.get_errno()
     return 0

@@ -12,6 +12,7 @@ from picluster import __version__
 from picluster.core.model.serialization import plain, rebuilt
 from picluster.core.units import MEGABYTE
 from picluster.services.rehearsals.records import RECORDS, Machine, Records
+from picluster.services.rehearsals.system.node_ports import list_listeners
 
 PROCESSOR = ("flags", "Features", "CPU part")
 """Keys of /proc/cpuinfo."""
@@ -44,4 +45,4 @@ def this_machine() -> Machine:
         with suppress(OSError):
             facts.append(Path(path).stat().st_mtime_ns)
     space = os.statvfs("/var/lib")
-    return Machine(f"{zlib.crc32(repr(facts).encode()):08x}", space.f_bavail * space.f_frsize // MEGABYTE)
+    return Machine(f"{zlib.crc32(repr(facts).encode()):08x}", space.f_bavail * space.f_frsize // MEGABYTE, list_listeners())

@@ -7,38 +7,45 @@ import os
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from picluster.core.model.containers import IMAGES, is_within
+from picluster.core.model.containers import IMAGES, Mount, Port
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.service_notes import exit_code
 from picluster.core.model.services import Check, Service
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.programs import run
 from picluster.core.units import MEGABYTE
-from picluster.errors import BackupError
+from picluster.errors import BackupError, CopyTooLargeError
 from picluster.services.containers.docker_defaults import SYSCTLS
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import UnitFile, build_unit
+from picluster.services.links.peers import list_linked_hosts
 from picluster.services.program_log import COPY_LOGS
+from picluster.services.rehearsals.copy_settings import copy_service, list_gaps, list_node_mounts
 from picluster.services.rehearsals.copy_units import (
+    BINDS,
     NAME,
     SLICE,
     confine_unit,
-    container_copy,
     inner_check,
     slice_text,
     unit_copy,
 )
+from picluster.services.rehearsals.results import ILLEGAL_INSTRUCTION, Ending
+from picluster.services.rehearsals.system.node_checks import is_share_alive
+from picluster.services.rehearsals.system.node_ports import bind_port, list_listeners
 from picluster.services.rehearsals.system.overlays import mount_overlay
 from picluster.services.rehearsals.system.stage import SCRATCH, UNITS, Stage, free_memory, has_hit_its_limit
+from picluster.services.rehearsals.system.stand_ins import StandIns
+from picluster.services.rules.crash_loops import MOST_CRASHES
 from picluster.services.system.health_checks import problem_of
 from picluster.services.system.stored_images import read_image_configuration
 from picluster.services.updates.items import FileItem, ImageItem, Item
 from picluster.services.updates.system.units import StartProgress, follow, journal_since, state_of, trials_of
-from picluster.services.updates.trial import Trial
+from picluster.services.updates.trial import UNCHECKED_S, Trial
 
 ROOT = SCRATCH / "root"
 SCRATCH_BYTES = 256_000_000
@@ -51,25 +58,11 @@ CONDITIONS = {f"picluster{kind}.conf" for kind in ("", ".folders", ".update", "-
 VANISHED_S = 5
 RESTARTS = 5
 """As in a takeover, of a container that may have ended because another one was not ready. The pauses double."""
-ILLEGAL_INSTRUCTION = 132
-SHARE_S = 30.0
+NODE = ""
+"""Among the networks of the services, this names the one that stands for the node's."""
 KEPT_LINES = 60
 """The cause may stand before a long trace."""
 _run = partial(run, most_s=120.0, kind=BackupError)
-
-
-@dataclass(frozen=True, slots=True)
-class Ending:
-    reason: str = ""
-    """Why the copies have failed; empty if they work."""
-    part: str = ""
-    lines: tuple[str, ...] = ()
-    """The last ones of that part."""
-    code: int | None = None
-    answered: tuple[str, ...] = ()
-    """Other parts."""
-    ready_s: float = 0.0
-    """How long all of them took to answer."""
 
 
 class SecondCopy:
@@ -80,43 +73,53 @@ class SecondCopy:
         self, stage: Stage, inventory: Inventory, services: Sequence[Service], place: str, items: Sequence[Item] = ()
     ) -> None:
         self._stage, self._services, self._place, self._items = stage, services, place, items
+        self._inventory = inventory
         self._addresses = [str(floating.address) for floating in inventory.configuration.addresses]
         self._names = {service.name: f"{NAME}-{number}" if number else NAME for number, service in enumerate(services)}
-        self._layers: dict[str, str] = {}
+        self._stand_ins = StandIns(SCRATCH)
+        self._gaps = [gap for service in services for gap in list_gaps(service)]
+        self._spaces: dict[str, NetworkNamespace] = {}
         self._started_s: dict[str, float] = {}
         self._restarts: dict[str, tuple[int, float]] = {}
-        """By unit, how often it was restarted, and when it is next."""
-
-    @property
-    def has_covered_shares(self) -> bool:
-        return bool(self._layers)
+        """By unit that the executor would restart, how often it was restarted, and when it is next."""
 
     def start_once(self, watch_s: float, say: Callable[[str], None]) -> Ending:
         """For data and versions that are in doubt: a second start may skip the migration that has failed."""
-        with self._installed(quotes_checks=True) as ask:
+        with self._installed():
             progress = StartProgress(say, self._paths())
-            trials = trials_of(self._copies(), progress, watch_s, restarts=False, ask=ask)
-            return self._follow(trials, trials, progress, lambda: None)
+            trials = trials_of(self._copies(), progress, watch_s, restarts=False, ask=self._ask)
+            return self._follow(trials, progress, lambda: None)
 
     def take_over(
-        self, watch_s: float, sides: Collection[str], silent: Collection[str], guard: Callable[[], None]
+        self, watch_s: float, silent: Collection[str], guard: Callable[[], None], taken: Sequence[Port] = ()
     ) -> Ending:
-        """As the executor would start them. `sides` are not judged, and the ports of the `silent` ones do not answer on the
-        holder either. `guard` is called at each look."""
-        for service in self._services:
-            if lacking := next((share for share in _shares(service) if not _answers(share)), ""):
-                return Ending(f"{lacking} is missing there, or its server does not answer", service.name)
-        # The reason of a failure is published, and without a network a check may print what it otherwise never does.
-        with self._installed(quotes_checks=False) as ask:
+        """Start them as the executor would. The ports of the `silent` ones do not answer on the holder either. `guard` is
+        called at each look. Those in the node's network find the ports `taken`."""
+        with self._installed(), ExitStack() as placeholders:
+            with self._spaces[NODE].entered():
+                for port in dict.fromkeys(replace(port, at="") for port in taken):
+                    placeholders.enter_context(bind_port(port, is_shared=False))
             progress = StartProgress(lambda _text: None, self._paths())
-            copies = self._copies()
             trials = trials_of(
-                copies, progress, watch_s, restarts=False, ask=ask, has_port=lambda one: one.name not in silent
+                self._copies(),
+                progress,
+                watch_s,
+                restarts=False,
+                ask=self._ask,
+                has_port=lambda part: part.name not in silent,
             )
-            for trial in trials.values():
-                trial.crashes_allowed = (RESTARTS if self._services[1:] else 1) * bool(trial.service.restart)
-            judged = {unit: trial for unit, trial in trials.items() if trial.service.name not in sides}
-            return self._follow(trials, judged, progress, guard)
+            for unit, trial in trials.items():
+                trial.crashes_allowed = count_restarts(trial.service, is_alone=len(trials) == 1)
+                if trial.service.restart:
+                    self._restarts[unit] = (0, math.inf)
+                if not trial.ask and not trial.is_ready_when_active:  # only time shows that it works
+                    trial.watch_s = min(UNCHECKED_S, trial.service.watch_s)
+            return self._follow(trials, progress, guard)
+
+    def _ask(self, service: Service, check: Check) -> str:
+        """The reason of a failure is published, and without a network a check may print what it otherwise never does."""
+        with self._spaces[service.name].entered():
+            return problem_of(inner_check(check, service, self._names[service.name]), quotes_output=False)
 
     def _copies(self) -> list[Service]:
         return [replace(service, unit=f"{self._names[service.name]}.service") for service in self._services]
@@ -124,44 +127,63 @@ class SecondCopy:
     def _paths(self) -> list[str]:
         return [f"{self._place}{volume.path}" for service in self._services for volume in service.volumes]
 
-    def _follow(
-        self, trials: Mapping[str, Trial], judged: Mapping[str, Trial], progress: StartProgress, guard: Callable[[], None]
-    ) -> Ending:
-        began_s, culprits = time.time(), list[str]()
+    def _follow(self, trials: Mapping[str, Trial], progress: StartProgress, guard: Callable[[], None]) -> Ending:
+        began_s = time.time()
+        culprits: list[str] = []
 
         def go_on() -> str:
             guard()
             self._stage.check()
             for unit, trial in trials.items():
-                if unit not in judged and unit in self._started_s:
-                    trial.look(time.monotonic(), state_of(unit))
                 if reason := self._start(unit, trial):
                     culprits.append(unit)
-                    if unit in judged:
-                        return reason
+                    return reason
             return ""
 
-        unit, reason = follow(judged, progress, go_on)
+        unit, reason = follow(trials, progress, go_on)
+        unit = culprits[0] if culprits else unit
+        working = (trial for key, trial in trials.items() if key != unit and self._seems_to_work(key, trial))
+        ending = Ending(
+            reason,
+            answered=tuple(trial.service.name for trial in working),
+            gaps=(*self._gaps, *self._stand_ins.gaps),
+            has_small_folders=self._stand_ins.has_writable_overlay,
+        )
         if not reason:
-            return Ending(ready_s=max(one.answers_s or 0.0 for one in judged.values()) - min(self._started_s.values()))
+            ready_s = max(trial.answers_s or 0.0 for trial in trials.values()) - min(self._started_s.values())
+            return replace(ending, ready_s=ready_s, listeners=self._list_node_listeners())
         if has_hit_its_limit():
-            raise BackupError("a second copy needs more memory than is free")
-        if culprits:  # a database is a side part if nothing waits for it
-            unit, reason = culprits[0], self._start(culprits[0], trials[culprits[0]]) or reason
-        others = (one for key, one in trials.items() if key != unit and one.answers_s is not None and not one.is_down)
-        lines, answered = journal_since(unit, began_s, shown=KEPT_LINES), tuple(one.service.name for one in others)
-        return Ending(reason, trials[unit].service.name, lines, exit_code(trials[unit].ending), answered)
+            raise CopyTooLargeError("a second copy needs more memory than is free")
+        lines = journal_since(unit, began_s, shown=KEPT_LINES)
+        return replace(ending, part=trials[unit].service.name, lines=lines, code=exit_code(trials[unit].ending))
+
+    def _seems_to_work(self, unit: str, trial: Trial) -> bool:
+        """The failure of another copy may have cut its trial short. One that has crashed before might do so again."""
+        has_crashed = trial.is_down or (unit in self._restarts and self._restarts[unit][0] > 0)
+        return trial.has_passed or (trial.answers_s is not None and not has_crashed)
+
+    def _list_node_listeners(self) -> tuple[Port, ...]:
+        """A copy without a fixed address is in the node's network too, though its original has one of its own."""
+        neighbours = [service for service in self._services if self._spaces[service.name] is self._spaces[NODE]]
+        guests = [service for service in neighbours if service.container and not service.container.host_network]
+        if len(guests) == len(neighbours):
+            return ()
+        inner = {port.inside for service in guests for port in service.ports}
+        with self._spaces[NODE].entered():
+            return tuple(port for port in list_listeners() if port.number not in inner)
 
     def _start(self, unit: str, trial: Trial) -> str:
         """If its time has come. Returns why it is given up."""
-        now_s, is_patient = time.monotonic(), unit in self._restarts or trial.crashes_allowed > 0
+        now_s = time.monotonic()
+        is_patient = unit in self._restarts
         if unit not in self._started_s:
             if all(need.is_active if is_patient else need.ready_s <= now_s for need in trial.needs):
                 self._started_s[unit] = now_s
-                self._restarts |= {unit: (0, math.inf)} if is_patient else {}
                 _run("systemctl", "start", "--no-block", unit)
         elif exit_code(trial.ending) == ILLEGAL_INSTRUCTION:
             return f'{trial.service.name} ends with "Illegal instruction"'
+        elif is_patient and trial.is_down and trial.service.restart == "no":
+            return f"{trial.service.name} has ended, and its restart policy is no"
         elif is_patient and trial.is_down and state_of(unit).active in ("inactive", "failed"):
             count, due_s = self._restarts[unit]
             self._restarts[unit] = (count + 1, math.inf) if now_s >= due_s else (count, min(due_s, now_s + 2**count / 4))
@@ -173,45 +195,51 @@ class SecondCopy:
         return ""
 
     @contextmanager
-    def _installed(self, *, quotes_checks: bool) -> Iterator[Callable[[Service, Check], str]]:
-        """Gives the function that checks a copy."""
-        with networks(self._services, self._addresses) as spaces, self._stage.cleared():
+    def _installed(self) -> Iterator[None]:
+        with networks(self._services, self._addresses) as self._spaces, self._stage.cleared():
+            self._install()
+            yield
 
-            def ask(service: Service, check: Check) -> str:
-                with spaces[service.name].entered():
-                    inner = inner_check(check, service, self._names[service.name])
-                    return problem_of(inner, quotes_output=quotes_checks)
-
-            self._install(spaces)
-            yield ask
-
-    def _install(self, spaces: Mapping[str, NetworkNamespace]) -> None:
+    def _install(self) -> None:
         SCRATCH.mkdir(mode=0o755)
         _run("mount", "-t", "tmpfs", "-o", f"mode=755,size={SCRATCH_BYTES}", "tmpfs", str(SCRATCH))
         for folder in (SCRATCH / "files", Path(COPY_LOGS)):
             folder.mkdir(mode=0o700)
         if not all(service.container for service in self._services):
             mount_overlay("/", ROOT)
-        for number, source in enumerate(dict.fromkeys(path for one in self._services for path in _written_shares(one))):
-            with suppress(BackupError, OSError):  # some file systems cannot be covered, so the share is read-only
-                layer = SCRATCH / f"share-{number}"
-                mount_overlay(source, layer)
-                self._layers[source] = str(layer)
+        written = self._write_below(SCRATCH / "files")
+        self._find_stand_ins(written)
         UNITS.mkdir(parents=True, exist_ok=True)
         (UNITS / SLICE).write_text(slice_text(_spare_memory(free_memory(), self._stage.reserve_bytes)), encoding="utf-8")
         for service in self._services:
-            unit = self._build_container_unit(service) if service.container else self._copy_unit(service)
-            text = confine_unit(unit, _path_of(spaces[service.name])).format()
+            self._gaps += _set_sysctls(service, self._spaces[service.name])
+            unit = self._build_container_unit(service, written) if service.container else self._copy_unit(service)
+            text = confine_unit(unit, _path_of(self._spaces[service.name])).format()
             (UNITS / f"{self._names[service.name]}.service").write_text(text, encoding="utf-8")
         units = (SLICE, *(copy.unit for copy in self._copies()))
         if "=yes" in _run("systemctl", "show", "--property=NeedDaemonReload", *units):
             _run("systemctl", "daemon-reload")
 
-    def _build_container_unit(self, service: Service) -> UnitFile:
-        assert service.container is not None
-        written = self._write_below(SCRATCH / "files")
-        second, container = container_copy(service, service.container, self._place, self._names[service.name], self._layers)
-        mounts = tuple(replace(mount, source=written.get(mount.source, mount.source)) for mount in container.mounts)
+    def _find_stand_ins(self, written: Mapping[str, str]) -> None:
+        for share in {share for service in self._services if service.container for share in service.container.shares}:
+            if not is_share_alive(share):
+                raise BackupError(f"{share} is missing, or its server does not answer")
+        mounts = [mount for service in self._services for mount in list_node_mounts(service)]
+        writable = {mount.source for mount in mounts if not mount.read_only}
+        for source in dict.fromkeys(mount.source for mount in mounts):
+            if source in written:
+                self._stand_ins.mounts[source] = Mount(written[source], source, read_only=True)
+            else:
+                self._stand_ins.add(source, is_written=source in writable)
+
+    def _build_container_unit(self, service: Service, written: Mapping[str, str]) -> UnitFile:
+        second = copy_service(service, self._names[service.name], self._place, self._stand_ins.mounts)
+        container = second.container
+        assert container is not None
+        variables = tuple(written.get(path, path) for path in container.environment_files)
+        # The names of other apps lead nowhere, but a program such as nginx does not start without them.
+        hosts = (*container.network.implied_hosts, *list_linked_hosts(self._inventory, service))
+        container = replace(container, environment_files=variables, network=replace(container.network, implied_hosts=hosts))
         seeds = (replace(seed, archive=written.get(seed.archive, seed.archive)) for seed in second.seeds)
         second = replace(second, seeds=tuple(seeds))
         new = [Path(item.target) for item in self._items if isinstance(item, ImageItem) and item.service == service.name]
@@ -220,7 +248,7 @@ class SecondCopy:
         health: tuple[str, ...] = ()
         with suppress(OSError):
             health = read_health_check(read_image_configuration(image))
-        return build_unit(second, replace(container, mounts=mounts), number, health=health, log=f"{COPY_LOGS}/{second.unit}")
+        return build_unit(second, container, number, health=health, log=f"{COPY_LOGS}/{second.unit}")
 
     def _copy_unit(self, service: Service) -> UnitFile:
         """From the files of the first copy's unit, without those that tie it to its lease and to an update."""
@@ -232,6 +260,8 @@ class SecondCopy:
         texts = [Path(file).read_text(encoding="utf-8") for path, file in files.items() if Path(path).name not in CONDITIONS]
         if not texts:
             raise BackupError(f"systemd knows no unit {service.unit}. Run picluster up")
+        if any(map(BINDS.search, texts)):
+            self._gaps.append(f"{service.name} binds paths of the node")
         return unit_copy(texts, service, shown, str(ROOT), self._place)
 
     def _write_below(self, root: Path) -> dict[str, str]:
@@ -250,22 +280,22 @@ class SecondCopy:
         return written
 
 
-def _shares(service: Service) -> tuple[str, ...]:
-    return service.container.shares if service.container else ()
+def count_restarts(service: Service, *, is_alone: bool) -> int:
+    """Return how often a takeover would start the container again before it counts as failed."""
+    policy, _, limit = service.restart.partition(":")
+    most = MOST_CRASHES - 1 if is_alone else RESTARTS
+    return 0 if policy in ("", "no") else min(most, int(limit or most))
 
 
-def _answers(share: str) -> bool:
-    with suppress(BackupError):
-        return bool(run("stat", "--file-system", share, most_s=SHARE_S, kind=BackupError))
-    return False
-
-
-def _written_shares(service: Service) -> Iterator[str]:
-    """Some programs do not start unless they can write to their library."""
-    for mount in service.container.mounts if service.container else ():
-        is_shared = not mount.read_only and any(is_within(mount.source, share) for share in _shares(service))
-        if is_shared and _answers(mount.source) and not os.statvfs(mount.source).f_flag & os.ST_RDONLY:
-            yield mount.source
+def _set_sysctls(service: Service, space: NetworkNamespace) -> Iterator[str]:
+    """Set those of the network, which Podman does only in one that it has made. Yields a gap for each that fails."""
+    for key, value in service.container.sysctls if service.container else ():
+        if key.startswith("net."):
+            try:
+                with space.entered():
+                    Path("/proc/sys", key.replace(".", "/")).write_text(value, encoding="utf-8")
+            except OSError:
+                yield f"the sysctl {key} cannot be set for a copy"
 
 
 @contextmanager
@@ -282,7 +312,8 @@ def networks(services: Sequence[Service], addresses: Sequence[str]) -> Iterator[
                     Path("/proc/sys", name.replace(".", "/")).write_text(value, encoding="ascii")
             return space
 
-        node, spaces = create(), dict[str, NetworkNamespace]()
+        node = create()
+        spaces = {NODE: node}
         is_bridged = len(services) > 1 or any(service.container and service.container.like_docker for service in services)
         if is_bridged:
             _ip(node, "link add bridge0 up type bridge", f"address add {GATEWAY}/{PREFIX} dev bridge0")

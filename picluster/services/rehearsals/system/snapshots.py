@@ -9,7 +9,6 @@ from pathlib import Path
 
 from picluster.core.model.containers import Volume
 from picluster.core.system.programs import run
-from picluster.errors import VolumeError
 from picluster.inventory.groups import Group
 from picluster.provision.remote.edits.copies import find_newest_data
 from picluster.services.updates.places import RUN
@@ -45,10 +44,7 @@ def snapshots_of(volumes: Sequence[Volume]) -> Iterator[str]:
     clean_up()
     try:
         for volume, snapshot in snapshots.items():
-            try:
-                run("btrfs", "subvolume", "snapshot", _newest(volume), str(snapshot))
-            except VolumeError:  # a newer copy has just replaced it
-                run("btrfs", "subvolume", "snapshot", _newest(volume), str(snapshot))
+            run("btrfs", "subvolume", "snapshot", _newest(volume), str(snapshot))
             link = Path(f"{SCRATCH}{volume.path}")
             link.parent.mkdir(parents=True, exist_ok=True)
             link.symlink_to(snapshot)

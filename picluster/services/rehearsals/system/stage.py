@@ -16,7 +16,7 @@ from picluster.core.model.service_notes import note_path
 from picluster.core.model.services import LEASES
 from picluster.core.system.programs import run
 from picluster.core.units import MEGABYTE
-from picluster.errors import BackupError, GaveWayError
+from picluster.errors import BackupError, CopyTooLargeError, GaveWayError
 from picluster.services.rehearsals.copy_units import ALLOWED, NAME, SLICE
 from picluster.services.rehearsals.records import UNIT
 
@@ -80,7 +80,7 @@ class Stage:
             if new := _leased() - self._leased:
                 self.give_way(f"{min(new)} has come to this node")
             elif free_memory() < self.reserve_bytes:
-                self.end(BackupError("the running services need the memory"))
+                self.end(CopyTooLargeError("the running services need the memory"))
 
 
 @contextmanager

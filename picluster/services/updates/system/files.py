@@ -32,7 +32,7 @@ from picluster.provision.remote.step_context import Work
 from picluster.provision.remote.steps.files import put_file, put_link, write_content
 from picluster.provision.versions import OFFERED, Version, stamp_name
 from picluster.services.updates.items import FileItem, ImageItem, Item, StampItem, is_chosen_file, is_of_containers
-from picluster.services.updates.places import OPEN, PREVIOUS, PROGRAM, RUN, lasting_hook_path, run_path
+from picluster.services.updates.places import OPEN, PREVIOUS, PROGRAM, RESTORED, RUN, lasting_hook_path, run_path
 from picluster.services.updates.record import Phase, Side, UpdateRecord, offer_name
 from picluster.volumes.system.data_versions import installed_version
 
@@ -215,8 +215,20 @@ class UpdateFiles:
             self.note(replace(update, new=self._read_present(update.new)))
             (self._place / OPEN).replace(self._place / PREVIOUS)
         else:
+            with suppress(OSError):  # a full card must not hold the undo up; the takeover then counts as not tried
+                self._keep_restored_inventory(update)
             (self._place / OPEN).unlink()
         synced(self._place)
+
+    def _keep_restored_inventory(self, update: UpdateRecord) -> None:
+        """The node's inventory keeps the settings that have failed. So only the first undo knows those of this version."""
+        if update.version_before is None:
+            return
+        file = self._place / RESTORED.format(update.version_before.digest)
+        if not file.exists():
+            for outdated in self._place.glob(RESTORED.format("*")):
+                outdated.unlink()
+            put_file(file, update.inventory_before.encode(errors="surrogateescape"), 0o600)
 
     def put_containers(self, update: UpdateRecord, side: Side) -> None:
         """Give the node's inventory the containers of that version, if the update exchanges them."""

@@ -1,0 +1,24 @@
+"""Repeats a rehearsal that picluster itself could not set up, as when a newer copy has just replaced its data."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from picluster.errors import CopyTooLargeError, GaveWayError, PiclusterError
+
+PAUSES_S = (1.0, 5.0)
+Result = TypeVar("Result")
+
+
+def retry_hitches(attempt: Callable[[], Result], say: Callable[[str], None], pause: Callable[[float], None]) -> Result:
+    """Return the first result, or raise the error of the last attempt."""
+    for pause_s in PAUSES_S:
+        try:
+            return attempt()
+        except (GaveWayError, CopyTooLargeError):
+            raise
+        except (PiclusterError, OSError) as error:
+            say(f"{error}; trying again")
+            pause(pause_s)
+    return attempt()

@@ -1,0 +1,99 @@
+"""Checks what the real start of a service needs of this node, and its copy does not get."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from picluster.core.model.containers import MOUNTS, NetworkMode, Port, is_within
+from picluster.core.model.services import Service
+from picluster.core.system.programs import run
+from picluster.errors import BackupError
+from picluster.services.containers.name_server import has_name_server
+from picluster.services.rehearsals.copy_settings import list_node_mounts
+from picluster.services.rehearsals.copy_units import NAME
+from picluster.services.rehearsals.system.node_ports import KINDS, is_taken
+
+SHARE_S = 30.0
+INSTALL = "Run picluster up"
+_run = partial(run, most_s=120.0, kind=BackupError)
+
+
+@dataclass(frozen=True, slots=True)
+class Lack:
+    """Something without which a service cannot start on this node."""
+
+    service: str
+    cause: str
+    cure: str
+
+
+def find_lack(services: Sequence[Service], known: Collection[str]) -> Lack | None:
+    """Check services that do not run here. `known` are all of the inventory. Raises BackupError or OSError."""
+    checks = (check_paths, check_ports, _check_programs)
+    lacks = (lack for check in checks for service in services for lack in check(service))
+    return next(lacks, None) or next(_check_addresses(services, known), None)
+
+
+def list_published_ports(service: Service) -> list[Port]:
+    """Return the ports of the node that Podman takes for the service."""
+    if service.container is None or service.container.network.mode is not NetworkMode.BRIDGE:
+        return []
+    ports = list(service.ports)
+    for span in service.container.network.unmanaged_ports:
+        if span.number and span.protocol in KINDS:
+            ports += [Port(span.number + step, span.inside + step, span.protocol, span.at) for step in range(span.count)]
+    return ports
+
+
+def describe_taken_port(service: str, port: Port) -> Lack:
+    cure = f"End that program, which sudo ss -lnp --{port.protocol} sport {port.number} names there, or choose another port"
+    return Lack(service, f"another program has its port {port} there", cure)
+
+
+def check_ports(service: Service) -> Iterator[Lack]:
+    for port in list_published_ports(service):
+        if is_taken(port, is_shared=port.protocol == "tcp"):  # as Podman binds it
+            yield describe_taken_port(service.name, port)
+
+
+def check_paths(service: Service) -> Iterator[Lack]:
+    """Shares come first, since any other look at one whose server is gone would hang."""
+    for share in service.container.shares if service.container else ():
+        if not is_share_alive(share):
+            yield Lack(service.name, f"{share} is missing there, or its server does not answer", "")
+    for mount in list_node_mounts(service):
+        if not Path(mount.source).exists():
+            cure = INSTALL if is_within(mount.source, MOUNTS) else "Create it there, or remove that mount"
+            yield Lack(service.name, f"{mount.source} is missing there", cure)
+
+
+def is_share_alive(share: str) -> bool:
+    with suppress(BackupError):
+        return bool(run("stat", "--file-system", share, most_s=SHARE_S, kind=BackupError))
+    return False
+
+
+def _check_programs(service: Service) -> Iterator[Lack]:
+    """The copy has a unit of its own, and Podman makes no network for it."""
+    if _run("systemctl", "show", "--value", "--property=LoadState", "--", service.unit).strip() != "loaded":
+        yield Lack(service.name, f"systemd cannot load {service.unit} there", INSTALL)
+    for program in ("dnsmasq", "nft") if has_name_server(service) else ():
+        if not shutil.which(program):
+            yield Lack(service.name, f"the program {program} is missing there", INSTALL)
+
+
+def _check_addresses(services: Sequence[Service], known: Collection[str]) -> Iterator[Lack]:
+    """A container that somebody has started by hand may have the fixed address of one of these."""
+    networks = {service.name: service.container.network for service in services if service.container}
+    owners = {network.address: name for name, network in networks.items() if network.address}
+    running = _run("podman", "ps", "--format={{.Names}}").split() if owners else []
+    if strangers := [name for name in running if name not in known and not name.startswith(NAME)]:
+        for address in _run("podman", "container", "inspect", "--format={{.NetworkSettings.IPAddress}}", *strangers).split():
+            if address in owners:
+                cure = "Give that container another address; sudo podman ps lists it there"
+                yield Lack(owners[address], f"another container has its address {address} there", cure)

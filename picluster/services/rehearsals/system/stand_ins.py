@@ -1,0 +1,96 @@
+"""What a copy gets for a path of the node: a plain file read-only, a folder under an overlay, and nothing else.
+
+A socket, a pipe or a device also works through a read-only mount. Under an overlay it is there, and leads nowhere.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.model.containers import Mount, is_within
+from picluster.errors import BackupError
+from picluster.services.rehearsals.system.overlays import mount_overlay
+
+HARMLESS_DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
+PLAIN_FILE_SYSTEMS = ("vfat", "exfat", "cifs", "smb3", "nfs", "nfs4", "sysfs")
+"""These have no sockets or pipes of the node's programs, so reading them is harmless without an overlay."""
+
+
+class StandIns:
+    """Its overlays are mounted below `scratch`, and end with that."""
+
+    def __init__(self, scratch: Path) -> None:
+        self._scratch = scratch
+        self._overlays = 0
+        self.mounts: dict[str, Mount] = {}
+        """By a path of the node, what the copy gets for it."""
+        self.gaps: list[str] = []
+        """What the copy lacks, and no check has made up for."""
+
+    @property
+    def has_writable_overlay(self) -> bool:
+        return any(not mount.read_only for mount in self.mounts.values())
+
+    def add(self, source: str, *, is_written: bool) -> None:
+        """Find the stand-in for this path. Raises OSError."""
+        path = Path(source).resolve()
+        if path.is_file() or str(path) in HARMLESS_DEVICES:
+            self.mounts[source] = Mount(source, source, read_only=True)
+        elif path.is_socket():
+            if not _is_bound(path):
+                self.gaps.append(f"no program is known to listen at {source}")
+        elif path.is_dir() and not _is_of_kernel(str(path)):
+            self._add_folder(source, str(path), is_written=is_written)
+        else:
+            self.gaps.append(f"a copy may not use {source}")
+
+    def _add_folder(self, source: str, folder: str, *, is_written: bool) -> None:
+        space = os.statvfs(folder)  # this mounts a share that is mounted on demand
+        file_systems = _list_file_systems()
+        kind = file_systems[max((point for point in file_systems if is_within(folder, point)), key=len)]
+        has_inner_mounts = any(point != folder and is_within(point, folder) for point in file_systems)
+        is_plain = kind in PLAIN_FILE_SYSTEMS and not has_inner_mounts
+        is_written = is_written and not space.f_flag & os.ST_RDONLY
+        if has_inner_mounts:
+            self.gaps.append(f"a copy does not see what is mounted inside {source}")
+        if is_written and space.f_blocks and not space.f_bavail:
+            self.gaps.append(f"{source} is full")
+        if (is_written or not is_plain) and (overlay := self._cover(folder)):
+            self.mounts[source] = Mount(overlay, source, read_only=not is_written)
+        elif is_plain:
+            self.mounts[source] = Mount(source, source, read_only=True)
+        else:
+            self.gaps.append(f"no overlay can be mounted over {source}")
+
+    def _cover(self, folder: str) -> str:
+        """Return the place of a new overlay, or nothing if that file system allows none."""
+        self._overlays += 1
+        place = self._scratch / f"folder-{self._overlays}"
+        try:
+            mount_overlay(folder, place)
+        except BackupError:
+            return ""
+        return str(place)
+
+
+def _is_of_kernel(folder: str) -> bool:
+    return is_within(folder, "/proc") or (is_within(folder, "/dev") and not is_within(folder, "/dev/shm"))  # noqa: S108
+
+
+def _list_file_systems() -> dict[str, str]:
+    """Return the type of each mount point (man 5 fstab)."""
+    rows = (os.fsdecode(line).split(" ") for line in Path("/proc/self/mounts").read_bytes().splitlines())
+    return {"/": ""} | {re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), row[1]): row[2] for row in rows}
+
+
+def _is_bound(socket: Path) -> bool:
+    """Ask the kernel, since a connection could already start a daemon (man 5 proc, /proc/net/unix)."""
+    for line in Path("/proc/self/net/unix").read_bytes().splitlines():
+        if name := line.partition(b" /")[2]:
+            with suppress(OSError):  # its file was deleted
+                if socket.samefile(os.fsdecode(b"/" + name)):
+                    return True
+    return False
