@@ -61,7 +61,17 @@ class Story:
         said = self.owner.asks(f"services add ./{self.name} {answers} --yes", 0)
         assert f"✓ {self.name} can fail over" in said
         self.inventory.write_text(f'{self.inventory.read_text()}\n[backup]\nto = "pi3"\n')
-        assert f"✓ {self.name}: pi2 takes over: tried" in self.owner.asks("up --yes", 0)
+        assert self.verdict in " ".join(self.owner.asks("up --yes", 0).split())
+
+    @property
+    def is_privileged(self):
+        return "privileged: true" in (self.folder / "compose.yml").read_text()
+
+    @property
+    def verdict(self):
+        if self.is_privileged:
+            return "is privileged; apart from that, a copy has worked there"
+        return f"✓ {self.name}: pi2 takes over: tried"
 
     def use(self):
         self.until(lambda: self.app.ask(self.app.ready) is not None)
@@ -76,7 +86,7 @@ class Story:
         time.sleep(KEEP_S)
         self.settled()
         before = self.written_mb("pi2")
-        self.owner.asks(f"services rehearse {self.name}", 0)
+        assert self.verdict in " ".join(self.owner.asks(f"services rehearse {self.name}", int(self.is_privileged)).split())
         return f"✓ {self.written_mb('pi2') - before:.0f} MB"
 
     def power_cut(self):
