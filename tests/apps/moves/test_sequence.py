@@ -171,3 +171,9 @@ def test_an_export_deletes_the_note_that_a_killed_move_has_left():
     world.note = "web always running"
     play(world, "export")
     assert_settled(world, "docker")
+
+
+def test_the_pis_get_their_app_back_without_docker_if_it_fails_during_the_copy():
+    world = prepare("export")
+    play(world, "export", events={list_moments("export").index("copy_data"): PiclusterError})
+    assert "stop" not in world.moments

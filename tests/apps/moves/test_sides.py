@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.apps.moves.commands.consent import Consent
-from picluster.apps.moves.commands.docker_side import DockerSide
+from picluster.apps.moves.commands.docker_side import DockerSide, old_project
 from picluster.apps.moves.commands.export_app import choose_apps
 from picluster.apps.moves.commands.moving_group import describe_ending
 from picluster.apps.moves.commands.pi_side import PiSide
@@ -96,6 +96,12 @@ def test_a_container_that_does_not_stop_or_start_is_an_error(machine):
     with pytest.raises(PiclusterError, match="db does not start"):
         machine.side.undo_stop()
     assert machine.states() == BEFORE
+
+
+def test_a_project_that_is_gone_is_an_error(machine):
+    assert old_project(machine, "news").name == "news"
+    with pytest.raises(PiclusterError, match="has no project wiki"):
+        old_project(machine, "wiki")
 
 
 def make_side(house, tmp_path, agents=None, apps=("home",)):
