@@ -192,3 +192,9 @@ def test_a_single_file_stays_one_only_on_a_node(tmp_path):
         home.add("notes")
     home.node = "pi1"
     assert home.add("notes").sources("notes") == {"/all.db": "/stacks/all.db"}
+
+
+def test_an_editor_for_all_projects_does_not_hinder_an_export(tmp_path):
+    home = Home(tmp_path, notes="./data:/data", editor="/stacks:/work").add("notes").move_in()
+    returns = choose_returns(home.inventory, home.group("notes"), home.projects, {}, ())
+    assert [pair.source for pairs in returns.pairs.values() for pair in pairs] == ["/stacks/notes/data"]

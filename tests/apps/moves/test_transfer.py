@@ -211,3 +211,25 @@ def test_changes_that_no_listing_shows_arrive(places):
             os.removexattr(top / "old", "user.spring")
         transfer.stage(is_last=is_last)
     assert describe(top / "volume/.incoming/0") == describe(top / "old")
+
+
+def test_a_hard_link_in_a_renamed_folder_stays_one_file(places, monkeypatch):
+    top, _, transfer = places
+    make_all_old(top, monkeypatch)
+    (top / "old/download").write_text("film")
+    (top / "old/new").mkdir()
+    (top / "old/new/film").hardlink_to(top / "old/download")
+    transfer.stage(is_last=False)
+    (top / "old/new").rename(top / "old/seen")
+    transfer.stage(is_last=True)
+    assert describe(top / "volume/.incoming/0") == describe(top / "old")
+
+
+def test_a_write_within_the_same_second_of_the_last_pass_is_noticed(places, monkeypatch):
+    top, _, transfer = places
+    os.utime(top / "a.db", (1000, 1000))
+    replace_program(
+        top, monkeypatch, "tar", '"$real" "$@"; case "$*" in *./a.db) touch -d @1000.5 "${0%/bin/*}/a.db";; esac'
+    )
+    with pytest.raises(PiclusterError, match=r"a\.db differs"):
+        transfer.stage(is_last=True)
