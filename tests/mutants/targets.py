@@ -97,7 +97,7 @@ TARGETS = {
         "apps/moves/commands/docker_side.py apps/moves/commands/transfer.py apps/moves/commands/exchange.py "
         "core/app_marks.py services/mark_storage.py",
         "apps/moves/test_sequence.py apps/moves/test_sides.py agent/hosting/test_app_marks.py",
-        "apps/moves/test_[!s]*.py",
+        "apps/moves/test_[!s]*.py apps/mounts/test_plan.py",
     ),
     "moves/proof": Target(
         "apps/moves/proof/comparison.py apps/moves/proof/mount_comparison.py apps/moves/proof/verdict.py", "apps/moves/proof"
