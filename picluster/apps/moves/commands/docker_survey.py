@@ -19,7 +19,7 @@ from picluster.apps.moves.commands.old_files import FileFetcher, OldFiles
 from picluster.apps.moves.commands.old_folders import survey_folders
 from picluster.apps.moves.commands.old_proxy import find_machine_address
 from picluster.apps.moves.commands.old_settings import digest_settings, locate_record
-from picluster.apps.moves.commands.processors import warn_of_processors
+from picluster.apps.moves.commands.processors import guess_architecture, warn_of_databases, warn_of_images
 from picluster.apps.moves.commands.survey import Proposal, Survey
 from picluster.apps.moves.crontabs import READ_CRONTABS, offer_timers
 from picluster.apps.moves.old_routes import read_old_routes
@@ -52,14 +52,16 @@ class DockerSurvey(Survey):
         self._folders = survey_folders(host, self._projects, selected)
         self._machine = search_machine(host, self._projects, self._machine_address)
         self._compose_warnings = _warn_of_missing_compose(host)
+        self._architecture = guess_architecture(host)
         self._crontabs = host.output(READ_CRONTABS)
         self.project_names = [project.name for project in sorted(selected, key=self._rank)]
 
     def propose(self, project_names: Sequence[str]) -> Proposal:
         proposal = super().propose(project_names)
         files = {app.name: self._files[app.name] for app in proposal.apps}
+        proposal.warnings[""] = warn_of_images({name: old.facts for name, old in files.items()}, self._architecture)
         for name, old in files.items():
-            proposal.warnings[name] = list(warn_of_processors(name, old.facts))
+            proposal.warnings[name] = list(warn_of_databases(name, old.facts, self._architecture))
             proposal.notes[name] = old.notes
         proposal.links = plan_links(proposal.text, str(self.path), list(files), self._machine)
         proposal.text = proposal.links.text

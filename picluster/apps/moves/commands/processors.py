@@ -54,19 +54,32 @@ def _describe_unfit_data(app_name: str, part: str, old_architecture: str, new_ar
     return f"the files of {part} are from {old_architecture}, and do not open on {new_architecture}. {fix}"
 
 
-def warn_of_processors(app_name: str, facts: DockerFacts) -> Iterator[str]:
-    """Yield what `services add` can say without a Pi or a registry. It assumes the usual system of a Pi."""
+def guess_architecture(host: DockerHost) -> str:
+    """`services add` works before there is any Pi. If the old machine is a node, it stands for the others."""
+    answer = host.output("dpkg --print-architecture || :").strip() if host.node else ""
+    return answer if answer in ARCHITECTURES else USUAL_ARCHITECTURE
+
+
+def warn_of_images(apps: Mapping[str, DockerFacts], architecture: str) -> list[str]:
+    """Name the images that are for another processor, and for which no registry can have a variant."""
+    unfit = [
+        f"{app_name}/{container.part} ({image['Architecture']})"
+        for app_name, facts in apps.items()
+        for container in facts.project.containers
+        if not (image := facts.images[container.image_id]).get("RepoDigests")
+        if image["Architecture"] != ARCHITECTURES[architecture][0][0]
+    ]
+    problem = f"Pis with {architecture} cannot run these images, which come from no registry: {', '.join(unfit)}"
+    return [f"! {problem}. {_explain_image('APP', 'SERVICE')}"] if unfit else []
+
+
+def warn_of_databases(app_name: str, facts: DockerFacts, architecture: str) -> Iterator[str]:
     for container in facts.project.containers:
-        image = facts.images[container.image_id]
-        architecture = image["Architecture"]
-        if architecture != USUAL_ARCHITECTURE and not image.get("RepoDigests"):
-            problem = f"the image of {container.part} is for {architecture}, and comes from no registry"
-            fix = _explain_image(app_name, container.part)
-            yield f"! {app_name}: {problem}. Pis with {USUAL_ARCHITECTURE} cannot run it. {fix}"
-        if is_data_unfit(container, architecture, USUAL_ARCHITECTURE):
-            yield f"! {app_name}: {_describe_unfit_data(app_name, container.part, architecture, USUAL_ARCHITECTURE)}"
+        old_architecture = facts.images[container.image_id]["Architecture"]
+        if is_data_unfit(container, old_architecture, architecture):
+            yield f"! {app_name}: {_describe_unfit_data(app_name, container.part, old_architecture, architecture)}"
         else:
-            yield from warn_of_indexes(app_name, container, architecture, USUAL_ARCHITECTURE)
+            yield from warn_of_indexes(app_name, container, old_architecture, architecture)
 
 
 def _explain_image(app_name: str, part: str) -> str:

@@ -45,7 +45,7 @@ class Proposal:
     warnings: dict[str, Sequence[str]] = field(default_factory=dict)
     """By app, the lines that come before all others."""
     notes: dict[str, Sequence[str]] = field(default_factory=dict)
-    """By app, the lines that follow the table. Those that concern no single app have an empty name."""
+    """By app, the lines that follow the table. In both, lines about no single app have an empty name."""
 
     @cached_property
     def inventory(self) -> Inventory:

@@ -94,6 +94,8 @@ def list_fields(candidate: Candidate, proposal: Proposal) -> dict[str, object]:
         "routes": [fate.as_json() for fate in candidate.added.sites.fates],
         "mounts": [fate.as_json() for fate in candidate.added.folders.fates],
         **proposal.links.as_json(name),
-        "notes": [*proposal.warnings.get(name, ()), *proposal.notes.get(name, ()), *proposal.notes.get("", ())],
+        "notes": [
+            line for lines in (proposal.warnings, proposal.notes) for key in (name, "") for line in lines.get(key, ())
+        ],
         "survives": survives(proposal.inventory, name, parts),
     }
