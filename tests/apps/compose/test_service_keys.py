@@ -62,7 +62,7 @@ from tests.apps.compose.folder import converted, said, service
         ("security_opt: ['apparmor:unconfined']", {"options": ["--security-opt=apparmor=unconfined"]}),
         ("ulimits: {nofile: {soft: 1, hard: 2}, nproc: 3}", {"options": ["--ulimit=nofile=1:2", "--ulimit=nproc=3:3"]}),
         ("group_add: [dialout]\nipc: host", {"options": ["--ipc=host", "--group-add=dialout"]}),
-        ("restart: always\ncontainer_name: a\nlogging: {driver: syslog}\nexpose: [80]\nattach: true", {}),
+        ("restart: always\ncontainer_name: a\nexpose: [80]\nattach: true", {}),
     ],
 )
 def test_a_key_is_carried_over(keys, expected):
