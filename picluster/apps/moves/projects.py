@@ -128,19 +128,23 @@ def projects_in(containers: Iterable[Mapping[str, Any]], volumes: Volumes) -> li
 
 
 def _group_loose_containers(containers: Sequence[OldContainer]) -> Iterator[OldProject]:
-    """`--link`, `--volumes-from` and `--network container:` tie containers together. The outermost names the group."""
+    """`--link`, `--volumes-from` and `--network container:` tie containers together.
+
+    The oldest one that serves no other names the group. So neither a stop nor a later job changes the name.
+    """
     everything = OldProject("", "", (), tuple(sorted(containers, key=lambda container: container.name)), is_compose=False)
     groups = {container.part: frozenset([container.part]) for container in everything.containers}
-    used = set()
+    used: set[str] = set()
     for container in containers:
-        lenders = (entry.partition(":")[0] for entry in container.inspected["HostConfig"].get("VolumesFrom") or ())
+        lenders = [entry.partition(":")[0] for entry in container.inspected["HostConfig"].get("VolumesFrom") or ()]
         for reference in (container.network_owner, *lenders, *(name for name, _ in container.links)):
             if other := everything.find_container(reference):
-                used.add(other.part)
+                used |= set() if reference in lenders else {other.part}
                 group = groups[container.part] | groups[other.part]
                 groups |= dict.fromkeys(group, group)
     for group in dict.fromkeys(groups.values()):
-        yield replace(everything.only(group), name=re.sub(r"[^a-z0-9_-]", "-", min(group - used or group).lower()))
+        first = min(everything.only(group - used or group).containers, key=lambda old: old.inspected["Created"])
+        yield replace(everything.only(group), name=re.sub(r"[^a-z0-9_-]", "-", first.name.lower()))
 
 
 def _label(container: Mapping[str, Any], name: str) -> str:

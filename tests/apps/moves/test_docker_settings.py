@@ -277,7 +277,8 @@ def test_linked_containers_of_docker_run_become_one_app(old):
     old.run("db", is_compose=False)
     old.run("other", is_compose=False)
     old.run("notes", is_compose=False, Links=["/db:/notes/mysql"])
-    old.add()
+    old.run("restore", is_compose=False, runs=False, VolumesFrom=["notes"])
+    assert "restore is left out" in old.add()
     database, notes = (spec.container.network for spec in old.app.specs)
     assert {host.name: host.address for host in notes.hosts}["mysql"] == database.address
 

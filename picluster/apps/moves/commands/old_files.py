@@ -253,8 +253,8 @@ def _find_idle_parts(compose: ComposeProject, facts: DockerFacts) -> list[str]:
     """Return the services that have no container, or were stopped by hand, and that no other one needs."""
     services = open_project(compose, facts).services
     needed = _list_wanted_parts(facts.project)
-    # Without such a policy, a container may have ended by itself.
-    needed += [old.part for old in facts.project.containers if old.restart not in ("always", "unless-stopped")]
+    if facts.project.is_compose:  # it would run a job again that has ended by itself
+        needed += [old.part for old in facts.project.containers if old.restart not in ("always", "unless-stopped")]
     for section in (services[part] for part in needed if part in services):  # the list grows meanwhile
         others = [link.partition(":")[0] for link in (*section.texts("links"), *section.texts("volumes_from"))]
         others += [*section.sections("depends_on"), (section.text("network_mode") or "").partition("service:")[2]]
