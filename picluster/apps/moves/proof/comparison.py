@@ -41,7 +41,7 @@ class Finding:
 
     app: str
     kind: str
-    """This is `container`, `mount`, `port`, `name`, `link`, `route`, or `guard` for a route at which only the proxy was seen."""
+    """This is `container`, `mount`, `port`, `name`, `link`, `route`, or `guard` if only the proxy was seen."""
     subject: str
     difference: str = ""
     """This is a sentence, or empty if the thing is as before."""
