@@ -46,7 +46,7 @@ class Question:
     disks: tuple[str, ...] = ()
     """Serial numbers; the answer has all disks, and the content of these."""
     ports: tuple[str, ...] = ()
-    """Numbers of TCP ports; the answer has the programs that listen there."""
+    """Numbers of TCP ports, or `all`; the answer has the programs that listen there."""
 
 
 @dataclass(frozen=True, slots=True)

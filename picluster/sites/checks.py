@@ -46,7 +46,7 @@ def check_ports(patient: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
     elif is_left_out:
         yield warning("the front door still leaves this Pi out, though its ports are free", "", evidence.up())
     elif patient.facts.listeners:
-        yield good("no other program has ports 80 and 443")
+        yield good("no other program has a port of the front door")
 
 
 PART = Checks(

@@ -19,25 +19,29 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import Resource
 from picluster.provision.restarts import AT_BOOT, NOWHERE, RUNNING
 from picluster.services.install.desired_services import PART
-from picluster.services.install.service_resources import LIST, Everywhere, listed
+from picluster.services.install.service_resources import LIST, Everywhere, listed, unit_entry
 from picluster.sites.haproxy import list_bound_addresses
-from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, UNIT
+from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, UNIT, Sites
 
 STAMP = ports_stamp(FRONT_DOOR)
-PORTS = tuple(map(str, HTTP_PORTS))
 ALL_ADDRESSES = ("0.0.0.0", "*", "[::]")  # noqa: S104  as ss writes them
+
+
+def list_door_ports(inventory: Inventory) -> tuple[str, ...]:
+    sites = inventory.setting(Sites)
+    return tuple(map(str, (*HTTP_PORTS, *(site.listen for site in sites.sites if site.listen)))) if sites else ()
 
 
 def find_rivals(listeners: Collection[ListenerFact], inventory: Inventory, units: Iterable[str] = ()) -> list[ListenerFact]:
     """Return the listeners that keep HAProxy from its ports. Those of services, and of `units`, are left to `up`."""
     managed = {*units, *(service.unit for service in inventory.services)}
-    shared_ports = {listener.port for listener in listeners if listener.unit == UNIT}
+    lacking_ports = set(list_door_ports(inventory)) - {listener.port for listener in listeners if listener.unit == UNIT}
 
     def is_in_the_way(listener: ListenerFact) -> bool:
         bound = list_bound_addresses(inventory, int(listener.port))
         return listener.address in (*ALL_ADDRESSES, *bound) or not (bound or listener.address.startswith("["))
 
-    others = (listener for listener in listeners if listener.unit not in managed and listener.port not in shared_ports)
+    others = (listener for listener in listeners if listener.unit not in managed and listener.port in lacking_ports)
     return list(filter(is_in_the_way, others))
 
 
@@ -57,7 +61,7 @@ def advise_on_rivals(rivals: Iterable[ListenerFact]) -> str:
 
 def list_resources(context: NodeContext) -> Iterator[Resource]:
     if any(service.answers_at for service in services_of(context.inventory, context.node)):
-        yield TakenPorts(describe_rivals(_find_node_rivals(context)))
+        yield TakenPorts(list_door_ports(context.inventory), describe_rivals(_find_node_rivals(context)))
 
 
 def list_notes(context: NodeContext) -> Iterator[str]:
@@ -76,18 +80,21 @@ def keep_door_stopped(context: NodeContext, handlers: Iterable[Resource]) -> Ite
 
 
 def _find_node_rivals(context: NodeContext) -> list[ListenerFact]:
+    if any(listener.unit == UNIT for listener in context.facts.listeners) and unit_entry(UNIT) in listed(context.facts):
+        return []  # a new site with a taken port has to fail its trial, and must not end all other sites here
     installed_units = (entry.partition(" ")[2] for entry in listed(context.facts))
     return find_rivals(context.facts.listeners, context.inventory, installed_units)
 
 
 @dataclass(frozen=True, slots=True)
 class TakenPorts:
+    ports: tuple[str, ...]
     conflict: str
     """Says who has the ports. It is empty if they are free."""
 
     @property
     def question(self) -> Question:
-        return Question(stamps=(STAMP, LIST), ports=PORTS)
+        return Question(stamps=(STAMP, LIST), ports=self.ports)
 
     def changes(self, facts: Facts) -> Iterator[Change]:
         if bool(self.conflict) == bool(facts.stamps.get(STAMP)):

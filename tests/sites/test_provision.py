@@ -111,3 +111,13 @@ def test_the_front_door_waits_while_a_container_has_its_ports():
 def test_only_a_foreign_program_in_its_way_keeps_the_front_door_out(listeners, conflict):
     facts = [ListenerFact(address, "80", name, f"{name}.service") for name, address in listeners.items()]
     assert describe_rivals(find_rivals(facts, load(CLUSTER + SITES, "home.toml"))) == conflict
+
+
+def test_a_taken_port_for_plain_tcp_keeps_out_only_a_front_door_that_does_not_serve_yet():
+    sites = f'{SITES}[sites."db.home"]\nto = "192.168.1.20:5432"\nlisten = 5432\n'
+    database = ListenerFact("*", "5432", "postgres")
+    fresh = replace(BOOKWORM, listeners=(database,))
+    assert apply_steps(fresh, planned(fresh, sites).steps).stamps[STAMP] == "postgres has port 5432"
+    door = ListenerFact("*", "80", "haproxy", "haproxy.service")
+    serving = replace(apply_steps(BOOKWORM, planned(BOOKWORM).steps), listeners=(database, door))
+    assert states(planned(serving, sites))["haproxy.service"] == "reloaded"

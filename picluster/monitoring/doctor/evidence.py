@@ -46,7 +46,7 @@ QUESTION = Question(
     packages=LOOKED_AT.packages,
     units=(*LOOKED_AT.units, AGENT, *FIREWALLS),
     modules=("loop", "btrfs", "drbd"),
-    ports=("80", "443"),
+    ports=("all",),
     stamps=(ports_stamp("front-door"),),
 )
 """Which of a node's facts the checks need."""

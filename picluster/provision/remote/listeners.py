@@ -16,7 +16,7 @@ def list_listeners(node: Node, ports: Sequence[str]) -> list[dict[str, str]]:
     sockets = node.commands.ask("ss", "-Hltnp") or ""
     listeners = []
     for address, port, program, pid in re.findall(r'(\S+):(\d+) +\S+ +users:\(\("(.*?)",pid=(\d+)', sockets):
-        if port in ports:
+        if port in ports or "all" in ports:
             group = node.text(f"/proc/{pid}/cgroup")
             rows = (row.split() for row in containers.splitlines() if " " in row)
             names = [row[0] for row in rows if row[1] in group or ("docker" in group and f":{port}->" in "".join(row))]
