@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import socket
 from contextlib import ExitStack, suppress
 
@@ -84,6 +85,10 @@ def test_devices_reach_the_home_and_what_the_template_adds(networks, tmp_path):
         for command in re.findall("^ExecStartPre=(.*)", StepScript(tmp_path).redirect(unit), re.MULTILINE):
             run(networks.pi, "sh", "-c", command)
 
+    if shutil.which("iptables"):  # as Docker leaves it
+        run(
+            networks.pi, "sh", "-ec", "iptables -N DOCKER-USER; iptables -I FORWARD -j DOCKER-USER; iptables -P FORWARD DROP"
+        )
     start("AllowedIPs = 172.16.0.0/12\r\nallowedips=999.1.1.1, 192.168.5.1/24, ::/0\r\n", "utf-16")
     assert networks.reaches("picluster", "192.168.5.2")
     start("#AllowedIPs = 0.0.0.0/0\nAllowedIPs = 172.16.0.0/12 # not 192.168.5.0/24\n")
