@@ -25,7 +25,13 @@ from tests.own_network import outside
 pytestmark = [pytest.mark.rare, pytest.mark.needs("mosquitto", "mosquitto_pub", "prometheus", "strip")]
 
 APPS = ("notes", "monitoring", "mqtt", "sensor")
-QUESTIONS = {r"[Pp]assword[^\n]*: $": PASSWORD, YES: "y", r"\[Y/n\] $": "y", r"\[all\]: $": ""}
+QUESTIONS = {
+    r"without a password from now on\? \[y/N\] $": "n",
+    r"[Pp]assword[^\n]*: $": PASSWORD,
+    YES: "y",
+    r"\[Y/n\] $": "y",
+    r"\[all\]: $": "",
+}
 KEEP_S = 60
 
 
@@ -106,6 +112,7 @@ def move_in(stage, house):
     fates = ("notes.home", "prom.home", "sensor.home", "nas.home", "MQTT_HOST", f"{OLD_ADDRESS}:1883 becomes")
     assert [words for words in fates if words not in plan] == []
     report = type_command(stage, "up")
+    assert "away for <1 s" not in report, "an answer of the proxy was taken for one of the app"
     assert [app for app in APPS if f"✓ {app} moved in" not in report] == []
     assert list_running(stage) == []
     house.notices_nothing(OLD_ADDRESS)
@@ -115,7 +122,7 @@ def move_in(stage, house):
 def lose_the_old_pi(stage, house):
     copied_s = time.monotonic() + KEEP_S
     for address in ("web", "mqtt"):
-        type_command(stage, f"move {address} {OLD_PI}")
+        type_command(stage, f"move {address} --to {OLD_PI}")
     for app in APPS:
         type_command(stage, f"services rehearse {app}")
     type_command(stage, "ps")
