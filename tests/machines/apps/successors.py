@@ -82,17 +82,18 @@ ROWS = (
         "tried",
         works=True,
         server={
-            "first": "grep -q 777 /proc/sys/net/core/somaxconn",
+            "first": "grep -q 777 /proc/sys/net/core/somaxconn && touch /notes/new",
             "sysctls": {"net.core.somaxconn": 777},
             "ulimits": {"nofile": 999},
             "pids_limit": 99,
-            "volumes": ["/etc/timezone:/etc/timezone:ro"],
+            "volumes": ["/etc/timezone:/etc/timezone:ro", "/run/notes:/notes"],
             "cap_add": ["NET_ADMIN", "SYS_NICE"],
             "security_opt": ["no-new-privileges", "seccomp:unconfined"],
             "uts": "host",
             "userns_mode": "host",
         },
-        on_successor=f"{HOLD_PORT} tcp 10.77.0.12 8080; {HOLD_PORT} udp 0.0.0.0 8080",
+        on_both="mkdir /run/notes",
+        on_successor=f"{HOLD_PORT} tcp 10.77.0.12 8080; {HOLD_PORT} udp 0.0.0.0 8080; mount -o bind,ro /run/notes /run/notes",
     ),
     Row(
         "lamp",
@@ -190,7 +191,7 @@ ROWS = (
         keys='shares = ["/mnt/nas"]\n',
         on_both="mkdir -p /mnt/nas /run/nas; cd /run/nas; mkdir a b c; "
         "mount -t overlay -o lowerdir=$PWD/a,upperdir=$PWD/b,workdir=$PWD/c overlay /mnt/nas",
-        on_successor="mount -o remount,bind,ro /mnt/nas",
+        on_successor="mount --options-mode=ignore -o remount,ro /mnt/nas",
     ),
     Row("init", "has_init", "failed", works=False, server={"init": True}, on_successor="rm /usr/bin/catatonit"),
     Row(

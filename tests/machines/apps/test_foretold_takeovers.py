@@ -126,7 +126,7 @@ def test_each_verdict_foretells_its_takeover_and_what_failed_returns_to_its_pi(s
     with serving(registry, stage.world.controller):
         undo_a_setting(table, install(table))
     table.run("pi2", "\n".join([*(row.on_successor for row in ROWS), "touch /run/differs"]))
-    table.until_each("has a verdict", ROWS, table.has_verdict, 600)
+    table.until_each("has a verdict", ROWS, table.has_verdict, 900)
     table.expect("orders of the rehearsal", table.list_orders(), ())
     stage.until(lambda: not traces(stage.pi("pi2")), "nothing is left of the rehearsals", 120.0)
 

@@ -73,6 +73,7 @@ from picluster.services.rehearsals.system.stand_ins import StandIns
 server = socket.socket(socket.AF_UNIX)
 server.bind("node/socket")
 server.listen()
+assert os.system(sys.argv[2]) == 0
 stand_ins = StandIns(pathlib.Path("scratch").absolute())
 stand_ins.add("node", is_written=sys.argv[1] == "written")
 [mount] = stand_ins.mounts.values()
@@ -85,9 +86,15 @@ print(is_reached, os.path.exists("node/new"), mount.read_only, len(stand_ins.gap
 @pytest.mark.needs("root", "unshare")
 @pytest.mark.parametrize(
     ("use", "more", "expected"),
-    [("written", "", "False 0"), ("read", "", "True 0"), ("read", "node/disk", "True 1")],
+    [
+        ("written", ":", "False 0"),
+        ("read", ":", "True 0"),
+        ("read", "mkdir node/disk; mount -t tmpfs tmpfs node/disk", "True 1"),
+        ("written", "mount -o remount,ro node", "True 0"),
+        ("written", "mount -o remount,bind,ro node", "False 0"),
+    ],
 )
 def test_nothing_reaches_the_node_through_a_folder(folder, use, more, expected):
-    line = f'for path in node scratch {more}; do mkdir $path; mount -t tmpfs tmpfs $path; done; exec "$@"'
-    command = ["unshare", "--mount", "sh", "-ec", line, "-", sys.executable, "-c", COVER, use]
+    line = 'for path in node scratch; do mkdir $path; mount -t tmpfs tmpfs $path; done; exec "$@"'
+    command = ["unshare", "--mount", "sh", "-ec", line, "-", sys.executable, "-c", COVER, use, more]
     assert subprocess.check_output(command, cwd=folder, text=True) == f"False False {expected}\n"

@@ -50,10 +50,10 @@ class StandIns:
     def _add_folder(self, source: str, folder: str, *, is_written: bool) -> None:
         space = os.statvfs(folder)  # this mounts a share that is mounted on demand
         file_systems = _list_file_systems()
-        kind = file_systems[max((point for point in file_systems if is_within(folder, point)), key=len)]
+        kind, is_writable = file_systems[max((point for point in file_systems if is_within(folder, point)), key=len)]
         has_inner_mounts = any(point != folder and is_within(point, folder) for point in file_systems)
         is_plain = kind in PLAIN_FILE_SYSTEMS and not has_inner_mounts
-        is_written = is_written and not space.f_flag & os.ST_RDONLY
+        is_written = is_written and is_writable
         if has_inner_mounts:
             self.gaps.append(f"a copy does not see what is mounted inside {source}")
         if is_written and space.f_blocks and not space.f_bavail:
@@ -80,10 +80,18 @@ def _is_of_kernel(folder: str) -> bool:
     return is_within(folder, "/proc") or (is_within(folder, "/dev") and not is_within(folder, "/dev/shm"))  # noqa: S108
 
 
-def _list_file_systems() -> dict[str, str]:
-    """Return the type of each mount point (man 5 fstab)."""
-    rows = (os.fsdecode(line).split(" ") for line in Path("/proc/self/mounts").read_bytes().splitlines())
-    return {"/": ""} | {re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), row[1]): row[2] for row in rows}
+def _list_file_systems() -> dict[str, tuple[str, bool]]:
+    """Return for each mount point the type of its file system, and whether that is writable (man 5 proc, mountinfo).
+
+    The flag of the mount itself does not count, since Podman's bind mount drops it.
+    """
+    file_systems = {"/": ("", True)}
+    for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
+        mount, _, file_system = os.fsdecode(line).partition(" - ")
+        point = re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), mount.split(" ")[4])
+        kind, _, options = file_system.split(" ", 2)
+        file_systems[point] = (kind, options.startswith("rw"))
+    return file_systems
 
 
 def _is_bound(socket: Path) -> bool:
