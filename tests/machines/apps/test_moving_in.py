@@ -256,7 +256,10 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
 
 
 def move_back(owner, lab, written):
-    """The stand-in for Traefik serves no route, so the blog goes only with the owner's consent."""
+    """The blog has lost its labels for Traefik, so it goes only with the owner's consent."""
+    override = lab.stage.desk / "wordpress/compose.override.yml"
+    lines = override.read_text().splitlines(keepends=True)
+    override.write_text("".join(line for line in lines if "labels:" not in line and "traefik." not in line))
     said = owner.asks("services export gitea notes --to me@oldpi --yes", 0)
     assert [name for name in ("gitea", "notes") if f"✓ {name} runs on me@oldpi" not in said] == []
     said = owner.asks("services export wordpress --to me@oldpi --yes", 2)
