@@ -93,7 +93,8 @@ ROWS = (
             "userns_mode": "host",
         },
         on_both="mkdir /run/notes",
-        on_successor=f"{HOLD_PORT} tcp 10.77.0.12 8080; {HOLD_PORT} udp 0.0.0.0 8080; mount -o bind,ro /run/notes /run/notes",
+        on_successor=f"{HOLD_PORT} tcp 10.77.0.12 8080; {HOLD_PORT} udp 0.0.0.0 8080; "
+        "mount -o bind,ro /run/notes /run/notes",
     ),
     Row(
         "lamp",

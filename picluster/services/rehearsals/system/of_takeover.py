@@ -143,6 +143,7 @@ class Takeover:
             return copy.take_over(WATCH_S, silent, _guard(self._reserved, group, snapshot), taken)
 
     def _blame_node(self, lack: Lack) -> Rehearsal:
+        self._reserved.check()  # after a real takeover the app itself has its ports
         cause = screened(lack.cause, ())
         return replace(self._blank, outcome=Outcome.FAILED, part=lack.service, cause=cause, cure=lack.cure, blames_node=True)
 
