@@ -257,6 +257,8 @@ class _Planner:
             )
 
     def _warn_of_old_users(self, source: str) -> Iterator[str]:
+        if self._old.is_on_file_server(source):
+            yield "It is copied from a file server. To leave it there, name it in --set shares too."
         uses = [use for use in self._old.uses if overlap(use.path, source)]
         if uses and not any(use.is_written for use in uses) and any(has_media(use.target) for use in uses):
             yield f"Files that you add on {self._old.machine} no longer arrive. To leave it there, say --set shares={source}"

@@ -198,3 +198,8 @@ def test_an_editor_for_all_projects_does_not_hinder_an_export(tmp_path):
     home = Home(tmp_path, notes="./data:/data", editor="/stacks:/work").add("notes").move_in()
     returns = choose_returns(home.inventory, home.group("notes"), home.projects, {}, ())
     assert [pair.source for pairs in returns.pairs.values() for pair in pairs] == ["/stacks/notes/data"]
+
+
+def test_a_folder_of_a_file_server_is_not_copied_without_a_word(tmp_path):
+    home = Home(tmp_path, notes="/mnt/nas/notes:/data").add("notes", shares="")
+    assert "It is copied from a file server" in home.plan("notes")
