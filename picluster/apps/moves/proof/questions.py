@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import Protocol, cast
 
 from picluster.apps.compose.mounts import SYSTEM
 from picluster.apps.moves.old_routes import is_label_proxy
 from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.apps.moves.proof.comparison import Finding
 from picluster.apps.moves.proof.observation import Endpoint, Entrance, Observation, Part, PartQuestions, Questions
-from picluster.apps.moves.proxy_fate import find_sites_address
+from picluster.apps.moves.proxy_fate import Site, Sites, find_sites_address
 from picluster.apps.routes.route import Route
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
@@ -20,7 +21,6 @@ from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.site_paths import EXACT
 from picluster.services.links.calls import list_links
 from picluster.services.name_records import is_pihole
-from picluster.sites.settings import Site, Sites
 
 SCHEMES = {"http": 80, "https": 443}
 DNS_PORT = 53
@@ -30,6 +30,15 @@ MOST_PORTS = 16
 NO_HTTP = frozenset((53, 139, 445, 502, 514, 601, 1883, 2003, 3306, 5432, 5672, 6379, 6638, 8883, 9100, 11211, 27017))
 """Nothing is sent to these ports. Valkey would log a request as an attack, and a printer would print it."""
 CALL = re.compile(r"(?<![\w.-])([A-Za-z][\w.-]*):(\d{1,5})\b")
+
+
+class VisitedSite(Site, Protocol):
+    """Adds the attributes of a site that its visitor needs."""
+
+    name: str
+    path: str
+    listen: int | None
+    is_guarded: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +188,7 @@ class Move:
                 if route and (site.service in apps or (site.host and machine.is_node)):
                     yield from self._list_entrances(apps.get(site.service or "", ""), site, route, machine)
 
-    def _list_entrances(self, app: str, site: Site, route: Route, machine: Machine) -> Iterator[Entrance]:
+    def _list_entrances(self, app: str, site: VisitedSite, route: Route, machine: Machine) -> Iterator[Entrance]:
         path = site.path.removesuffix(EXACT) or "/"
         if path == "/" and any(is_pihole(service) for service in self.inventory.services if service.name == site.service):
             path = "/admin/"  # the front door redirects there, where Pi-hole itself refuses
@@ -198,9 +207,9 @@ class Move:
             if machine.is_node and not self.to_docker:  # the home's DNS still leads there
                 yield replace(entrance, new=Endpoint(machine.address, number), needs_switch_of=machine.name)
 
-    def _list_sites(self) -> list[Site]:
-        sites = self.inventory.setting(Sites)
-        return [site for site in sites.sites if site.listen is None and site.allow != ()] if sites else []
+    def _list_sites(self) -> list[VisitedSite]:
+        sites = next((setting.sites for setting in self.inventory.settings if isinstance(setting, Sites)), ())
+        return [site for site in cast("Sequence[VisitedSite]", sites) if site.listen is None and site.allow != ()]
 
     def _orient(self, with_docker: Endpoint, on_pis: Endpoint) -> tuple[Endpoint, Endpoint]:
         return (on_pis, with_docker) if self.to_docker else (with_docker, on_pis)
@@ -210,7 +219,7 @@ def _publishes_dns(moving: MovingPart) -> bool:
     return any((port.number, port.protocol) == (DNS_PORT, "udp") for port in moving.container.ports)
 
 
-def _find_route(site: Site, machine: Machine) -> Route | None:
+def _find_route(site: VisitedSite, machine: Machine) -> Route | None:
     if not any(map(is_label_proxy, machine.containers)):
         return None
     routes = (route for route in machine.routes if route.name == site.name and site.path.startswith(route.path))
