@@ -15,6 +15,8 @@ from picluster.apps.moves.proof.verdict import find_longest_gap_s
 EVERY_S = 0.5
 CONNECT_S = 1.0
 """The kernel repeats a lost SYN ever more rarely, which would lengthen the outage."""
+MOST_GREETINGS = 30
+"""A port without HTTP is left alone after so many answers. MySQL blocks a client that has hung up 100 times."""
 
 
 class OutageClient:
@@ -40,14 +42,20 @@ class OutageClient:
             answer = last.answers.get(entrance)
             if isinstance(answer, Answer) and is_same_answer(expected, answer):
                 answered_s = self._answered_s[entrance, entrance.old] + self._answered_s[entrance, entrance.new]
-                gap_s = find_longest_gap_s([self._began_s, *answered_s, time.monotonic()])
+                if not self._has_enough(entrance, entrance.new):
+                    answered_s.append(time.monotonic())
+                gap_s = find_longest_gap_s([self._began_s, *answered_s])
                 outages_s[entrance.app] = max(gap_s, outages_s.get(entrance.app, 0.0))
         return outages_s
+
+    def _has_enough(self, entrance: Entrance, place: Endpoint) -> bool:
+        is_greeting = place != entrance.old and not self._expected[entrance].status
+        return is_greeting and len(self._answered_s[entrance, place]) >= MOST_GREETINGS
 
     def _keep_asking(self, entrance: Entrance, place: Endpoint) -> None:
         expected = self._expected[entrance]
         question = entrance if expected.status else replace(entrance, scheme="")
-        while not self._stopped.is_set():
+        while not self._stopped.is_set() and not self._has_enough(entrance, place):
             answer = visit(question, place, CONNECT_S)
             if isinstance(answer, Answer) and is_same_answer(expected, answer):
                 self._answered_s[entrance, place].append(time.monotonic())
