@@ -52,7 +52,9 @@ def is_label_proxy(container: OldContainer) -> bool:
 def find_proxy_doubt(
     proxy: OldContainer, read_files: Callable[[str, str], Mapping[str, bytes]], machine_address: str
 ) -> str:
-    """Say why this container may serve more than the routes that were read, or nothing."""
+    """Say why this container must not be stopped even if all routes that were read have moved, or nothing."""
+    if proxy.inspected["HostConfig"].get("AutoRemove") or "com.docker.swarm.task.id" in proxy.labels:
+        return "Docker would delete or replace it at a stop, so there would be no way back"
     if program_of(proxy.image) == "traefik":
         objection = read_traefik(proxy, partial(read_files, proxy.id), machine_address).objection
     else:

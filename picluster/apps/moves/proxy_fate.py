@@ -54,7 +54,7 @@ class ProxyFate:
     proxies: Sequence[OldContainer]
     """The containers that stay and have port 80 or 443, or had it until a move stopped them."""
     doubt: str = ""
-    """Why the proxy may have further routes."""
+    """Why the proxy stays even without these routes."""
 
     @property
     def names(self) -> str:

@@ -47,6 +47,7 @@ class OldPi(DockerHost):
         self.node = "pi1"
         self.folder = folder
         self.stopped = ()
+        self.has_rm = False
         self.arguments = ["--providers.docker", "--providers.file.filename=/routes.yml"]
 
     def read_state(self):
@@ -57,6 +58,7 @@ class OldPi(DockerHost):
         proxy = inspected("traefik", image="traefik", arguments=self.arguments, ports={80: ":80"})
         proxy["State"]["Running"] = self.read_state()["traefik"]
         proxy["HostConfig"]["RestartPolicy"]["Name"] = self.read_state()["restart"]
+        proxy["HostConfig"]["AutoRemove"] = self.has_rm
         apps = [inspected(app, {f"traefik.http.routers.{app}.rule": f"Host(`{app}.home`)"}, ports={}) for app in APPS]
         for app in apps:
             app["State"]["Running"] = app["Id"] not in self.stopped
@@ -140,3 +142,11 @@ def test_an_export_says_where_each_site_answers_and_can_be_undone(pi):
     assert others.startswith(f"! prom.home will answer at {DOOR}")
     proxy.retire()
     assert pi.read_state() == WITH_DOOR
+
+
+def test_a_proxy_that_a_stop_would_delete_stays(pi):
+    pi.has_rm = True
+    proxy = OldProxy(load(CLUSTER + NAS, "home.toml"), pi.list_members())
+    assert "no way back" in proxy.describe_move()[0]
+    proxy.retire()
+    assert pi.read_state() == WITH_PROXY
