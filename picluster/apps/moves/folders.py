@@ -72,13 +72,21 @@ def parts_with_data(inventory: Inventory, app: AppSource) -> dict[str, Service]:
     return {part: services[name] for part, name in app.parts.items() if name in services and part not in app.without}
 
 
-def choose_copies(inventory: Inventory, moving: MovingApps, real_paths: Mapping[str, str]) -> dict[Volume, list[FolderPair]]:
-    """Return each folder once, outer ones first, unless another app on the Pis has it. Raises PiclusterError."""
+def choose_copies(
+    inventory: Inventory, moving: MovingApps, real_paths: Mapping[str, str], exported: Collection[str] = ()
+) -> dict[Volume, list[FolderPair]]:
+    """Return each folder once, outer ones first, unless another app on the Pis has it. Raises PiclusterError.
+
+    `exported` names the apps whose marks say that Docker has their newest data.
+    """
     matches = _match_apps(inventory, moving, real_paths)
     in_use = _list_paths_in_use(inventory, moving)
-    lacking = [match for match in matches if not any(is_within(match.path_on_node, path) for path in in_use)]
+    for path, app in in_use:
+        if app in exported and (shared := [match.pair.source for match in matches if overlap(path, match.path_on_node)]):
+            raise PiclusterError(f"{app} uses {shared[0]} too, and would stay with Docker. Write from in [apps.{app}] too")
+    lacking = [match for match in matches if not any(is_within(match.path_on_node, path) for path, _ in in_use)]
     for match in lacking:
-        if users := [app for path, app in in_use.items() if is_within(path, match.path_on_node)]:
+        if users := [app for path, app in in_use if is_within(path, match.path_on_node)]:
             problem = f"the copy of {match.pair.source} would replace data that {users[0]} has on the Pis"
             raise PiclusterError(f"{problem}. Export {users[0]} first, and move both in together")
     return _join_pairs(lacking, matches)
@@ -96,7 +104,7 @@ def choose_returns(
     `projects` are all of that Docker, and `filled` are the sources that have something.
     """
     matches = _match_apps(inventory, moving, real_paths)
-    for path, app in _list_paths_in_use(inventory, moving).items():
+    for path, app in _list_paths_in_use(inventory, moving):
         if shared := [match.pair.source for match in matches if overlap(path, match.path_on_node)]:
             raise PiclusterError(f"{app} uses {shared[0]} too, and would stay on the Pis. Export it in the same command")
     pairs = _join_pairs([match for match in matches if match.is_written or match.pair.source not in filled], matches)
@@ -119,14 +127,14 @@ def choose_returns(
     return Returns(pairs, notes)
 
 
-def _list_paths_in_use(inventory: Inventory, moving: MovingApps) -> dict[str, str]:
-    """Return the other apps and services that the Pis have, by the paths in volumes that they mount."""
+def _list_paths_in_use(inventory: Inventory, moving: MovingApps) -> list[tuple[str, str]]:
+    """Return each path in a volume that another app or service without `from` mounts, with its name."""
     elsewhere = {app.name for app, _ in moving} | {app.name for app in apps_of(inventory).values() if app.origin}
-    users: dict[str, str] = {}
+    users = []
     for service in (service for service in inventory.services if service.app not in elsewhere):
         for volume in service.volumes:
             paths = [mount.source for mount in service.container.mounts] if service.container else [volume.path]
-            users |= {path: service.app_name for path in paths if is_within(path, volume.path)}
+            users += [(path, service.app_name) for path in paths if is_within(path, volume.path)]
     return users
 
 

@@ -203,3 +203,10 @@ def test_an_editor_for_all_projects_does_not_hinder_an_export(tmp_path):
 def test_a_folder_of_a_file_server_is_not_copied_without_a_word(tmp_path):
     home = Home(tmp_path, notes="/mnt/nas/notes:/data").add("notes", shares="")
     assert "It is copied from a file server" in home.plan("notes")
+
+
+def test_apps_that_were_exported_with_one_folder_come_back_together(tmp_path):
+    home = Home(tmp_path, fetcher="/data:/in", player="/data:/music:ro").add("fetcher", "player").move_in()
+    with pytest.raises(PiclusterError, match=r"Write from in \[apps.fetcher\] too"):
+        choose_copies(home.inventory, home.group("player"), {}, exported=home.mounts)
+    assert choose_copies(home.inventory, home.group("player", "fetcher"), {}, exported=home.mounts)

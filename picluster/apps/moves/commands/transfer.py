@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 
@@ -34,9 +34,11 @@ from picluster.provision.nodes.shell import Shell
 from picluster.services.incoming_data import INCOMING
 
 
-def plan_copies(inventory: Inventory, moving: MovingApps, host: DockerHost) -> dict[Volume, list[FolderPair]]:
+def plan_copies(
+    inventory: Inventory, moving: MovingApps, host: DockerHost, exported: Collection[str] = ()
+) -> dict[Volume, list[FolderPair]]:
     """Return the folders that come along when these apps move in together. Raises PiclusterError."""
-    return choose_copies(inventory, moving, resolve_paths(host, (project for _, project in moving)))
+    return choose_copies(inventory, moving, resolve_paths(host, (project for _, project in moving)), exported)
 
 
 def plan_returns(inventory: Inventory, moving: MovingApps, host: DockerHost) -> Returns:
