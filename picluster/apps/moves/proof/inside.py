@@ -30,7 +30,7 @@ say() { printf '%s\0' "$*"; }
 
 # PATH: Sets $place. The kernel would follow an absolute link, such as /var/run, from the machine's root.
 locate() {
-    local rest=$1/ path= name link links=0
+    local rest=$1/ path='' name link links=0
     while [ -n "$rest" ]; do
         name=${rest%%/*} rest=${rest#*/}
         case $name in '' | .) continue ;; ..) path=${path%/*}; continue ;; esac

@@ -13,7 +13,7 @@ from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.apps.moves.proof.comparison import Finding
 from picluster.apps.moves.proof.observation import Endpoint, Entrance, Observation, Part, PartQuestions, Questions
 from picluster.apps.moves.proxy_fate import Site, Sites, find_sites_address
-from picluster.apps.routes.route import Route
+from picluster.apps.routes.route import ContainerTarget, Route
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -97,6 +97,19 @@ class Move:
                 if site.service == moving.service.name and _find_route(site, moving.machine) is None:
                     sentence = f"{site.key} will not answer, since no proxy on {moving.machine.name} has a route for it"
                     yield Finding(moving.app.name, "route", site.key, sentence)
+
+    def list_closed_routes(self) -> dict[str, set[str]]:
+        """Return the routes of each app that have no open site on the Pis, by the plan or by the owner's edit."""
+        open_keys = {site.key for site in self._list_sites()}
+        closed: dict[str, set[str]] = {}
+        for part, moving in () if self.to_docker else self.parts.items():
+            projects = {project.name for project in moving.machine.projects if moving.container in project.containers}
+            for route in moving.machine.routes if moving.machine.has_running_proxy else ():
+                target = route.target.container.name if isinstance(route.target, ContainerTarget) else ""
+                is_its_route = target == moving.container.name if target else bool(projects & route.projects)
+                if is_its_route and not route.is_internal and route.key not in open_keys:
+                    closed.setdefault(part.app, set()).add(route.key)
+        return closed
 
     def _list_mounts(self, part: Part) -> Iterator[str]:
         """Leave out data that stays behind on purpose, and what each machine has for itself, such as /etc/localtime."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
@@ -24,6 +24,8 @@ class Verdict:
     findings: tuple[Finding, ...] = ()
     outages_s: Mapping[str, float] = field(default_factory=dict)
     """An app is missing here unless a client got its answers in both places."""
+    closed_routes: Mapping[str, Collection[str]] = field(default_factory=dict)
+    """These routes of each app are no difference, since the owner has chosen that. The report still names them."""
 
     @property
     def is_proven(self) -> bool:
@@ -36,6 +38,11 @@ class Verdict:
 
     def describe(self, app: str) -> str:
         """Return the evidence, such as `away for 12 s; 2 mounts and 1 route are as before`."""
+        evidence = self._describe_evidence(app)
+        closed = sorted(self.closed_routes.get(app, ()))
+        return f"{evidence}, but {listed(closed)} {'stay' if closed[1:] else 'stays'} closed" if closed else evidence
+
+    def _describe_evidence(self, app: str) -> str:
         findings = [finding for finding in self.findings if finding.app == app and finding.kind in KINDS]
         changed = {finding.subject for finding in findings if finding.difference}
         counts = Counter({finding.subject: finding.kind for finding in findings if finding.subject not in changed}.values())

@@ -5,6 +5,7 @@ from dataclasses import replace
 from picluster.apps.moves.projects import OldNetwork, OldProject
 from picluster.apps.moves.proof.observation import ContainerView, Endpoint, InsideView, Observation, Part
 from picluster.apps.moves.proof.questions import Machine, Move, MovingPart
+from picluster.apps.moves.proof.verdict import Verdict
 from picluster.apps.routes.route import Route
 from picluster.core.model.containers import Port
 from picluster.inventory.apps import apps_of
@@ -23,7 +24,8 @@ CONTAINERS = (
         for number, name in enumerate(("broker", "cache", "mail"), 2)
     ),
 )
-ROUTES = (Route("news.home"), Route("news.home", "/admin"), Route("closed.home"), Route("nas.home"))
+OF_NEWS = Route("news.home", projects=frozenset({"news"}))
+ROUTES = (OF_NEWS, replace(OF_NEWS, path="/admin"), replace(OF_NEWS, name="closed.home"), Route("nas.home"), Route("b.home"))
 SITES = """
 [addresses.door]
 address = "192.168.1.70"
@@ -94,3 +96,10 @@ def test_an_export_asks_the_other_way_round_and_names_a_site_without_a_route(tmp
     assert list_plain_entrances(move) == {"192.168.1.60:80 192.168.1.9:8000", "news.home 192.168.1.70:80 192.168.1.9:80"}
     assert [finding.subject for finding in move.list_dead_sites()] == ["added.home"]
     assert list(plan_move(tmp_path).list_dead_sites()) == []
+
+
+def test_a_closed_route_is_no_difference_but_is_named(tmp_path):
+    verdict = Verdict(closed_routes=plan_move(tmp_path).list_closed_routes())
+    assert verdict.is_proven
+    assert verdict.describe("news").endswith(", but closed.home and news.home/admin stay closed")
+    assert plan_move(tmp_path, to_docker=True).list_closed_routes() == {}

@@ -49,6 +49,7 @@ class Proof:
         self._before = Observation()
         self._after = Observation()
         self._doubts: list[str] = []
+        self._closed_routes: dict[str, set[str]] = {}
         self._client = OutageClient({})
         self._shown: set[Finding] = set()
         self._shown_s = 0.0
@@ -69,6 +70,7 @@ class Proof:
         entrances = [entrance for entrance in self._questions.entrances if entrance.app not in idle_apps]
         self._before = replace(containers, answers=_ask_all(entrances, lambda entrance: meet(entrance, entrance.old)))
         self._doubts = [doubt.difference for doubt in (*list_doubts(self._before), *move.list_dead_sites())]
+        self._closed_routes = move.list_closed_routes()
         self._client.stop()
         self._client = OutageClient(choose_watched(self._before))
         return self._doubts
@@ -84,7 +86,7 @@ class Proof:
         outages_s = self._client.measure_outages_s(self._after)
         self._client.stop()
         differences = dict.fromkeys(finding.difference for finding in findings if finding.difference)
-        return Verdict(tuple(differences), tuple(self._doubts), tuple(findings), outages_s)
+        return Verdict(tuple(differences), tuple(self._doubts), tuple(findings), outages_s, self._closed_routes)
 
     def _read_move(self) -> Move:
         hosts = dict.fromkeys(host for _, host, _ in self._members)
