@@ -90,6 +90,8 @@ class Proof(Protocol):
 class Owner(Protocol):
     def accepts(self, findings: Sequence[str], *, has_moved: bool) -> bool: ...
 
+    def agrees_to_go_back(self, failures: Sequence[str]) -> bool: ...
+
 
 class Ending(enum.Enum):
     """How a group has reached the other side."""
@@ -116,6 +118,17 @@ class _Move:
             raise PiclusterError("\n".join([heading, *findings, "To accept that, add --accept-differences"]))
         return bool(findings)
 
+    def _offer_undo(self, heading: str, failures: Sequence[str]) -> None:
+        """Raise if the new side of a killed run fails. It may have the data of days, so only the owner gives that up."""
+        if not failures:
+            return
+        if not self.owner.agrees_to_go_back(failures):
+            raise UnfinishedMoveError(
+                "\n".join([heading, *failures, "Without --yes you are asked whether to undo the move"])
+            )
+        self._undo_after(failures[0], has_switched=True)
+        _refuse_failures(f"{heading}, and runs where it was", failures)
+
     def _undo_after(self, cause: object, *, has_switched: bool) -> None:
         try:
             self._undo(has_switched=has_switched)
@@ -139,9 +152,7 @@ class MoveIn(_Move):
         if place is Place.UNPROVED_HERE:
             self.docker.stop()  # the owner may have started it meanwhile
             self.pis.mark(Place.UNPROVED_HERE)
-            if failures := self.pis.await_answer():
-                self._undo_after(failures[0], has_switched=True)
-                raise PiclusterError("\n".join(["it did not answer on the Pis, which keep what it has written", *failures]))
+            self._offer_undo("it does not answer on the Pis", self.pis.await_answer())
         if place is not None and place.admits_start:
             self._finish()
             return Ending.RESUMED
@@ -200,9 +211,7 @@ class Export(_Move):
         place = self.pis.read_place()
         if place is Place.UNPROVED_THERE:
             self._start_there()
-            if failures := self.delivery.list_failures():
-                self._undo_after(failures[0], has_switched=True)
-                raise PiclusterError("\n".join(["it fails under Docker, which keeps what it has written", *failures]))
+            self._offer_undo("it fails under Docker", self.delivery.list_failures())
             self._finish()
             return Ending.RESUMED
         if place is Place.LEAVING:

@@ -64,9 +64,10 @@ class ArrivingApps:
         with self._pause_display():
             for app in self._asked:
                 self._find_under_docker(app, marks.get(app.name))
-            marked = [marks[name] for name in self._waiting if name in marks and name in list_installed_apps(now)]
-            for number in sorted({mark.number for mark in marked}):
-                self._attempt([mark.app for mark in marked if mark.number == number], resume_move)
+            installed = list_installed_apps(now)
+            marked = [app for app in arriving(session.inventory, ()) if app.name in installed and app.name in marks]
+            for number in sorted({marks[app.name].number for app in marked if app.name in self._waiting}):
+                self._resume([app for app in marked if marks[app.name].number == number], marks)
             for app, host, project in list(self._waiting.values()):
                 try:
                     pin_images(session.path, read_inventory(session.path), app, host, project)
@@ -136,6 +137,19 @@ class ArrivingApps:
             self._troubles.append(f"{host.name} has only older data, since {describe_refusal(mark)}")
         else:
             self._waiting[app.name] = (app, host, project)
+
+    def _resume(self, group: Sequence[AppSource], marks: Mapping[str, AppMark]) -> None:
+        """Finish or undo the move of a whole group, even if the command names only some of its apps."""
+        unnamed = [app for app in group if app not in self._asked]
+        for app in unnamed:
+            self._find_under_docker(app, marks[app.name])
+        names = [app.name for app in group if app.name in self._waiting]
+        if len(names) < len(group) and marks[names[0]].place is Place.UNPROVED_HERE:
+            self._give_up(names, f"the move of {listed(app.name for app in group)} can be finished only for all of them")
+        else:
+            self._attempt(names, resume_move)
+        for app in unnamed:
+            self._waiting.pop(app.name, None)
 
     def _log_in(self, machine: str) -> DockerHost:
         """Try each machine once, however many apps it has."""

@@ -97,6 +97,7 @@ def test_what_clients_write_after_a_killed_run_stays(verb):
     world = prepare(verb)
     play(world, verb, events={list_moments(verb).index("observe_after"): Killed})
     world.promised |= world.data[SIDES[verb][1]]
+    assert isinstance(play(world, verb, failing_side=SIDES[verb][1]), UnfinishedMoveError)
     assert play(world, verb) is Ending.RESUMED
 
 

@@ -172,6 +172,7 @@ def test_a_recovery_tells_new_cards_what_was_given_away(tmp_path):
 
 def test_yes_accepts_no_difference_and_only_a_proof_gets_the_sign():
     assert not Consent(yes=True, accepts_differences=False).accepts(["500"], has_moved=True)
+    assert not Consent(yes=True, accepts_differences=True).agrees_to_go_back(["it crashes"])
     assert Consent(yes=False, accepts_differences=True).accepts(["500"], has_moved=True)
     assert [ending for ending in Ending if "✓" in describe_ending(ending, "news moved in", "")] == [Ending.PROVED]
 

@@ -237,3 +237,7 @@ class TwoSides:
     def accepts(self, _findings, *, has_moved):
         assert has_moved is ("observe_after" in self.moments)
         return self.is_accepted
+
+    @step
+    def agrees_to_go_back(self, _failures):
+        return self.is_accepted

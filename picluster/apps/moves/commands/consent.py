@@ -31,3 +31,10 @@ class Consent:
             return ask_yes_or_no("Nothing has stopped so far. Accept this, and go on?")
         show_message("Unless you accept this, the move is undone, without what was written since the new start.")
         return ask_yes_or_no("Accept these differences?")
+
+    def agrees_to_go_back(self, failures: Sequence[str]) -> bool:
+        if self.yes:
+            return False
+        for failure in failures:
+            show_message(f"✗ {failure}")
+        return ask_yes_or_no("Undo the interrupted move, and go back to the data from before it, without any later change?")
