@@ -9,7 +9,7 @@ import pytest
 from picluster.apps.moves.commands.consent import Consent
 from picluster.apps.moves.commands.docker_side import DockerSide, old_project
 from picluster.apps.moves.commands.export_app import choose_apps
-from picluster.apps.moves.commands.moving_group import describe_ending
+from picluster.apps.moves.commands.moving_group import describe_ending, list_lost_settings
 from picluster.apps.moves.commands.pi_side import PiSide
 from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.apps.moves.sequence import Ending
@@ -156,6 +156,28 @@ def test_a_group_has_no_place_if_its_apps_are_on_different_sides(tmp_path):
     make_side(house, tmp_path).mark(Place.UNPROVED_HERE)
     with pytest.raises(PiclusterError, match="only some of home and wiki"):
         make_side(house, tmp_path, apps=("home", "wiki")).read_place()
+
+
+def test_a_pi_with_an_old_release_that_was_off_learns_of_an_export(tmp_path):
+    house = House(older=NAMES[2:])
+    house.cut_and_boot(*NAMES[:2])
+    house.until_held()
+    side = make_side(house, tmp_path)
+    assert side.list_stopped_apps() == []
+    side.mark(Place.GIVEN_AWAY)
+    assert side.list_stopped_apps() == ["home"]
+    house.off = set()
+    house.run(5_000)
+    assert [order.stopped for order in house.agents[NAMES[2]].ports.boot.orders] == [True]
+
+
+def test_an_export_names_the_settings_that_only_the_inventory_has(tmp_path):
+    path = tmp_path / "home.toml"
+    path.write_text(
+        '[apps.a.services.web]\nenvironment = {TOKEN = "secret"}\n[apps.b.services.web]\nimage = "b"\n[apps.c]\n'
+    )
+    [doubt] = list_lost_settings(path, ["a", "b", "c"])
+    assert doubt.startswith("Docker will not get the environment of [apps.a.services.web].")
 
 
 def test_a_recovery_tells_new_cards_what_was_given_away(tmp_path):

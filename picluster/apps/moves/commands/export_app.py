@@ -101,7 +101,8 @@ def _export(session: Session, host: DockerHost, folder: str, options: ExportOpti
             is_stopped = all(view.stopped for view in snapshot.services if view.app in names)
             if is_stopped and not marks.keys() & names and not list_nodes_without_marks(snapshot):
                 return _mark_earlier_export(group, options)
-            raise PiclusterError(f"{running[0]} runs on {host.name}. Run docker compose stop there")
+            fix = "If the data of the Pis is to replace what it has, run docker compose stop there"
+            raise PiclusterError(f"{running[0]} runs on {host.name}. {fix}")
         show_lines(
             *(f"{name} stops on the Pis, and starts on {host.name} in {folders[name]}." for name in names),
             "What is replaced there is kept.",
@@ -124,9 +125,7 @@ def _find_project(projects: Sequence[OldProject], app: AppSource, folder: str) -
 
 def _mark_earlier_export(group: MovingGroup, options: ExportOptions) -> int:
     """Offer the mark to apps that release 0.5.0 has exported, and has left with an ordinary stop."""
-    show_lines(
-        f"! {group.host.name} runs {group.names} already, so no data is copied. For that, run docker compose stop there"
-    )
+    show_lines(f"! {group.host.name} runs {group.names} already, so no data is copied. That of the Pis is probably older")
     if not options.dry_run and confirm(f"Mark {group.names} as given away, so that no Pi starts it?", yes=options.yes):
         group.pis.mark(Place.GIVEN_AWAY)
         show_lines(f"  The Pis keep {group.names} stopped. To undo that: picluster services accept APP")

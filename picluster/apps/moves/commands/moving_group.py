@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import tomllib
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from functools import cached_property
+from pathlib import Path
 
 from picluster.apps.moves.commands.docker_side import DockerSide, old_project
 from picluster.apps.moves.commands.old_proxy import Member, OldProxy
@@ -15,7 +17,10 @@ from picluster.apps.moves.sequence import Ending
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.texts.amounts import listed
 from picluster.inventory.apps import AppSource, apps_of, services_named
+from picluster.inventory.files import read_document
 from picluster.provision.commands.ssh_session import Session
+
+CONTAINER_KEYS = ("environment", "options", "volumes", "command", "devices", "files", "secrets")
 
 
 class MovingGroup(ExitStack):
@@ -33,6 +38,7 @@ class MovingGroup(ExitStack):
         self.docker = DockerSide(host, {projects[app.name]: self._sort_parts(app) for app in self.apps})
         self._to_docker = to_docker
         self._verdict = Verdict()
+        self._doubts: list[str] = []
         self._proxy_lines: list[str] = []
 
     def _sort_parts(self, app: AppSource) -> list[str]:
@@ -57,7 +63,14 @@ class MovingGroup(ExitStack):
         members = self.read_members()
         self.proxy = OldProxy(self.session.inventory, members)  # reading it later would lengthen the outage
         self._proof = self.enter_context(MoveProof(self.session, members, to_docker=self._to_docker))
-        return self._proof.observe_before()
+        self._doubts = self._proof.observe_before()
+        if self._to_docker:
+            stopped = [
+                f"{app} is stopped on the Pis, so there is nothing to compare. To start it: picluster services start {app}"
+                for app in self.pis.list_stopped_apps()
+            ]
+            self._doubts = [*self._doubts, *stopped, *list_lost_settings(self.session.path, list(self.projects))]
+        return self._doubts
 
     def observe_after(self) -> Sequence[str]:
         self._verdict = self._proof.observe_after()
@@ -68,9 +81,20 @@ class MovingGroup(ExitStack):
         verdict = self._verdict
         return [
             *(describe_ending(ending, f"{name} {result}", verdict.describe(name)) for name in self.projects),
-            *(f"  accepted: {finding}" for finding in (*verdict.doubts, *verdict.differences)),
+            *(f"  accepted: {finding}" for finding in (*self._doubts, *verdict.differences)),
             *self._proxy_lines,
         ]
+
+
+def list_lost_settings(path: Path, apps: Sequence[str]) -> list[str]:
+    """Name the settings of containers that only the inventory has. An export gives Docker just the Compose files."""
+    sections = tomllib.loads(read_document(path).text)["apps"]
+    return [
+        f"Docker will not get the {listed(lost)} of [apps.{app}.services.{part}]. Write that into the Compose file"
+        for app in apps
+        for part, keys in sections[app].get("services", {}).items()
+        if (lost := [key for key in CONTAINER_KEYS if keys.get(key)])
+    ]
 
 
 def describe_ending(ending: Ending, result: str, evidence: str) -> str:

@@ -79,6 +79,9 @@ class PiSide:
             self._order_instead(snapshot, place)
         if place is Place.UNPROVED_HERE:
             self._lift_stops()
+        if place is Place.GIVEN_AWAY:  # a Pi that is off may have a release without marks
+            for service in self._services:
+                self._cluster.ask(None, StopService(service.name, lasting=True))
 
     def _order_instead(self, snapshot: ClusterSnapshot, place: Place) -> None:
         """Stop or start the apps by ordinary orders, since agents before 0.6.0 know no marks."""
@@ -115,6 +118,10 @@ class PiSide:
             needed, cluster.snapshot, lambda _text: None, cluster.pause, time.monotonic, self._is_at_work
         )
         return [f"{part.text}\nIts log: picluster logs {part.service.app_name}" for part in silent if not part.is_minor]
+
+    def list_stopped_apps(self) -> list[str]:
+        views = self._cluster.snapshot().services
+        return [app for app in self._apps if all(view.stopped for view in views if view.app_name == app)]
 
     def list_needed_services(self) -> list[Service]:
         snapshot = self._cluster.snapshot()
