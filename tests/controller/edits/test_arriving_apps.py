@@ -22,15 +22,19 @@ def prepare(tmp_path, log_in, *marks):
     """Return the report, for Pis that have the app without `from`."""
     holdings = Holdings(read_inventory(Desk(tmp_path).path), marks=marks)
     path = Desk(tmp_path).keys('from = "me@127.0.0.9"').path
+    return report_on(path, holdings, log_in)
+
+
+def report_on(path, holdings, log_in, names=()):
     pool = SimpleNamespace(each=lambda *_: {"pi1": Outcome("pi1", 0.0, holdings)}, prompts=SimpleNamespace())
     session = Session(path, read_inventory(path), None, pool, Quiet(()))
-    apps = ArrivingApps(session, SimpleNamespace(enter_context=log_in), (), Consent(yes=True, accepts_differences=False))
+    apps = ArrivingApps(session, SimpleNamespace(enter_context=log_in), names, Consent(yes=True, accepts_differences=False))
     apps.prepare(dry_run=False)
     return "\n".join(lines(apps.add_results(Report((NodeReport("pi1", State.NOTHING),), 1.0))))
 
 
 def answer(_login):
-    return SimpleNamespace(name="me@127.0.0.9", project=lambda name: OldProject(name, "/news", (), ()))
+    return SimpleNamespace(name="me@127.0.0.9", project={"news": OldProject("news", "/news", (), ())}.get)
 
 
 def stay_silent(_login):
@@ -51,3 +55,12 @@ def test_a_dead_machine_leaves_a_way_out_and_a_true_last_line(tmp_path):
     report = prepare(tmp_path, stay_silent, AppMark("news", Place.AWAITED, "me@127.0.0.9", 1))
     assert "lost for good: picluster services accept news" in report
     assert report.splitlines()[-1].startswith("moved 0 of 1 app,")
+
+
+def test_an_interrupted_group_is_not_finished_in_part(tmp_path):
+    desk = Desk(tmp_path).write({"wiki/compose.yml": 'services: {web: {image: "wiki:1"}}'})
+    wiki = '[apps.wiki]\ncompose = "wiki/compose.yml"\naddress = "192.168.1.77"\nfrom = "me@127.0.0.9:gone"'
+    path = desk.keys(f'from = "me@127.0.0.9"\n{wiki}').path
+    marks = tuple(AppMark(app, Place.UNPROVED_HERE, "me@127.0.0.9", 1) for app in ("news", "wiki"))
+    report = report_on(path, Holdings(read_inventory(path), marks=marks), answer, ["news"])
+    assert "the move of news and wiki can be finished only for all of them" in report
