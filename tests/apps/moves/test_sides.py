@@ -165,7 +165,7 @@ def test_a_pi_with_an_old_release_that_was_off_learns_of_an_export(tmp_path):
     side = make_side(house, tmp_path)
     assert side.list_stopped_apps() == []
     side.mark(Place.GIVEN_AWAY)
-    assert side.list_stopped_apps() == ["home"]
+    assert side.list_stopped_apps() == side.list_apps_with_docker() == ["home"]
     house.off = set()
     house.run(5_000)
     assert [order.stopped for order in house.agents[NAMES[2]].ports.boot.orders] == [True]

@@ -57,7 +57,8 @@ def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, st
     for app, host, project in members:
         notes += check_settings(session.path, app, host, project)
         notes += check_processors(session.path, session.inventory, app, host, project, architectures)
-    copies = plan_copies(session.inventory, [(app, project) for app, _, project in members], group.host)
+    moving = [(app, project) for app, _, project in members]
+    copies = plan_copies(session.inventory, moving, group.host, exported=group.pis.list_apps_with_docker())
     data = _IncomingFolders(group, copies)
     for note in (*notes, *group.proxy.describe_move()):
         show_message(note)

@@ -119,6 +119,10 @@ class PiSide:
         )
         return [f"{part.text}\nIts log: picluster logs {part.service.app_name}" for part in silent if not part.is_minor]
 
+    def list_apps_with_docker(self) -> list[str]:
+        """Name all apps of the cluster whose marks forbid a start, also those outside the group."""
+        return [app for app, mark in collect_marks(self._cluster.snapshot()).items() if not mark.place.admits_start]
+
     def list_stopped_apps(self) -> list[str]:
         views = self._cluster.snapshot().services
         return [app for app in self._apps if all(view.stopped for view in views if view.app_name == app)]
