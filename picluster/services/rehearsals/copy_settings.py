@@ -6,10 +6,19 @@ The copy is built from nothing, and gets only what is known to be harmless. So a
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from picluster.core.model.containers import Container, Mount, Namespaces, Network, NetworkMode, UnmanagedMount, is_within
+from picluster.core.model.containers import (
+    MOUNTS,
+    Container,
+    Mount,
+    Namespaces,
+    Network,
+    NetworkMode,
+    UnmanagedMount,
+    is_within,
+)
 from picluster.core.model.services import Run, Service
 from picluster.services.containers.conflicts import normalize_capability
 from picluster.services.containers.option_names import KNOWN
@@ -92,6 +101,23 @@ def list_gaps(service: Service) -> Iterator[str]:
     for option in container.unknown_options:
         if option.name not in (*OPTIONS, *NEUTRAL_OPTIONS):
             yield f"{service.name} has {f'the option {option.name}' if option.name[2:] in KNOWN else 'an unknown option'}"
+
+
+def find_new_need(earlier: Sequence[Service], later: Sequence[Service]) -> str:
+    """Name something that only the later version has, and that a copy does not get as it is. It may explain a failure."""
+    known = {need for service in earlier for need in _list_needs(service)}
+    return next((need for service in later for need in _list_needs(service) if need not in known), "")
+
+
+def _list_needs(service: Service) -> Iterator[str]:
+    yield from list_gaps(service)
+    for mount in list_node_mounts(service):
+        if not is_within(mount.source, MOUNTS):
+            yield f"{service.name} {'reads' if mount.read_only else 'writes'} {mount.source}"
+    if container := service.container:
+        withheld = [name for name in container.added_capabilities if normalize_capability(name) in NEUTRAL_CAPABILITIES]
+        withheld += [option for option in container.security_options if not _is_restriction(option)]
+        yield from (f"{service.name} needs {word}" for word in withheld)
 
 
 def _copy_mounts(service: Service, place: str, stand_ins: Mapping[str, Mount]) -> Iterator[Mount]:

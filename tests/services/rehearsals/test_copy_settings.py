@@ -9,7 +9,7 @@ from picluster.core.model.containers import Container, Mount, Namespaces, Networ
 from picluster.core.model.services import Run, Service
 from picluster.services.containers.option_reader import read_options
 from picluster.services.containers.podman_command import write_options
-from picluster.services.rehearsals.copy_settings import copy_service, list_gaps, list_node_mounts
+from picluster.services.rehearsals.copy_settings import copy_service, find_new_need, list_gaps, list_node_mounts
 from tests.machines.apps.successors import ROWS
 
 NESTED = {"network": Network, "namespaces": Namespaces}
@@ -92,3 +92,11 @@ def test_a_mount_gets_a_snapshot_or_its_stand_in_or_nothing():
         Mount("/etc/file", "/etc/file", read_only=True),
         Mount("/overlay", "/b", read_only=True),
     )
+
+
+@pytest.mark.parametrize("word", [*KEPT.split(), *UNTRIED.split(), "--cap-add=SYS_NICE", "--volume=/run/dbus:/run/dbus:ro"])
+def test_an_update_is_not_blamed_if_its_copy_lacks_what_it_has_added(word):
+    earlier = [service_with(Container("image"))]
+    later = [service_with(read_options(Container("image"), [word]))]
+    assert bool(find_new_need(earlier, later)) is (word not in KEPT.split())
+    assert find_new_need(later, later) == find_new_need(later, earlier) == ""

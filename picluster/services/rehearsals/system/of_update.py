@@ -18,6 +18,7 @@ from picluster.errors import GaveWayError, PiclusterError
 from picluster.inventory.groups import Group, group_of
 from picluster.inventory.stored import load_installed
 from picluster.services.program_log import LINES
+from picluster.services.rehearsals.copy_settings import find_new_need
 from picluster.services.rehearsals.hitches import retry_hitches
 from picluster.services.rehearsals.results import Ending
 from picluster.services.rehearsals.system.installed import find_installed
@@ -69,7 +70,10 @@ def _rehearse(update: UpdateRecord, say: Callable[[str], None]) -> Result:
         earlier = list(
             group_of([*before.values()], next(one.name for one in before.values() if one.app == update.app)).services
         )
-    if outcome([find_installed(service) or service for service in earlier], ()).reason:
+    earlier = [find_installed(service) or service for service in earlier]
+    if need := find_new_need(earlier, group.services):
+        return Result(Verdict.IDLE, notes=(f"{skipped}, since {need} now",))
+    if outcome(earlier, ()).reason:
         return Result(Verdict.IDLE, notes=(f"{skipped}, since a copy without network fails with the earlier version too",))
     return Result(
         Verdict.REFUSED,
