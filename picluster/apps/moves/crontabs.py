@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 
-from picluster.apps.compose.environment import has_password, is_secret
+from picluster.apps.compose.environment import has_password, has_secret, is_secret
 from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.inventory.system import TIME_ZONE
 from picluster.inventory.toml.writer import write_section
@@ -51,7 +51,16 @@ OWN_SCRIPT = re.compile(r"\.sh\b|^(?:~|\.|\$HOME|/home|/root|/opt|/srv|/usr/loca
 SWITCH = re.compile(r"-[itTd]+|--(?:interactive|tty|no-TTY|no-tty|detach)(?:=\w+)?")
 EXEC_OPTIONS = {"--user": "-u", "--workdir": "-w", "--env": "-e"}
 COMPOSE_OPTIONS = {"--file": "-f", "--project-name": "-p", "--project-directory": "", "--env-file": "", "--profile": ""}
-MYSQL_PASSWORD = re.compile(r"(?:mysql|mariadb).* -p[\"']?[^\s$\"']")
+PASSWORD_OPTIONS = {
+    "mysql|mariadb": "-p",
+    "mongo": "-p ?",
+    "redis-cli|valkey-cli": "-a ",
+    "influx": "-t ?",
+    "mosquitto_": "-P ",
+    "curl": "-[a-zA-Z]*u ?|--user[ =]",
+    "curl|wget": r"\S*(?i:authorization: ?\w+ |(?:key|token): ?)",
+}
+"""By program, the patterns that a password follows although they do not say so."""
 ADVICE = "see picluster docs timers"
 
 
@@ -148,12 +157,22 @@ def _convert_line(line: _CronLine, projects: Sequence[OldProject]) -> tuple[OldC
     if not all("=" in pair for pair in options["--env"]):
         raise ValueError("it passes on a variable of the crontab")
     variables = dict(pair.split("=", 1) for pair in options["--env"])
-    assignments = [*variables.items(), *re.findall(r"(\w+)=[\"']?([^\s$\"']+)", " ".join(command))]
-    if has_password(command) or MYSQL_PASSWORD.search(" ".join(command)) or any(is_secret(*pair) for pair in assignments):
+    if _has_secret_words(command, container) or any(is_secret(*pair) for pair in variables.items()):
         raise ValueError("it has a password, which does not belong into the inventory")
     keys: dict[str, object] = {"schedule": line.schedule, "service": container.part, "command": command}
     keys |= {key: options[f"--{key}"][-1] for key in ("user", "workdir") if options[f"--{key}"]}
     return container, command, keys | ({"environment": variables} if variables else {})
+
+
+def _has_secret_words(command: Sequence[str], container: OldContainer) -> bool:
+    text = " ".join(command)
+    patterns = (rf"(?:{program}).* (?:{option})[\"']?[^\s$\"']" for program, option in PASSWORD_OPTIONS.items())
+    return (
+        has_password(command)
+        or has_secret(text, {name: value for name, value in container.variables.items() if value})
+        or any(re.search(pattern, text) for pattern in patterns)
+        or any(is_secret(*pair) for pair in re.findall(r"(\w+)=[\"']?([^\s$\"']+)", text))
+    )
 
 
 def _split_command(line: _CronLine) -> tuple[str, list[str]]:

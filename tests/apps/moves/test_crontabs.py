@@ -10,7 +10,9 @@ from picluster.apps.moves.projects import OldContainer, OldProject
 
 
 def make_project(name):
-    container = OldContainer(f"id-{name}", f"{name}-app-1", "app", "", "", True, False, "", (), (), "")
+    container = OldContainer(
+        f"id-{name}", f"{name}-app-1", "app", "", "", True, False, "", (), (), "", variables={"PASSWORD": "opensesame"}
+    )
     return OldProject(name, f"/home/pi/{name}", ("compose.yml",), (container,))
 
 
@@ -67,6 +69,13 @@ def test_the_words_are_those_that_the_shell_passes(words):
         ("docker exec --privileged cloud-app-1 a", "--privileged"),
         ("docker exec cloud-app-1 mysqlcheck -psesame", "password"),
         ("docker exec -e PGPASSWORD=sesame cloud-app-1 a", "password"),
+        ("docker exec cloud-app-1 redis-cli -a sesame save", "password"),
+        ("docker exec cloud-app-1 curl -su admin:sesame localhost", "password"),
+        ("docker exec cloud-app-1 mongodump -u root -p sesame", "password"),
+        ("docker exec cloud-app-1 influx backup /b -t sesame", "password"),
+        ("docker exec cloud-app-1 mosquitto_pub -P sesame", "password"),
+        ("docker exec cloud-app-1 curl -H 'Authorization: Bearer sesame' localhost", "password"),
+        ("docker exec cloud-app-1 login opensesame", "password"),
         ("docker exec cloud-app-1", "cannot be read"),
         ("docker exec gone a", "no container gone"),
         ("docker compose exec app a", "project is not clear"),
