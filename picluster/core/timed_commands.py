@@ -38,6 +38,7 @@ class Ending(enum.Enum):
     TIMED_OUT = "timed-out"
     INTERRUPTED = "interrupted"
     NOT_STARTED = "not-started"
+    MISSED = "missed"
 
     @classmethod
     def _missing_(cls, _value: object) -> Ending:
@@ -63,6 +64,7 @@ class TimedRun:
         return {
             Ending.EXITED: f"ended with exit code {self.exit_code}",
             Ending.TIMED_OUT: "was killed, since it ran for longer than its timeout_s",
-            Ending.INTERRUPTED: "was interrupted, since its container stopped",
+            Ending.INTERRUPTED: "was interrupted, since its container or its timer stopped",
+            Ending.MISSED: "was skipped, since its app was moving or down at its time",
             Ending.NOT_STARTED: "could not be started",
         }[self.ending]

@@ -17,7 +17,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Outcome
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot
 from picluster.core.texts.amounts import duration, listed
-from picluster.core.timed_commands import TimedRun
+from picluster.core.timed_commands import Ending, TimedRun
 from picluster.core.vitals import Verdict, judge
 from picluster.core.vitals.card_usage import CardUsage, describe_users
 from picluster.notifications.rules.absences import is_alive
@@ -136,7 +136,9 @@ def rehearsals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
 
 def judge_timed_runs(runs: Iterable[TimedRun], timers: Collection[str]) -> Iterator[Alert]:
     """The latest run on any node counts. `timers` has the full names of the timed commands that the inventory still has."""
-    latest = {run.full_name: run for run in sorted(runs, key=lambda run: run.due_s) if run.full_name in timers}
+    # A node may take a run for missed that another one has made.
+    ordered = sorted(runs, key=lambda run: (run.due_s, run.ending is not Ending.MISSED))
+    latest = {run.full_name: run for run in ordered if run.full_name in timers}
     for full_name, run in latest.items():
         app, _, name = full_name.partition(".")
         key = Topic.TIMER.key(full_name)

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from picluster.core.timed_commands import Ending, TimedRun
+from picluster.notifications.rules.upkeep import judge_timed_runs
 from tests.notifications.rules.house import NAMES, House
 
 FAILED = "The timed command cron of cloud failed"
@@ -30,3 +31,10 @@ def test_failures_are_told_once_and_end_with_a_success_elsewhere_or_with_the_tim
     install_timers(house)
     finish_run(house, "pi1", 5, 1)
     assert house.titles[3:] == ["The fault of cloud.cron is no longer watched"]
+
+
+def test_a_missed_run_is_a_problem_unless_another_node_has_made_it():
+    missed = TimedRun("cloud.cron", 60, Ending.MISSED)
+    made = TimedRun("cloud.cron", 60, Ending.EXITED)
+    cases = ([missed], [missed, made], [made, missed])
+    assert [alert.is_problem for runs in cases for alert in judge_timed_runs(runs, ["cloud.cron"])] == [True, False, False]

@@ -23,7 +23,7 @@ from picluster.provision.remote.failure import Failure
 from picluster.services.timers.schedule import parse_schedule
 from picluster.services.timers.system.execution import append_to_log, execute
 from picluster.services.timers.system.results import forget_result, read_results, write_result
-from picluster.services.timers.turn import Decision, Place, Turn
+from picluster.services.timers.turn import PATIENCE_S, Decision, Place, Turn
 
 AGENT_FOLDER = Path("/run/picluster")
 LOOK_S = 2.0
@@ -73,9 +73,17 @@ def await_turn(timed: TimedCommand, node: str, due_s: int) -> bool:
         time.sleep(LOOK_S)
     if place is Place.ELSEWHERE:
         forget_result(timed.full_name)  # an old failure would count again when that node has rebooted
-    if decision is Decision.SKIP and was_here:
-        append_to_log(timed, b"was skipped, since its app was started, stopped or moved just then\n")
+    if decision is Decision.SKIP and place is not Place.STOPPED and (was_here or now_s > PATIENCE_S):
+        note_missed_run(timed, due_s)
     return decision is Decision.RUN
+
+
+def note_missed_run(timed: TimedCommand, due_s: int) -> None:
+    """It is worth a message unless the command is due again within an hour."""
+    run = TimedRun(timed.full_name, due_s, Ending.MISSED)
+    if not any(is_due(timed, due_s + 60 * minutes) for minutes in range(1, 61)):
+        write_result(run)
+    append_to_log(timed, f"{run.describe_ending()}\n".encode())
 
 
 def is_due(timed: TimedCommand, minute_s: int) -> bool:
@@ -93,10 +101,12 @@ def main(command_file: str, node: str) -> None:
     timed = rebuilt(TimedCommand, json.loads(Path(command_file).read_bytes()))
     if not (is_due(timed, due_s) and await_turn(timed, node, due_s)):
         return
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # so that the command ends with this unit
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the command ends with this unit
     began_s = time.monotonic()
     try:
         run = TimedRun(timed.full_name, due_s, *execute(timed))
+    except KeyboardInterrupt:
+        run = TimedRun(timed.full_name, due_s, Ending.INTERRUPTED)
     except (Failure, OSError, ValueError) as error:
         append_to_log(timed, f"{error}\n".encode())
         run = TimedRun(timed.full_name, due_s, Ending.NOT_STARTED)
