@@ -22,6 +22,7 @@ SENTENCES = {
     "backup-cache": f"The cache of backups takes {{size}}: {AS_ROOT} "
     "restic cache --cleanup --max-age=0 --cache-dir=/var/cache/picluster-backup",
     "packages": f"Downloaded packages take {{size}}: {AS_ROOT} apt-get clean",
+    "log": "The log of {name} takes {size}. Lower max-size below logging in its Compose file: picluster up",
     "journal": f"The journal takes {{size}}: {AS_ROOT} journalctl --vacuum-size=50M",
     "other": "Other files take {size}{where}. Delete those that you do not need: picluster ssh {node}",
     "uncounted": f"{{size}} could not be counted, or are in deleted files that are still open: {AS_ROOT} du -xh -t 500M /",

@@ -10,7 +10,6 @@ from picluster.core.balance import BALANCE, describe_imbalance
 from picluster.core.conditions.cluster import of_kind
 from picluster.core.conditions.condition import Kind
 from picluster.core.conditions.rehearsals import Proof
-from picluster.core.conditions.services import LOG
 from picluster.core.conditions.successors import succession
 from picluster.core.texts.services import describe_place, describe_successor, describe_takeover
 from picluster.core.vitals import Verdict
@@ -35,9 +34,6 @@ def running(evidence: Evidence) -> Iterator[Finding]:
     moving = {view.name for view in seen.services if view.absence and view.absence.place is not Place.GIVEN_AWAY}
     for found in wrong:
         finding = finding_of(found, evidence)
-        if found.advice == LOG[0] and not evidence.place:  # on a node, which logs in to no other
-            units = (f"-u {service.unit}" for service in seen.services if service.name in found.services)
-            finding = replace(finding, command=f"journalctl {' '.join(units)}")
         is_wanted = found.kind is Kind.SERVICE_STOPPED and moving.isdisjoint(found.services)
         yield replace(finding, verdict=Verdict.GOOD) if is_wanted else finding
     named = {name for found in wrong for name in found.services}

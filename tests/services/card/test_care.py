@@ -38,6 +38,7 @@ CAUSES = {
     "/var/lib/picluster-backup/repository/data/0a": ("backups", "[backup] days"),
     "/var/cache/picluster-backup/0a/index": ("backup-cache", "restic cache"),
     "/var/cache/apt/archives/a.deb": ("packages", "-l pi1 --root -- apt-get clean"),
+    "/var/lib/picluster-logs/wiki.log": ("log", "The log of wiki"),
     "/var/log/journal/0a/system.journal": ("journal", "--vacuum-size"),
     "/home/pi/\x1b[2Jfilms/a": ("other", "mostly in /home/pi/?[2Jfilms."),
 }

@@ -81,6 +81,9 @@ def _list_places(node: Node) -> Iterator[tuple[str, str, Path]]:
     with suppress(OSError):
         for path in node.at("/var/lib/picluster-containers").iterdir():
             yield "local-data", path.name, path
+    with suppress(OSError):
+        for path in node.at("/var/lib/picluster-logs").iterdir():
+            yield "log", path.stem, path
     for kind, place in FIXED_PLACES:
         yield kind, "", node.at(place)
 

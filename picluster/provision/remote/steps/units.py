@@ -156,4 +156,6 @@ def _control(work: Work, *words: str) -> None:
             "journalctl", f"--unit={words[-1]}", "--lines=5", "--output=cat", "--no-pager", "--quiet"
         )
         lines = "; ".join((said or "").splitlines())
+        if words[-1].startswith("container-"):
+            lines += f" See its own lines: picluster logs {words[-1].removeprefix('container-').removesuffix('.service')}"
         raise Failure(f"{failure}{f' Its journal ends: {lines}' if lines else ''}") from failure
