@@ -101,3 +101,18 @@ def test_the_direction_follows_from_the_word_with_the_container(local):
 def test_exactly_one_path_is_in_a_container(words):
     with pytest.raises(PiclusterError, match=r"APP:PATH|both paths"):
         read_order(parse_options(CopyFilesOptions, words, "cp"))
+
+
+def test_a_tar_file_that_is_cut_off_anywhere_fails(root):
+    archive = pack(root / "from/theme")
+    for length in range(0, len(archive) - tarfile.BLOCKSIZE, 128):
+        with pytest.raises(tarfile.ReadError):
+            unpack_tree(io.BytesIO(archive[:length]), str(root / "to"), Owners.CALLER, is_one_tree=False)
+
+
+@pytest.mark.needs("root")
+def test_folders_that_a_tar_file_lacks_get_the_destinations_owner(root):
+    os.chown(root / "to", 7, 7)
+    archive = subprocess.check_output(["tar", "-c", "from/theme/a b"], cwd=root)
+    unpack_tree(io.BytesIO(archive), str(root / "to"), Owners.DESTINATION, is_one_tree=False)
+    assert [path.stat().st_uid for path in (root / "to/from").rglob("*")] == [7, 7]

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from enum import StrEnum
 from functools import partial
 from pathlib import Path, PurePath
-from typing import IO
+from typing import IO, Self
 
 from picluster.errors import PiclusterError
 
@@ -25,6 +25,19 @@ class Owners(StrEnum):
     """What is replaced keeps its owner, and what is new gets that of its folder. So the app can use it."""
 
 
+class _StrictEntry(tarfile.TarInfo):
+    """Python would take a missing or damaged header for the end of the tar file."""
+
+    @classmethod
+    def fromtarfile(cls, archive: tarfile.TarFile) -> Self:
+        try:
+            return super().fromtarfile(archive)
+        except tarfile.HeaderError as error:
+            if type(error).__name__ == "EOFHeaderError":  # the proper end, whose class is not public
+                raise
+            raise tarfile.ReadError(f"the tar file is cut off, damaged or compressed ({error})") from error
+
+
 def unpack_tree(
     stream: IO[bytes], destination: str, owners: Owners, *, is_one_tree: bool = True, mounts: Collection[Path] = ()
 ) -> Path:
@@ -35,14 +48,14 @@ def unpack_tree(
     top = None if is_one_tree else Path(destination).resolve(strict=True)
     name = "."
     folders = []
-    with tarfile.open(fileobj=stream, mode="r|", encoding="utf-8") as archive:
+    with tarfile.open(fileobj=stream, mode="r|", encoding="utf-8", tarinfo=_StrictEntry) as archive:
         for entry in archive:
             if top is None:
                 top = _choose_place(entry, destination)
                 name = entry.name
             path = _locate_entry(top, name, entry.name)
             if not is_one_tree:
-                path.parent.mkdir(parents=True, exist_ok=True)
+                _make_parents(path, entry, owners)
             if entry.isdir():
                 if _make_folder(path, entry, owners):
                     folders.append((path, entry))
@@ -79,6 +92,13 @@ def _locate_entry(top: Path, top_name: str, name: str, *, follow_link: bool = Fa
         if Path(os.path.realpath(way)) == way:
             return path
     raise PiclusterError(f"{name} would lie outside of {top}, or behind a link")
+
+
+def _make_parents(path: Path, entry: tarfile.TarInfo, owners: Owners) -> None:
+    for folder in reversed(path.parents):
+        if not folder.exists():
+            folder.mkdir()
+            _set_owner(folder, entry, owners, folder.parent)
 
 
 def _make_folder(path: Path, entry: tarfile.TarInfo, owners: Owners) -> bool:
