@@ -259,6 +259,18 @@ def test_without_a_record_each_difference_counts(old):
     with pytest.raises(PiclusterError, match="the variable PASSWORD of web") as error:
         old.check()
     assert "sesame" not in str(error.value)
+    [line] = check_settings(old.path, old.app, old, old.project("notes"), accepts_differences=True)
+    assert line.endswith("the variable PASSWORD of web. The Pis get the file's values")
+
+
+def test_a_password_stays_in_an_env_file_that_has_got_another_line(old):
+    old.write("compose.yml", f"{FILE}    env_file: .env\n  db: {{image: a, env_file: .env}}\n")
+    old.write(".env", "DB_PASSWORD=sesame\nLATER=1\n")
+    old.run("web", "DB_PASSWORD=sesame")
+    old.run("db", "DB_PASSWORD=sesame", "LATER=1")
+    assert "web lists its variables in place of env_file" in old.add()
+    assert "sesame" not in (old.path.parent / "notes/compose.yml").read_text()
+    assert old.check() == []
 
 
 def test_an_unknown_setting_is_named_unless_it_is_empty(old):

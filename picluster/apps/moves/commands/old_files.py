@@ -192,6 +192,7 @@ class _Copy:
         merged = f"includes {', '.join(compose.names[1:])}, and " if compose.names[1:] else ""
         file = f"{self._files.path.name}/{self._file.name}"
         self.notes.append(f"{file} {merged}gets Docker's values for {taken}. Your text is kept as {original}")
+        self.notes += correction.notes
 
     def _write(self, correction: Correction, earlier_text: str) -> None:
         self._files.write(self._file.name, write_compose_text(correction.content, earlier_text).encode())

@@ -120,7 +120,9 @@ def _read_record(path: Path, app_name: str) -> Digests:
         raise PiclusterError(f"{file} cannot be read: {error}. Delete it") from error
 
 
-def check_settings(path: Path, app: AppSource, host: DockerHost, project: OldProject) -> list[str]:
+def check_settings(
+    path: Path, app: AppSource, host: DockerHost, project: OldProject, *, accepts_differences: bool = False
+) -> list[str]:
     """Raise PiclusterError if Docker runs something that the app would lose. Return lines about the edits since `add`.
 
     `path` is that of the inventory, and `project` has all its containers, also those that stay.
@@ -142,10 +144,15 @@ def check_settings(path: Path, app: AppSource, host: DockerHost, project: OldPro
         for name in (str(setting) for setting in settings if setting.key != "image"):  # `pin_images` compares that
             is_edit = part in record and record[part].get(name) == digests[part].get(name)
             (edits if is_edit else losses).setdefault(part, []).append(name)
-    if losses:
-        fix = f"Make them equal; or run picluster services remove {app.name}, and add it again to take Docker's values"
-        raise PiclusterError(f"Docker differs from {compose.path} in {describe_differences(losses)}. {fix}")
     lines = [f"{app.name} moves with the edits of {describe_differences(edits)}"] if edits else []
+    if losses:
+        problem = f"Docker differs from {compose.path} in {describe_differences(losses)}"
+        if not accepts_differences:
+            raise PiclusterError(
+                f"{problem}. To keep the file's values, add --accept-differences. To take Docker's, edit the file; or run "
+                f"picluster services remove {app.name}, move a folder that add has fetched away, and add the app again"
+            )
+        lines.append(f"! {problem}. The Pis get the file's values")
     return [*lines, *describe_unknown_settings(app.name, facts.project)]
 
 

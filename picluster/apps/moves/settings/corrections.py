@@ -10,6 +10,7 @@ from typing import Any
 from picluster.apps.compose.draft import unused
 from picluster.apps.compose.environment import is_secret
 from picluster.apps.compose.merging import convert_to_mapping
+from picluster.apps.compose.section import HOME_FOLDERS
 from picluster.apps.moves.projects import OldContainer
 from picluster.apps.moves.settings.comparison import Setting, SettingsReader
 from picluster.apps.moves.settings.docker_services import Content, escape_dollars
@@ -39,6 +40,8 @@ class Correction:
         self.content: Content = json.loads(text)
         self.new_variables: dict[str, str] = {}
         self._taken_names = {*variables, *list_variable_names(text)}
+        self.notes: list[str] = []
+        self._variables = variables
         self._reader = reader
         self._docker_content = docker_content
 
@@ -75,8 +78,8 @@ class Correction:
         has_variable_names = any("$" in name for name in pairs)  # these work only in a list
         # No key takes away a variable that an `env_file` gives.
         has_surplus = key == "environment" and any(name not in values and name not in pairs for name in names)
-        if has_surplus:
-            service.pop("env_file", None)
+        if has_surplus and service.pop("env_file", None):
+            self.notes.append(f"{container.part} lists its variables in place of env_file, which has more than Docker runs")
         if has_surplus or has_variable_names:
             pairs = {name: value for name, value in pairs.items() if "$" not in name}
             docker_names = self._docker_content["services"][container.part].get(key, ())
@@ -91,6 +94,8 @@ class Correction:
     def _write_variable(self, container: OldContainer, name: str) -> str:
         """A password goes into `.env`, unless other containers would get it from there."""
         value = container.variables[name]
+        if self._variables.get(name) == value and name.isidentifier() and name not in HOME_FOLDERS:
+            return f"${{{name}}}"
         environment_files = (str((service or {}).get("env_file")) for service in self.content["services"].values())
         if not is_secret(name, value) or any(re.search(r"(?<![\w-])\.env", files) for files in environment_files):
             return value.replace("$", "$$")
