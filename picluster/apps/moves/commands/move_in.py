@@ -55,7 +55,7 @@ def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, st
     members = group.read_members()
     notes = []
     for app, host, project in members:
-        notes += check_settings(session.path, app, host, project)
+        notes += check_settings(session.path, app, host, project, accepts_differences=consent.accepts_differences)
         notes += check_processors(session.path, session.inventory, app, host, project, architectures)
     moving = [(app, project) for app, _, project in members]
     copies = plan_copies(session.inventory, moving, group.host, exported=group.pis.list_apps_with_docker())
