@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.apps.moves.commands import old_proxy
-from picluster.apps.moves.commands.old_proxy import OldProxy, apps_behind_retiring_proxies, list_route_addresses
+from picluster.apps.moves.commands.old_proxy import OldProxy, apps_behind_retiring_proxies
 from picluster.apps.moves.projects import projects_in
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.errors import PiclusterError
@@ -107,7 +107,6 @@ def test_the_proxy_serves_until_its_last_route_has_moved(pi, sites, apps, stoppe
     assert (f"will answer at {DOOR}, and not at {OLD}" in plan) is bool(need)
     proxy.retire()
     assert pi.read_state() == (WITH_PROXY if need else WITH_DOOR)
-    assert list_route_addresses(pi, inventory, on_pis=True) == ([DOOR] if need else [DOOR, OLD])
     proxy.bring_back()
     assert pi.read_state() == WITH_PROXY
 

@@ -51,14 +51,6 @@ def find_machine_address(host: DockerHost, inventory: Inventory) -> str:
     return choose_machine_address(host.output(ADDRESSES, as_login=True).split(), inventory)
 
 
-def list_route_addresses(host: DockerHost, inventory: Inventory, *, on_pis: bool) -> list[str]:
-    """Return where the routes of that machine have to answer now, on Docker's side or the Pis'. Raises PiclusterError."""
-    addresses = [find_sites_address(inventory)] if on_pis else []
-    if not on_pis or (_has_door(host, inventory) and host.output('[ -s "$1" ] || echo open', STAMP)):
-        addresses.append(find_machine_address(host, inventory))
-    return list(filter(None, addresses))
-
-
 def apps_behind_retiring_proxies(inventory: Inventory, members: Sequence[Member]) -> list[set[str]]:
     """Return the apps that have to move together, since their names lead to a proxy that stops. Raises PiclusterError."""
     on_pis = [member for member in members if _has_door(member[1], inventory)]
