@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.controller.plan.new_apps import new_apps
 from picluster.inventory import load
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.provision.facts import ListenerFact
@@ -121,3 +122,9 @@ def test_a_taken_port_for_plain_tcp_keeps_out_only_a_front_door_that_does_not_se
     door = ListenerFact("*", "80", "haproxy", "haproxy.service")
     serving = replace(apply_steps(BOOKWORM, planned(BOOKWORM).steps), listeners=(database, door))
     assert states(planned(serving, sites))["haproxy.service"] == "reloaded"
+
+
+def test_the_front_door_is_announced_only_once():
+    inventory = load(CLUSTER + SITES, "home.toml")
+    assert "front-door" in new_apps(inventory, {"pi1": BOOKWORM})
+    assert new_apps(inventory, {"pi1": apply_steps(BOOKWORM, planned(BOOKWORM).steps)}) == {}

@@ -12,6 +12,7 @@ from picluster.core.texts.amounts import listed
 from picluster.errors import InventoryError
 from picluster.inventory.stored import StoredInventory
 from picluster.provision.facts import Facts
+from picluster.provision.versions import stamp_name
 
 
 def new_apps(inventory: Inventory, facts: Mapping[str, Facts]) -> dict[str, list[Service]]:
@@ -22,6 +23,9 @@ def new_apps(inventory: Inventory, facts: Mapping[str, Facts]) -> dict[str, list
     new = {service.name for service in inventory.services}.difference(
         *(_service_names(text or b"") for text in {*installed})
     )
+    # The front door has no section in an inventory.
+    versioned = {name for name in new for known in facts.values() if known.stamps.get(stamp_name(name))}
+    new -= {service.name for service in inventory.services if service.answers_at and service.name in versioned}
     apps: dict[str, list[Service]] = {}
     for service in inventory.services:
         apps.setdefault(service.app_name, []).append(service)

@@ -56,6 +56,8 @@ def finding_of(condition: Condition, evidence: Evidence, seen: str = "") -> Find
     """With its cure, as a command for this inventory."""
     verdict = {Severity.INFO: Verdict.GOOD, Severity.WARNING: Verdict.WARNING, Severity.BAD: Verdict.BAD}[condition.severity]
     command = condition.command
+    if command == "picluster doctor":  # another check has the cure
+        return Finding(verdict, seen or condition.text)
     if command and evidence.place:
         command += f" {evidence.place}" if command == UP else f" -i {evidence.place}"
     return Finding(verdict, seen or condition.text, condition.advice, command)

@@ -7,7 +7,12 @@ from pathlib import Path
 from picluster.controller.commands.up import UpOptions
 from picluster.controller.plan.next_commands import hints
 from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.core.conditions.condition import Condition, Kind
+from picluster.core.conditions.services import CURES
 from picluster.core.console.parser import parse_options
+from picluster.core.model.events import Severity
+from picluster.monitoring.doctor.evidence import Evidence
+from picluster.monitoring.doctor.findings import finding_of
 from tests.support.verbs import call
 
 PATH = Path("my pis/home.toml")
@@ -49,3 +54,9 @@ def test_each_command_gets_as_far_as_this_inventory(tmp_path):
     advised = {command for _, commands in list_advice() for command in commands}
     for command in (*advised, *((verb, "pi1", "-i", str(PATH)) for verb in ("reboot", "shutdown"))):
         assert str(PATH) in call(*command, cwd=tmp_path).stderr, command
+
+
+def test_doctor_never_advises_itself():
+    for cure in CURES.values():
+        condition = Condition(Kind.SERVICE_DEGRADED, Severity.WARNING, "notes", "notes is unwell", *cure)
+        assert "doctor" not in finding_of(condition, Evidence([])).command
