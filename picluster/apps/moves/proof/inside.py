@@ -119,13 +119,17 @@ try_links_here() {
     wait
 }
 
-try_links() {
-    local hosts servers
+try_links() (
+    # In the node's own network, an old address is translated only for the sockets of the container's unit.
+    group=$(sed -n 's/^0:://p' "/proc/$pid/cgroup")
+    if [[ $group == */container-*.service && /proc/$pid/ns/net -ef /proc/self/ns/net ]]; then
+        echo $BASHPID >"/sys/fs/cgroup$group/cgroup.procs" || return
+    fi
     locate /etc/hosts && hosts=$(timeout 5 head -c 100000 "$place")
     locate /etc/resolv.conf && servers=$(timeout 5 head -c 10000 "$place")
     nsenter --target "$pid" --net unshare --mount --propagation private \
         bash -c "$(declare -f say try_link try_links_here); try_links_here \"\$@\"" - "$hosts" "$servers" "$@"
-}
+)
 
 leave() { [ -d "$root/" ] && say complete || say unknown it has ended meanwhile; }
 """
