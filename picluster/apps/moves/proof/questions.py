@@ -47,6 +47,7 @@ class Machine:
 
     name: str
     address: str
+    """If this is empty, ports are only observed from within their containers."""
     is_node: bool
     projects: Sequence[OldProject]
     routes: Sequence[Route] = ()
@@ -88,10 +89,16 @@ class Move:
             )
             entrances += list(self._list_published_ports(part, ports[part]))[:MOST_PORTS]
         without_data = frozenset(part.app for part, moving in self.parts.items() if moving.app.without)
-        return Questions(questions, tuple(entrances), without_data, needs_each_scheme=not self.to_docker)
+        reachable = tuple(entrance for entrance in entrances if entrance.old.host and entrance.new.host)
+        return Questions(questions, reachable, without_data, needs_each_scheme=not self.to_docker)
 
-    def list_dead_sites(self) -> Iterator[Finding]:
-        """Name the sites that cannot answer after an export."""
+    def list_unprovable_routes(self) -> Iterator[Finding]:
+        """Name the routes that cannot be asked, and the sites that cannot answer after an export."""
+        unreachable = (entrance for entrance in self._list_routes() if not (entrance.old.host and entrance.new.host))
+        for app, name in dict.fromkeys((entrance.app, entrance.name) for entrance in unreachable):
+            yield Finding(
+                app, "route", name, f"{name} cannot be asked under Docker, since that machine has no known address"
+            )
         for moving in self.parts.values() if self.to_docker else ():
             for site in self._list_sites():
                 if site.service == moving.service.name and _find_route(site, moving.machine) is None:

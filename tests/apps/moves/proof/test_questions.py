@@ -47,11 +47,11 @@ CONNECTIONS = (Endpoint("172.18.0.2", 1883), Endpoint("192.168.1.9", 8086), Endp
 FIRST_LOOK = Observation({WEB: listen(8080, 9999, connections=CONNECTIONS), DB: listen(5432, 40_000)})
 
 
-def plan_move(folder, keys="", *, is_node=False, to_docker=False):
+def plan_move(folder, keys="", *, is_node=False, to_docker=False, address="192.168.1.9"):
     inventory = read_inventory(Desk(folder).keys(f'from = "me@old"\n{keys}{SITES}').path)
     app = apps_of(inventory)["news"]
     project = OldProject("news", "/n", (), CONTAINERS)
-    machine = Machine("old", "192.168.1.9", is_node, [project], ROUTES)
+    machine = Machine("old", address, is_node, [project], ROUTES)
     services = {service.name: service for service in inventory.services}
     parts = {
         part: MovingPart(app, services[app.parts[part.name]], project.container(part.name), machine) for part in (WEB, DB)
@@ -94,8 +94,8 @@ def test_only_routes_that_become_open_sites_are_asked(tmp_path):
 def test_an_export_asks_the_other_way_round_and_names_a_site_without_a_route(tmp_path):
     move = plan_move(tmp_path, to_docker=True)
     assert list_plain_entrances(move) == {"192.168.1.60:80 192.168.1.9:8000", "news.home 192.168.1.70:80 192.168.1.9:80"}
-    assert [finding.subject for finding in move.list_dead_sites()] == ["added.home"]
-    assert list(plan_move(tmp_path).list_dead_sites()) == []
+    assert [finding.subject for finding in move.list_unprovable_routes()] == ["added.home"]
+    assert list(plan_move(tmp_path).list_unprovable_routes()) == []
 
 
 def test_a_closed_route_is_no_difference_but_is_named(tmp_path):
@@ -103,3 +103,10 @@ def test_a_closed_route_is_no_difference_but_is_named(tmp_path):
     assert verdict.is_proven
     assert verdict.describe("news").endswith(", but closed.home and news.home/admin stay closed")
     assert plan_move(tmp_path, to_docker=True).list_closed_routes() == {}
+
+
+def test_a_machine_behind_a_tunnel_is_only_observed_from_within(tmp_path):
+    move = plan_move(tmp_path, address="")
+    questions = move.choose_questions(FIRST_LOOK)
+    assert (questions.entrances, questions.parts[WEB].ports) == ((), {(8080, "tcp")})
+    assert [finding.subject for finding in move.list_unprovable_routes()] == ["news.home"]

@@ -21,7 +21,7 @@ from picluster.apps.moves.proof.questions import Machine, Move, MovingPart
 from picluster.apps.moves.proof.system.outage_client import OutageClient
 from picluster.apps.moves.proof.system.visitor import meet, visit
 from picluster.apps.moves.proof.verdict import Verdict, await_equality, choose_watched
-from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import duration, listed
@@ -69,7 +69,7 @@ class Proof:
         idle_apps = {part.app for part in move.parts} - containers.list_running_apps()
         entrances = [entrance for entrance in self._questions.entrances if entrance.app not in idle_apps]
         self._before = replace(containers, answers=_ask_all(entrances, lambda entrance: meet(entrance, entrance.old)))
-        self._doubts = [doubt.difference for doubt in (*list_doubts(self._before), *move.list_dead_sites())]
+        self._doubts = [doubt.difference for doubt in (*list_doubts(self._before), *move.list_unprovable_routes())]
         self._closed_routes = move.list_closed_routes()
         self._client.stop()
         self._client = OutageClient(choose_watched(self._before))
@@ -150,6 +150,8 @@ def _read_machine(host: DockerHost, inventory: Inventory) -> Machine:
     projects = host.projects()
     home_address = find_machine_address(host, inventory)
     address = home_address or host.output(LOGIN_ADDRESS, as_login=True).strip()
+    if host.name != THIS_MACHINE and (address.startswith("127.") or address == "::1"):
+        address = ""  # the login comes through a tunnel
     return Machine(host.name, address, bool(host.node), projects, read_old_routes(projects, host.read_files, home_address))
 
 
