@@ -64,12 +64,14 @@ class Proof:
         """Return a sentence for each thing that cannot be proved. Raises PiclusterError if Docker does not answer."""
         show_message(f"noting the mounts, ports, links and routes of {listed(app.name for app, _, _ in self._members)}")
         move = self._read_move()
-        self._questions = move.choose_questions(Observation(self._observe_old(dict.fromkeys(move.parts, Search()))))
+        first_look = Observation(self._observe_old(dict.fromkeys(move.parts, Search())))
+        self._questions = move.choose_questions(first_look)
         containers = Observation(self._observe_old(self._list_searches()))
         idle_apps = {part.app for part in move.parts} - containers.list_running_apps()
         entrances = [entrance for entrance in self._questions.entrances if entrance.app not in idle_apps]
         self._before = replace(containers, answers=_ask_all(entrances, lambda entrance: meet(entrance, entrance.old)))
-        self._doubts = [doubt.difference for doubt in (*list_doubts(self._before), *move.list_unprovable_routes())]
+        doubts = (*list_doubts(first_look), *list_doubts(self._before), *move.list_unprovable_routes())
+        self._doubts = list(dict.fromkeys(doubt.difference for doubt in doubts))
         self._closed_routes = move.list_closed_routes()
         self._client.stop()
         self._client = OutageClient(choose_watched(self._before))
