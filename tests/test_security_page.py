@@ -9,6 +9,7 @@ from picluster.core.model.inventory import DEFAULT_PORT
 from picluster.inventory import load
 from picluster.notifications import places
 from picluster.provision.secrets import Secrets
+from picluster.provision.software.unit_files import unit_files
 from picluster.services.system import registry_logins
 from picluster.sites import haproxy
 from picluster.sites.acme import section, settings
@@ -38,6 +39,7 @@ def test_every_port_is_listed():
     inventory = load(INVENTORY, "home.toml")
     own = {DEFAULT_PORT + int(step) for step in ("0", *re.findall(r"(?m)^PORT_STEP = (\d+)", SOURCE))}
     own |= {agent_port(inventory.nodes[0]), haproxy.NAMES_PORT}
+    own.add(int(re.search(r"TUNNEL_PORT=(\d+)", unit_files()["picluster-links"])[1]))
     assert {int(port) for port in re.findall(r"(?m)^\| (?:TCP|UDP) (76\d\d) \|", part("Ports"))} == own
     of_recipes = re.findall(r'"(\d+)', " ".join(re.findall(r"(?m)^ports = (\[.*?\])", RECIPES)))
     assert len(of_recipes) > 5

@@ -11,7 +11,7 @@ from tests.support.tables import cases
 
 def app(keys):
     """A site names its port 8000."""
-    target = Target("app", "", is_app=True, own_ports=True, site_ports=(8000,))
+    target = Target("app", "", is_app=True, own_ports=True, site_ports=[("app", 8000)])
     return converted(f"services: {{web: {{image: a, {keys}}}}}", target=target)
 
 
