@@ -1,16 +1,18 @@
-"""Apps call each other by name and at their old address, on one Pi, on two, and after a power cut."""
+"""Apps call each other by name and at their old address: after an upgrade, on two Pis, and on one after a power cut."""
 
 import socket
 import time
 
 from tests.docker_judge import images
-from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.provision.test_upgrades import released, run
 from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import PORT, Images, serving
 
 IMAGE = f"127.0.0.1:{PORT}/plain:1"
 SHARED = "networks: {proxy: {external: true}}\n"
+HOUSE = "while sleep 1; do timeout 5 wget -q -O /dev/null 10.77.0.11:1883/say && touch /tmp/fetched; done & exec idle"
+"""In the node's network, only the processes of a container's unit get the translation, and `podman exec` is none."""
 FILES = {
     "mqtt": f"""{SHARED}services:
   broker:
@@ -20,7 +22,7 @@ FILES = {
     ports: ["1883:1883"]
     command: [sh, -c, 'serve 1883; serve 9001; exec idle']
 """,
-    "house": f"services: {{app: {{image: '{IMAGE}', network_mode: host}}}}",
+    "house": f"services: {{app: {{image: '{IMAGE}', network_mode: host, command: [sh, -c, '{HOUSE}']}}}}",
     "notes": f"""{SHARED}services:
   notes:
     image: {IMAGE}
@@ -28,10 +30,13 @@ FILES = {
     command: [sh, -c, 'serve 80; exec idle']
 """,
 }
-APP = '[apps.{}]\ncompose = "{}"\naddress = "10.77.0.{}"\nnodes = {}\nrehearse = false\nold_address = "10.77.0.11"\n'
+FILES["wiki"] = FILES["notes"].replace("notes", "wiki")
+APP = '[apps.{}]\ncompose = "{}"\naddress = "10.77.0.{}"\nnodes = {}\nrehearse = false\n'
+OLD_ADDRESS = 'old_address = "10.77.0.11"\n'
 CALLS = {
     "notes": ("broker:9001", "mosquitto:1883", "queue:9001", "10.77.0.11:1883"),
-    "mqtt-broker": ("notes:80",),
+    "mqtt-broker": ("notes:80", "wiki:80"),
+    "wiki": ("mosquitto:1883", "notes:80"),
     "house-app": ("10.77.0.11:1883",),
 }
 
@@ -41,6 +46,8 @@ def find_failing_calls(stage, places):
 
     def works(caller, target):
         fetch = f"timeout 10 wget -q -O /dev/null {target}/busybox && echo fetched"
+        if caller == "house-app":
+            fetch = "rm -f /tmp/fetched; sleep 3; ls /tmp"
         return "fetched" in stage.pi(places[caller]).run("podman", "exec", caller, "sh", "-c", fetch, check=False)
 
     failing = [(caller, target) for caller, targets in CALLS.items() for target in targets]
@@ -58,34 +65,37 @@ def is_open(stage, address, port):
         return client.connect_ex((address, port)) == 0
 
 
-@fresh(3, powered=False, prepared=True, most_s=600.0)
+@fresh(3, powered=False, prepared=True, most_s=800.0)
 def test_links_follow_their_apps_and_a_new_app_restarts_no_other(stage):
-    owner, inventory, text = begin(stage)
+    inventory = stage.desk / "home.toml"
     registry = Images()
     registry.put("plain:1", images.layer(), images.configuration("plain"))
     for name, compose in FILES.items():
         (stage.desk / name).mkdir()
         (stage.desk / name / "compose.yml").write_text(compose)
-    text += APP.format("mqtt", "mqtt", 61, ["pi1", "pi2"]) + APP.format("house", "house", 62, ["pi2"])
-    inventory.write_text(text)
-    places = {"notes": "pi2", "house-app": "pi2", "mqtt-broker": "pi1"}
+    first_apps = APP.format("wiki", "wiki", 63, ["pi2"]) + APP.format("house", "house", 62, ["pi2"])
+    first_apps += APP.format("mqtt", "mqtt", 61, ["pi1", "pi2"])
+    places = {"notes": "pi2", "wiki": "pi2", "house-app": "pi2", "mqtt-broker": "pi1"}
 
     def identify_broker(node):
         return stage.pi(node).run("podman", "ps", "--quiet", "--filter=name=mqtt-broker").strip()
 
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
-        owner.asks("up --yes", 0)
+        with released(stage, "0.5.0", first_apps, settles=False):
+            stage.until(lambda: identify_broker("pi1") or identify_broker("pi2"), "0.5.0 runs the broker")
         stage.until(lambda: identify_broker("pi1") or identify_broker("pi2"), "the broker runs")
         if identify_broker("pi2"):
-            owner.asks("move mqtt --to pi1", 0)
+            run(stage, "move", "mqtt", "--to", "pi1")
         stage.until(lambda: identify_broker("pi1"), "the broker runs on pi1", 120.0)
         first_broker = identify_broker("pi1")
-        inventory.write_text(text + APP.format("notes", "notes", 63, ["pi2"]))
-        owner.asks("up --yes", 0)
+        inventory.write_text(
+            inventory.read_text() + OLD_ADDRESS + '[apps.notes]\ncompose = "notes"\naddress = "wiki"\nrehearse = false\n'
+        )
+        run(stage, "up", "--yes")
         problems = {"on two Pis": find_failing_calls(stage, places), "restarted": identify_broker("pi1") != first_broker}
         problems["open to the house"] = is_open(stage, "10.77.0.61", 9001) or is_open(stage, "10.77.0.63", 80)
 
-        owner.asks("services restart notes", 0)
+        run(stage, "services", "restart", "notes")
         problems["after a restart"] = find_failing_calls(stage, places)
 
         stage.world.cut("pi1")
