@@ -23,6 +23,7 @@ SECTIONS = {
     "services.*": ("services.wiki", 'image = "wiki:1"\naddress = "web"\nports = ["8080:80"]\nvolumes = ["pages:/data"]'),
     "services.*.check": ("services.unit.check", "tcp = 22"),
     "apps.*": ("apps.notes", 'compose = "compose.yml"\naddress = "192.168.1.60"'),
+    "apps.*.timers.*": ("apps.notes.timers.cron", 'schedule = "@daily"\ncommand = ["tidy"]'),
     "sites": ("sites", 'address = "web"'),
     "sites.*": ('sites."wiki.example.org"', 'service = "wiki"'),
     "certificates.*": ('certificates."example.org"', 'provider = "desec"'),
@@ -38,7 +39,7 @@ def loaded(tmp_path, section="", key=""):
     text = OTHERS
     for name, (heading, body) in SECTIONS.items():
         lines = [line for line in body.splitlines() if name != section or not line.startswith(f"{key} =")]
-        if f"{section}.{key}" != name:
+        if f"{section}.{key}" != name.removesuffix(".*"):
             text += "\n".join([f"[{heading}]", *lines, f"{key} = 1979-05-27" if name == section else "", ""])
     (tmp_path / "compose.yml").write_text("services: {web: {image: 'web:1', ports: ['81:80'], volumes: ['./data:/data']}}")
     return load(text, str(tmp_path / "home.toml"))

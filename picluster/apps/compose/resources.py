@@ -80,6 +80,16 @@ def _read_reserved(section: Section, key: str, draft: ServiceDraft) -> None:
 
 
 def _read_logging(section: Section) -> int | None:
+    """A mistake here is only a warning, since picluster 0.5.0 ran apps without reading this key."""
+    notes = section.notes
+    earlier_mistakes = len(notes.mistakes)
+    allowance_mb = _read_log_allowance(section)
+    notes.left += notes.mistakes[earlier_mistakes:]
+    del notes.mistakes[earlier_mistakes:]
+    return allowance_mb
+
+
+def _read_log_allowance(section: Section) -> int | None:
     """Return the megabytes that Docker would keep of its log, or None for the usual allowance."""
     section.skip("logging")
     logging = section.section("logging") if section.is_section("logging") else Section(section.notes, {})

@@ -52,6 +52,7 @@ KEYS = (
         "mem_reservation",
         *VALUES,
         *LEFT,
+        *("logging", "log_driver", "log_opt"),
         *WITHOUT_NEED,
     ),
 )

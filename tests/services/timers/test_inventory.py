@@ -41,6 +41,7 @@ def test_a_mistake_in_a_timer_is_named(tmp_path, text, message):
         ("logging: {options: {max-size: 200k, tag: a}}", 1, False),
         ("logging: {driver: local}", 100, False),
         ("log_opt: {max-size: 1g}", 1024, False),
+        ("logging: {driver: [a], options: {tag: '${MISSING:?}'}}", None, False),
         ("logging: {driver: none}", 0, False),
         ("logging: {driver: syslog, options: {tag: a}}", None, True),
         ("logging: {options: {max-size: -1}}", None, True),
