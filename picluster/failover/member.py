@@ -40,6 +40,8 @@ from picluster.failover.fitness import Fitness
 from picluster.failover.renewal_schedule import RenewalSchedule
 from picluster.failover.voter import LONGEST_TERM_US, Holder, Remembered, Voter
 
+FIRST_REPORT_NS = 10_000 * NS_PER_MS
+"""A peer that has not reported on services for so long knows of none, and is not waited for."""
 CALM_NS = 10_000 * NS_PER_MS
 """So long an address stays at least before it goes where its services are better."""
 GIVEN_UP = "the cluster was recovered without it. To take it back: picluster node add {node} --voter"
@@ -531,8 +533,10 @@ class Member:
             if address not in self.fitness.unable or now_ns < candidacy.lease.taken_ns + calm_ns:
                 continue
             heir = self._heirs(now_ns, [candidacy])[address]
+            if not heir or address in self._peers[heir].unable:
+                continue
             # A node that has just booted lacks the newest data, which only the holder of the address can send.
-            if heir and self._peers[heir].has_reported and address not in self._peers[heir].unable:
+            if self._peers[heir].has_reported or now_ns >= self._peers[heir].well_since_ns + FIRST_REPORT_NS:
                 candidacy.leaving.hand_over(now_ns, Cause.UNFIT, heir)
 
     def _failback_target(self, now_ns: int, candidacy: Candidacy) -> str | None:
