@@ -24,6 +24,7 @@ class AppFolders:
     places: Mapping[str, DataFolder]
     """By the names that the translator gave to the volumes. One without a volume has an absolute path on the node."""
     shares: Sequence[str]
+    written: Sequence[DataFolder]
 
     @property
     def data(self) -> tuple[DataFolder, ...]:
@@ -51,7 +52,10 @@ def read_folders(
             path for path in paths if path not in service.shares and any(is_within(path, share) for share in shares)
         ]
     nodes = keys["nodes"] if isinstance(keys.get("nodes"), list) else []
-    folders = AppFolders(table, address, nodes, places, [share for service in imported.services for share in service.shares])
+    used_shares = [share for service in imported.services for share in service.shares]
+    mounts = (mount for service in imported.services for mount in service.mounts)
+    written = [places[mount.volume] for mount in mounts if mount.volume in places and not mount.read_only]
+    folders = AppFolders(table, address, nodes, places, used_shares, written)
     if folders.node_folders and len(nodes) != 1:
         problem = f"each node would have other files in {folders.node_folders[0]}"
         table.add("volumes", problem, "Name only the node that has them in nodes. If all mount it, add it to shares")
@@ -106,6 +110,21 @@ def _is_inside(inner: DataFolder, outer: DataFolder) -> bool:
 def is_used_by_others(place: DataFolder, apps: Iterable[AppFolders]) -> bool:
     others = (other for app in apps for other in app.data if other is not place)
     return any(_is_inside(place, other) or _is_inside(other, place) for other in others)
+
+
+def may_get_seed(place: DataFolder, apps: Sequence[AppFolders]) -> bool:
+    """A seed replaces its folder at a start, and so would take it from under the containers of another app.
+
+    Only apps that all read the same settings bear that, since an edit restarts them together.
+    """
+    others = [other for app in apps for other in app.data if other is not place]
+    inner = [other for other in others if _is_inside(other, place)]
+    if inner:
+        is_same = all(_is_inside(place, other) for other in inner)
+        if not is_same or any(_is_inside(written, place) for app in apps for written in app.written):
+            return False
+    is_read_only = not any(written is place for app in apps for written in app.written)
+    return not (is_read_only and any(_is_inside(place, written) for app in apps for written in app.written))
 
 
 def narrow_candidates(address: str, keys: Mapping[str, Any], apps: Iterable[AppFolders]) -> dict[str, Any]:

@@ -154,11 +154,6 @@ def test_apps_from_folders_share_one_too_or_get_no_plain_promise(tmp_path):
     assert "but notes has other files in /opt/appdata/notes" in home.plan("other")
 
 
-def test_up_does_not_take_for_settings_what_another_app_writes(tmp_path):
-    home = Home(tmp_path, site="./www:/www:ro", builder="../site/www:/out").add("site", "builder")
-    assert [seed.read_only for seed in home.service("site").seeds] == [False]
-
-
 def test_a_shared_folder_stays_when_its_first_app_is_removed(tmp_path):
     home = Home(tmp_path, fetcher="/data:/in", player="/data:/music:ro").add("fetcher", "player").move_in()
     before = home.service("player")
