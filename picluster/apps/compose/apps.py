@@ -19,7 +19,7 @@ from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
 from picluster.apps.mounts.keys import (
     AppFolders,
     check_candidates,
-    is_used_by_others,
+    may_get_seed,
     narrow_candidates,
     read_folders,
     warn_of_split_folders,
@@ -291,10 +291,10 @@ def _find_seeds(draft: _Draft, service: ServiceDraft, all_folders: Sequence[AppF
     """Yield a seed for each folder or file beside the Compose file that it mounts, unless that has the inventory."""
     data = draft.folders.places
     written = {mount.volume for other in draft.imported.services for mount in other.mounts if not mount.read_only}
-    written |= {name for name, place in data.items() if is_used_by_others(place, all_folders)}
     for name in dict.fromkeys(mount.volume for mount in service.mounts):
         is_beside = name in data and data[name].origin.startswith(".") and data[name].volume and data[name].path
-        if source := is_beside and draft.project.seen_from(draft.table.findings.source, data[name].origin):
+        is_seeded = is_beside and may_get_seed(data[name], all_folders)
+        if source := is_seeded and draft.project.seen_from(draft.table.findings.source, data[name].origin):
             yield Seed(data[name].volume, data[name].path, source, read_only=name not in written)
 
 
