@@ -39,8 +39,6 @@ services:
     networks: [default, proxy]
     labels:
       - traefik.http.routers.plain.rule=Host(`blog.home`)
-      - traefik.http.routers.plain.middlewares=to-https
-      - traefik.http.middlewares.to-https.redirectscheme.scheme=https
       - traefik.http.routers.secure.tls=true
       - traefik.http.routers.secure.rule=Host(`blog.home`)
       - traefik.http.services.blog.loadbalancer.server.port=80
