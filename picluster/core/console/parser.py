@@ -13,12 +13,16 @@ from picluster.errors import PiclusterError
 
 Declared = TypeVar("Declared", bound=Options)
 
+KEPT_ABBREVIATIONS = {("picluster up", "--a"): "--allow-downgrade"}
+"""An earlier release accepted these, and a new option has made them ambiguous."""
+
 
 def parse_options(options: type[Declared], line: Sequence[str], program: str, description: str = "") -> Declared:
     """Parse the words after the command's name.
 
     Raises SystemExit after it has printed the help or a usage error, and PiclusterError.
     """
+    line = [KEPT_ABBREVIATIONS.get((program, word), word) for word in line]
     parser = _build_parser(options, program, description)
     namespace, unknown = parser.parse_known_args(line)
     if "--dry-run" in unknown:
