@@ -1,5 +1,7 @@
 """The marks that say who has an app, with three whole agents in virtual time."""
 
+from hashlib import sha256
+
 import pytest
 
 from picluster.agent.requests import MarkApps, RestartService
@@ -92,6 +94,13 @@ def test_a_mark_counts_as_stored_only_on_a_majority_of_cards():
     house.cards[NAMES[1]].problem = "No space left on device"
     with pytest.raises(ControlError, match="too few Pis have noted"):
         mark(house, Place.UNPROVED_THERE)
+
+
+def test_the_marks_of_many_apps_reach_all_cards():
+    house = House()
+    names = [sha256(bytes([number])).hexdigest()[:32] for number in range(100)]
+    marks = store_marks(house.client, names, Place.GIVEN_AWAY, f"me@{'.'.join(names[:7])}", wall_s=0)
+    assert [card.stored for card in house.cards.values()] == [frozenset(marks)] * 3
 
 
 def test_a_minority_takes_no_mark():
