@@ -2,6 +2,8 @@
 
     compose     reads Compose files
     moves       brings apps with their data from Docker, and gives them back
+    mounts      decides what becomes of each folder that Docker mounts
+    links       decides what becomes of each port, and of each call between apps
     routes      reads the routes of a proxy, which may become sites
     recipes     the ready-made services of `picluster services add`
 

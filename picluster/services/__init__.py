@@ -5,6 +5,8 @@
     install, containers    what `picluster up` brings for them
     systemd                the units of the daemons, and the script that the units of services call
     updates, rehearsals    new versions that undo themselves, and tried takeovers
+    links                  lets containers reach those of other apps, on any node
+    logs, timers           the lines that containers print, and the commands that run in them at set times
     files                  copies files into containers and out of them
     worker, checks         health checks on the nodes, and findings for `picluster doctor`
 
