@@ -99,11 +99,18 @@ TARGETS = {
         "apps/moves/test_sequence.py apps/moves/test_sides.py agent/hosting/test_app_marks.py",
         "apps/moves/test_[!s]*.py apps/mounts/test_plan.py",
     ),
+    "moves/plan": Target(
+        "apps/mounts/plan.py apps/moves/proxy_fate.py apps/moves/settings/comparison.py",
+        "apps/mounts apps/moves/test_old_proxy.py apps/moves/test_docker_settings.py",
+    ),
+    "services/links": Target("services/links/peers.py services/links/calls.py", "services/links/test_peers.py apps/links"),
+    "services/timers": Target("services/timers/turn.py", "services/timers/test_turn.py"),
     "moves/proof": Target(
         "apps/moves/proof/comparison.py apps/moves/proof/mount_comparison.py apps/moves/proof/verdict.py", "apps/moves/proof"
     ),
     "services/rehearsals": Target(
-        "services/rehearsals/schedule.py services/rehearsals/system/stage.py", "services/rehearsals"
+        "services/rehearsals/schedule.py services/rehearsals/system/stage.py services/rehearsals/copy_settings.py",
+        "services/rehearsals",
     ),
     "services/rules": Target(
         "services/rules",
