@@ -107,11 +107,6 @@ def _is_inside(inner: DataFolder, outer: DataFolder) -> bool:
     return is_within(f"{inner.volume}/{inner.path}", f"{outer.volume}/{outer.path}")
 
 
-def is_used_by_others(place: DataFolder, apps: Iterable[AppFolders]) -> bool:
-    others = (other for app in apps for other in app.data if other is not place)
-    return any(_is_inside(place, other) or _is_inside(other, place) for other in others)
-
-
 def may_get_seed(place: DataFolder, apps: Sequence[AppFolders]) -> bool:
     """A seed replaces its folder at a start, and so would take it from under the containers of another app.
 

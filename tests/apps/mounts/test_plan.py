@@ -205,3 +205,21 @@ def test_apps_that_were_exported_with_one_folder_come_back_together(tmp_path):
     with pytest.raises(PiclusterError, match=r"Write from in \[apps.fetcher\] too"):
         choose_copies(home.inventory, home.group("player"), {}, exported=home.mounts)
     assert choose_copies(home.inventory, home.group("player", "fetcher"), {}, exported=home.mounts)
+
+
+@pytest.mark.parametrize(
+    ("mount", "other_mount", "has_seed"),
+    [
+        ("../www:/www:ro", "../www:/out", False),
+        ("../www:/www", "../www:/out:ro", False),
+        ("../www:/www:ro", "../www/new:/out", False),
+        ("../www:/www:ro", "../www/new:/out:ro", False),
+        ("../www/new:/www:ro", "../www:/out", False),
+        ("../www/new:/www", "../www:/out", True),
+        ("../www:/www:ro", "../www:/out:ro", True),
+        ("../www:/www:ro", "../other:/out", True),
+    ],
+)
+def test_no_seed_replaces_a_folder_under_another_app(tmp_path, mount, other_mount, has_seed):
+    home = Home(tmp_path, site=mount, builder=other_mount).add("site", "builder")
+    assert bool(home.service("site").seeds) is has_seed
