@@ -230,3 +230,10 @@ def test_an_app_adopts_what_it_had_in_a_volume_of_its_image():
     container = replace(SERVICE.container, like_docker=True)
     start = " ".join(words(unit_text(replace(SERVICE, container=container), container, "id", ["/data/db"]), "ExecStart"))
     assert " adopt /srv/notes/./db /var/lib/picluster-containers/notes/./data/db fill /srv/notes /data " in start
+
+
+def test_a_port_for_the_front_door_is_closed_to_others_before_the_container_starts():
+    container = replace(SERVICE.container, door="192.0.2.9", door_ports=(80,))
+    unit = unit_text(replace(SERVICE, container=container), container, READY.number)
+    [line] = [line for line in unit.splitlines() if "reserve-ports" in line]
+    assert words(line, "ExecStartPre")[2:] == ["notes", "192.0.2.9", f"{SERVICE.ports[0].at}:80"]
