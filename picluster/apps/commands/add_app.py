@@ -44,6 +44,7 @@ from picluster.core.system.files import replace_file
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, part_name, services_named
+from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.files import read_document
 from picluster.inventory.loader import warnings_of
 from picluster.inventory.survival import PROXIES, describe_survival, is_reached, program_of, survives
@@ -126,7 +127,7 @@ def add_app(path: Path, compose: Path, given: Mapping[str, str], *, asks: bool, 
         *describe_mounts(fate for fate in added.folders.fates if fate.fate is Fate.SHARED or fate.warnings),
         *describe_fates(added.sites.fates),
         *added.notes,
-        *(_next_steps(name, added.data_bytes, has_volume=bool(apps_of(after)[name].volume)) if old else ()),
+        *(_next_steps(path, name, added.data_bytes, has_volume=bool(apps_of(after)[name].volume)) if old else ()),
         qualify_verdict(describe_survival(after, name, services), added.sites.fates),
     )
     return 0
@@ -382,11 +383,11 @@ def _share_lines(shares: Sequence[str], imported: Imported, elsewhere: Mapping[s
         yield f'  If one is on a NAS, add it to the key shares, as in shares = ["{others[0]}"]'
 
 
-def _next_steps(name: str, data_bytes: int | None, *, has_volume: bool) -> Iterator[str]:
+def _next_steps(path: Path, name: str, data_bytes: int | None, *, has_volume: bool) -> Iterator[str]:
     yield f"Unlike with Docker, {Difference.OWN_FILES.what}."
     yield "  For all differences, see: picluster docs compose"
     yield "Next:"
-    yield "  picluster up     brings it to the Pis, and again after each edit of its Compose file"
+    yield f"  {format_up_command(path)}     brings it to the Pis, and again after each edit of its Compose file"
     if has_volume:
         if data_bytes == 0:
             yield f"  picluster services copy {name} --from USER@HOST:FOLDER     brings its data from another machine"

@@ -37,7 +37,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
 from picluster.inventory import load
 from picluster.inventory.apps import services_named
-from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
 from picluster.inventory.files import read_document
 from picluster.inventory.survival import describe_survival
 from picluster.provision.secrets import place_of
@@ -104,7 +104,7 @@ def add_recipe(path: Path, recipe_name: str, given: Mapping[str, str], *, asks: 
     for question in recipe.questions:
         if question.kind == PASSWORD:
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
-    print(*keep_lines, "Next:", "  picluster up     brings it to the Pis", filled.then, sep="\n")
+    print(*keep_lines, "Next:", f"  {format_up_command(path)}     brings it to the Pis", filled.then, sep="\n")
     if added := services_named(after, recipe.key):
         show_lines(describe_survival(after, recipe.key, added))
     return 0

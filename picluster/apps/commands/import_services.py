@@ -25,7 +25,7 @@ from picluster.core.model.services import Service
 from picluster.core.system.files import create_file, replace_file
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
-from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
 from picluster.inventory.files import read_document
 from picluster.inventory.survival import describe_survival, program_of
 from picluster.inventory.toml.editor import TomlEditor
@@ -76,7 +76,7 @@ def run(options: ImportOptions) -> int:
         *(f"{file}  of the compose file" for file in files),
         *(f"{file}  {secret_names(text)}" for file, text in private.items()),
         *notes_of(imported),
-        *next_steps(new_volumes, inventory, node),
+        *next_steps(new_volumes, inventory, node, path),
         survival,
     )
     return 0
@@ -224,7 +224,7 @@ def notes_of(imported: Imported) -> Iterator[str]:
         yield f"Not needed here: {', '.join(imported.own)}"
 
 
-def next_steps(volumes: tuple[Volume, ...], inventory: Inventory, name: str) -> Iterator[str]:
+def next_steps(volumes: tuple[Volume, ...], inventory: Inventory, name: str, inventory_path: Path) -> Iterator[str]:
     yield "Next:"
     if known := [volume for volume in volumes if volume.origin]:
         user = next(node.access.user for node in inventory.nodes if node.name == name)
@@ -235,7 +235,7 @@ def next_steps(volumes: tuple[Volume, ...], inventory: Inventory, name: str) -> 
         yield "  The first, for example, from the folder of the compose file:"
         yield f"    sudo tar -cz -C {shell_word(origin)} . | picluster ssh {name} -- 'umask 77; cat > data.tgz'"
         yield f"    picluster run -l {name} --root -- {shlex.quote(unpacking(f'~{user}/data.tgz', path))}"
-    yield "  picluster up     brings the services to the Pis"
+    yield f"  {format_up_command(inventory_path)}     brings the services to the Pis"
 
 
 def unpacking(archive: str, folder: str) -> str:

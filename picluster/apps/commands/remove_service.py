@@ -17,7 +17,7 @@ from picluster.core.system.files import replace_file
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, services_named
-from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
+from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
 from picluster.inventory.files import read_document
 from picluster.inventory.site_paths import RESERVED, find_outer_key, split_site_key
 from picluster.inventory.site_users import name_users_file
@@ -89,7 +89,9 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
             return 0
         old = replace_file(path, document.encode(draft.text))
         if not as_json:
-            show_lines(f"✓ {name} is out of the inventory (as it was before: {old.name})", "Next:", "  picluster up")
+            show_lines(
+                f"✓ {name} is out of the inventory (as it was before: {old.name})", "Next:", f"  {format_up_command(path)}"
+            )
             for volume in left:
                 show_lines(
                     f"  picluster services remove {volume.name} --delete-data     then deletes its data, if you want that"

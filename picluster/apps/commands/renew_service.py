@@ -18,7 +18,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import create_file, renew_file, replace_file
 from picluster.errors import PiclusterError
 from picluster.inventory import load
-from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.commands.inventory_option import find_inventory, format_up_command
 from picluster.inventory.files import read_document, read_file
 from picluster.inventory.toml.syntax import plain
 from picluster.provision.secrets import place_of
@@ -41,7 +41,7 @@ def run(options: RenewOptions) -> int:
     if not changed:
         show_lines(f"{path} has no service from a recipe")
     if any(changed):
-        show_lines("Next:", "  picluster up     brings it to the Pis")
+        show_lines("Next:", f"  {format_up_command(path)}     brings it to the Pis")
     return 0
 
 

@@ -76,6 +76,14 @@ def find_inventory(given: Path | None) -> Path:
     raise PiclusterError("no inventory is here or in inventory/; make one with `picluster new NAME`, or name its file")
 
 
+def format_up_command(path: Path) -> str:
+    """Return the command that installs this inventory. It names the file only if the rule would not find it."""
+    with suppress(PiclusterError):
+        if find_inventory(None).resolve() == path.resolve():
+            return "picluster up"
+    return f'picluster up "{path}"'
+
+
 def inventory_and_names(given: Path | None, words: Sequence[str]) -> tuple[Path, list[str]]:
     """For a verb whose first word may be the inventory, and whose others are services. Raises PiclusterError."""
     if not words:

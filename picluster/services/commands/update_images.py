@@ -20,7 +20,7 @@ from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import renew_file
 from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.inventory.apps import apps_of, services_named
-from picluster.inventory.commands.inventory_option import find_inventory
+from picluster.inventory.commands.inventory_option import find_inventory, format_up_command
 from picluster.inventory.files import read_document, read_file, read_inventory
 from picluster.inventory.value_reader import quoted, suggestion
 from picluster.services.commands.container_images import container_images
@@ -97,7 +97,11 @@ def run(options: UpdateOptions) -> int:
             json.dumps({found.service.name: _fields(found) for found in findings if found.latest or found.newer}, indent=2)
         )
     elif (written or digests) and not options.dry_run:
-        show_lines(*(f"✓ {file} has the new tag" for file in written), "Next:", "  picluster up     brings them to the Pis")
+        show_lines(
+            *(f"✓ {file} has the new tag" for file in written),
+            "Next:",
+            f"  {format_up_command(path)}     brings them to the Pis",
+        )
     return 0
 
 

@@ -12,7 +12,13 @@ from picluster.agent.commands import agent_commands
 from picluster.cli.main import main
 from picluster.core.console.options import Options, list_declarations
 from picluster.errors import PiclusterError
-from picluster.inventory.commands.inventory_option import find_inventory, inventories, inventory_option, named
+from picluster.inventory.commands.inventory_option import (
+    find_inventory,
+    format_up_command,
+    inventories,
+    inventory_option,
+    named,
+)
 from tests.cli.declared import COMMANDS
 from tests.provision.commands.test_ssh_session import in_directory
 
@@ -184,3 +190,11 @@ def test_help_says_how_to_name_one() -> None:
 
     text = list_declarations(ClusterOptions)["inventory"].describe()
     assert text == "of which cluster: its name, such as home, or its file (default: all of them)"
+
+
+def test_the_next_command_names_the_inventory_if_it_would_not_be_found(here: Path) -> None:
+    put("home.toml")
+    assert format_up_command(here / "home.toml") == "picluster up"
+    assert format_up_command(Path("far/cabin.toml")) == 'picluster up "far/cabin.toml"'
+    put("cabin.toml")
+    assert format_up_command(Path("home.toml")) == 'picluster up "home.toml"'

@@ -13,6 +13,7 @@ from picluster.apps.recipes.commands.usual_keep import describe_keep
 from picluster.apps.routes.fates import Outcome, describe_fates, qualify_verdict
 from picluster.core.model.readable_sizes import size
 from picluster.inventory.apps import services_named
+from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.survival import describe_survival, survives
 
 
@@ -76,7 +77,7 @@ def describe_result(proposal: Proposal, *, is_move: bool, dry_run: bool) -> Iter
     yield from describe_keep(part for app in apps if app.is_keep_chosen for part in services_named(inventory, app.name))
     if not dry_run:
         how = "copies their data while they run, asks, and moves them in" if is_move else "brings them to the Pis"
-        yield from ("Next:", f"  picluster up     {how}")
+        yield from ("Next:", f"  {format_up_command(proposal.sites.path)}     {how}")
     for app in apps:
         verdict = describe_survival(inventory, app.name, services_named(inventory, app.name))
         yield proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.fates))
