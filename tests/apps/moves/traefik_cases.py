@@ -1,4 +1,4 @@
-"""Set-ups of Traefik in front of a.home. `tests/machines/apps/test_old_docker.py` holds them against the real program."""
+"""Set-ups of Traefik in front of a.home. `tests/machines/moves/test_old_docker.py` holds them against the real program."""
 
 from dataclasses import dataclass, field
 

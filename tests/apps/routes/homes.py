@@ -1,4 +1,4 @@
-"""Set-ups of Traefik with many routes. `tests/machines/apps/test_routes.py` holds them against the real program."""
+"""Set-ups of Traefik with many routes. `tests/machines/moves/test_routes.py` holds them against the real program."""
 
 import json
 from dataclasses import dataclass, field

@@ -18,9 +18,9 @@ from picluster.inventory.apps import apps_of
 from picluster.inventory.files import read_inventory
 from tests.apps.compose.folder import HOME
 from tests.docker_judge import images
-from tests.machines.apps.test_old_docker import old_machine
+from tests.machines.moves.test_old_docker import old_machine
 
-pytestmark = [pytest.mark.machine, pytest.mark.needs("root", "dnsmasq")]
+pytestmark = [pytest.mark.machine, pytest.mark.rare, pytest.mark.needs("root", "dnsmasq")]
 IMAGE = {
     "Env": ["PATH=/bin", "MODE=image"],
     "Entrypoint": ["env"],
