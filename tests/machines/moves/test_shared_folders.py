@@ -31,6 +31,9 @@ PREPARE = """mkdir -p music/new inbox player /mnt/usb /mnt/ssd /var/usb/films /v
 mount --bind /var/usb /mnt/usb && mount --bind /var/ssd /mnt/ssd && ln -s /mnt/ssd player/lists &&
 truncate -s 900G /mnt/usb/films/all && echo old | tee music/song music/new/song /mnt/ssd/best /mnt/usb/films/title &&
 chown -R pi: . /mnt/ssd"""
+WRITE_CRONTAB = """mkdir -p -m 1730 /var/spool/cron/crontabs &&
+echo '* * * * * cd ~/viewer && docker compose exec -T web touch /www/inbox/tick' >/var/spool/cron/crontabs/pi"""
+"""No cron runs there, so only a timer can create that file."""
 
 
 @pytest.fixture(autouse=True)
@@ -52,6 +55,7 @@ def start_docker_apps(stage):
         file.parent.mkdir()
         file.write_text(json.dumps({"services": {"web": web | {"ports": [f"{port}:80"], "volumes": mounts}}}))
     run_on_old_pi(stage, PREPARE)
+    run_on_old_pi(stage, WRITE_CRONTAB)
     for name in MOUNTS:
         run_on_old_pi(stage, f"cd {name} && docker compose up --detach")
 
@@ -73,7 +77,7 @@ def test_each_folder_stays_one(stage):
         def answer(question):
             return "fetcher player viewer" if "[all]" in question else PASSWORD if "assword" in question[-80:] else "y"
 
-        questions = [(r"[Pp]assword[^\n]*: $|\[all\]: $|\[[yY]/[nN]\] $", answer)] * 4
+        questions = [(r"[Pp]assword[^\n]*: $|\[all\]: $|\[[yY]/[nN]\] $", answer)] * 5
         plan = stage.picluster("services", "add", "--from", OLD_PI, answers=questions).screen
         print(plan)
         report = type_command(stage, "up --no-rehearsal")
@@ -91,6 +95,8 @@ def test_each_folder_stays_one(stage):
         type_command(stage, f"move {player.address} --to {successor}")
         read_all = "cat /www/music/song /www/music/new/song /www/lists/best"
         stage.until(lambda: run_in_app(stage, "player", read_all) == (successor, ["old", "new", "new"]), "it has moved", 120)
+
+        stage.until(stage.pi(OLD_PI).inside("/home/pi/inbox/tick").exists, "the line of the crontab runs as a timer", 150)
 
         run_on_old_pi(stage, "echo mine >music/song")
         type_command(stage, f"services export fetcher player viewer --to {OLD_PI}")
