@@ -22,7 +22,7 @@ KEEP_S = 30
 ROUNDS = "power:home-assistant,kill-companion:postgres+move:postgres"
 STICK = "/dev/serial/by-id/usb-Stick-if00"
 ADAPTER = ("10.77.0.4", 6638)
-SHOW_START_LISTS = """journalctl --output=short-precise --unit=picluster-replicator --lines=30
+SHOW_START_LISTS = """journalctl --output=short-precise --unit=picluster-volumes --lines=30
 cd /var/lib/picluster-volumes/start.lists && ls --full-time && tr '\\0' '\\n' <home-assistant | grep -m 9 overlay"""
 PING = b"\xfe\x00\x21\x01\x20"
 """SYS_PING of Z-Stack's serial protocol."""
