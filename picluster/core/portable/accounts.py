@@ -1,4 +1,4 @@
-"""The user who runs this program by sudo (man 8 sudo, SUDO_UID). Windows has no such user."""
+"""Root, the owners of files, and the user who runs this program by sudo (man 8 sudo). Windows has none of them."""
 
 from __future__ import annotations
 
@@ -23,6 +23,16 @@ class Account:
         """Become the owner of a file of root. Raises OSError."""
         if sys.platform != "win32" and path.lstat().st_uid == 0:
             os.lchown(path, self.user, self.group)
+
+
+def is_root() -> bool:
+    return sys.platform != "win32" and os.geteuid() == 0
+
+
+def change_owner(path: Path, user: int, group: int) -> None:
+    """Give a file, or a link itself, to another owner. Only root may call this. Raises OSError."""
+    if sys.platform != "win32":
+        os.lchown(path, user, group)
 
 
 def sudo_caller(environment: Mapping[str, str]) -> Account | None:

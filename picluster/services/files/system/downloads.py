@@ -5,14 +5,14 @@ import tempfile
 from pathlib import Path
 from typing import IO
 
-from picluster.core.portable.host import WINDOWS
+from picluster.core.portable.accounts import is_root
 from picluster.errors import PiclusterError
 from picluster.services.files.system.unpacking import Owners
 
 
 def choose_owners(*, keeps_owners: bool) -> Owners:
     """Raise PiclusterError if the owners cannot be kept here."""
-    if keeps_owners and (WINDOWS or os.geteuid() != 0):
+    if keeps_owners and not is_root():
         raise PiclusterError(
             "only root can give files to other owners. A tar file keeps them: picluster cp APP:PATH - >FILE"
         )

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path, PurePath
 from typing import IO, Self
 
+from picluster.core.portable.accounts import change_owner
 from picluster.errors import PiclusterError
 
 LARGEST_MOUNTED_BYTES = 64 << 20
@@ -149,10 +150,10 @@ def _overwrite_mounted_file(path: Path, entry: tarfile.TarInfo, archive: tarfile
 
 def _set_owner(path: Path, entry: tarfile.TarInfo, owners: Owners, model: Path) -> None:
     if owners is Owners.SOURCE:
-        os.lchown(path, entry.uid, entry.gid)
+        change_owner(path, entry.uid, entry.gid)
     elif owners is Owners.DESTINATION:
         status = model.lstat()
-        os.lchown(path, status.st_uid, status.st_gid)
+        change_owner(path, status.st_uid, status.st_gid)
 
 
 def _set_mode_and_time(path: Path, entry: tarfile.TarInfo, owners: Owners) -> None:
