@@ -79,7 +79,9 @@ def a_frozen_agent_is_killed_by_the_watchdog_and_nothing_of_it_stays(stage: Mach
 
     stage.play("the holder's agent is frozen, until the watchdog bites", freeze, moves=True)
     assert stage.remains(held) == ""
-    assert "Current thread" in stage.pi(held).run("journalctl", "--unit=picluster"), "where it hung is not in the journal"
+    # systemd thaws all threads with its signal. Python reads their stacks without a lock, and may crash before the last one.
+    journal = stage.pi(held).run("journalctl", "--unit=picluster")
+    assert "(most recent call first):" in journal, "the stacks of its threads are not in the journal"
     stage.drop_in(held)
     stage.play("it is started again", lambda: stage.machines.start_agent(held), moves=False)
 
