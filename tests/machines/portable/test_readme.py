@@ -77,7 +77,8 @@ def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
         assert "found 3 new Pis" in type_line(stage, *lines["new"], answers=[ENTER] * 6)
         type_line(stage, *lines["services"], answers=[ENTER] * 2)
         logins = [(YES, "all"), (PROMPT, PASSWORD), (rf"without a password.*{YES}", "y"), (rf"Apply.*{YES}", "y")]
-        plan = type_line(stage, *lines["up"], answers=logins).partition("Apply this")[0].rpartition("pi1, pi2, pi3: the")[2]
+        plan = type_line(stage, *lines["up"], answers=logins).partition("Apply this")[0]
+        plan = plan.rpartition("pi1, pi2, pi3: the same")[2]
         assert "/etc/" not in plan
         assert f"{folder.name} starts with 2 containers at 10.77.0." in plan
         assert "sudo no longer asks" in plan.partition("You will notice:")[2]

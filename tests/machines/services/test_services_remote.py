@@ -54,7 +54,8 @@ def test_services_are_steered_by_ssh(stage: FreshStage) -> None:
     held = serve(stage)
     with stage.begun("services", "logs", "ticks", "-f") as log:
         assert log.stdout is not None
-        assert log.stdout.readline().startswith(f"{held} │ "), "it follows"
+        first_line = next(line for line in log.stdout if "keeps this log in its journal" not in line)
+        assert first_line.startswith(f"{held} │ "), "it follows"
         assert f"✓ ticks runs on {held} for " in stage.picluster("services", "restart", "ticks").text
         assert any("Stopping ticks.service" in line for line in log.stdout)
     assert "ticks stopped by hand" in stage.picluster("services", "stop", "ticks").text
