@@ -12,7 +12,7 @@ import pytest
 from picluster.core.model.containers import Container, Mount, Network, Port, PortRange
 from picluster.core.model.services import Run, Service
 from picluster.services.rehearsals.system.node_checks import check_paths, check_ports, list_published_ports
-from picluster.services.rehearsals.system.node_ports import KINDS, list_listeners
+from picluster.services.rehearsals.system.node_ports import KINDS, _read_port, bind_port, list_listeners
 from picluster.services.rehearsals.system.stand_ins import StandIns
 
 
@@ -98,3 +98,12 @@ def test_nothing_reaches_the_node_through_a_folder(folder, use, more, expected):
     line = 'for path in node scratch; do mkdir $path; mount -t tmpfs tmpfs $path; done; exec "$@"'
     command = ["unshare", "--mount", "sh", "-ec", line, "-", sys.executable, "-c", COVER, use, more]
     assert subprocess.check_output(command, cwd=folder, text=True) == f"False False {expected}\n"
+
+
+@pytest.mark.parametrize("address", ["fe80::1", "ff02::fb", "::", "::ffff:127.0.0.1"])
+def test_each_kind_of_address_that_a_copy_listens_at_can_be_tried_on_the_node(address):
+    """Home Assistant's mDNS binds the link-local address of each interface."""
+    words = memoryview(socket.inet_pton(socket.AF_INET6, address)).cast("I")
+    port = _read_port("".join(f"{word:08X}" for word in words) + ":0000", "udp", socket.AF_INET6)
+    with bind_port(port, is_shared=True) as holder:
+        assert holder.getsockname()[1] > 0

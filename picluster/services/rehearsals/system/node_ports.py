@@ -6,6 +6,7 @@ import errno
 import socket
 import struct
 from contextlib import suppress
+from ipaddress import IPv6Address
 from pathlib import Path
 
 from picluster.core.model.containers import Port
@@ -32,6 +33,8 @@ def _read_port(text: str, protocol: str, family: int) -> Port:
     digits, number = text.split(":")
     packed = b"".join(struct.pack("=I", int(digits[start : start + 8], 16)) for start in range(0, len(digits), 8))
     address = socket.inet_ntop(family, packed).removeprefix("::ffff:") if any(packed) else ""
+    if ":" in address and (IPv6Address(address).is_link_local or IPv6Address(address).is_multicast):
+        address = ""  # it can be bound only with its interface, which the kernel does not list
     return Port(int(number, 16), int(number, 16), protocol, address)
 
 
