@@ -10,6 +10,8 @@ from tests.machines.support.image_server import ENDS, PORT, Images, serving
 from tests.support.releases import RELEASES, unpack_release
 
 COMMAND_S, ANSWER_S = 500.0, 120.0
+RELEASES_WITHOUT_WRITERS = ("0.3.0", "0.4.0")
+"""Their backups do not say which version of an app wrote the data."""
 DOOR = "10.77.0.101"
 IMAGE = f"127.0.0.1:{PORT}/notes:1"
 COPIED = 'nodes = ["pi1", "pi2"]\nkeep = "10 s"'
@@ -134,8 +136,20 @@ def upgrade_after_an_update(stage, version, settings, service, places):
         until_served(stage, "1kept", places)
         with without_holder(stage, service):
             until_served(stage, "1kept", places)
-        run(stage, "restore", "notes", "--yes")
+        if version in RELEASES_WITHOUT_WRITERS:
+            run(stage, "restore", "notes", "--yes")
+        else:
+            restore_after_a_refusal(stage, places)
         until_served(stage, "1kept2", places)
+
+
+def restore_after_a_refusal(stage, places):
+    """The version that was taken back wrote the backup. The refusal changes nothing, and its advice is followed."""
+    refusal = stage.picluster("restore", "notes", "--yes", code=2, most_s=COMMAND_S).screen
+    assert "written by a later version" in refusal
+    until_served(stage, "1kept", places)
+    advice = refusal.partition("To restore it all the same: picluster ")[2].splitlines()[0]
+    run(stage, *advice.split(), "--yes")
 
 
 @fresh(3, powered=False, most_s=600.0)
