@@ -74,7 +74,10 @@ def runs_whole(owner, containers, note):
     stage = owner.stage
     seen = stage.settled("album-server", nodes=PIS, most_s=120.0)
     assert {view.name for view in seen.services} - {"album-greeter"} == containers
-    assert {*stage.pi(owner.holder("album")).run("podman", "ps", "--format={{.Names}}").split()} == containers
+    pi = stage.pi(owner.holder("album"))
+    assert {*pi.run("podman", "ps", "--format={{.Names}}", "--filter=name=^album-").split()} == containers
+    # A move kills the rehearsal on the successor at once, but Podman lists its containers until they are cleaned up.
+    stage.until(lambda: {*pi.run("podman", "ps", "--format={{.Names}}").split()} == containers, "nothing else runs", 60.0)
     owner.until_served(album=note)
 
 
