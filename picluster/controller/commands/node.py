@@ -21,9 +21,10 @@ from picluster.agent.clients.health import explain_majority_loss
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
 from picluster.cards.commands.replacement_card import write_replacement_card
 from picluster.controller.cluster.installed_inventory import InstalledServices
+from picluster.controller.commands.cluster_setup import set_up_cluster
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
 from picluster.controller.commands.set_up_options import WheelsOption, parse_wait
-from picluster.controller.commands.up_run import UpRun, UpSettings, set_up_cluster
+from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.recovery.plan_description import describe_node_replacement
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.dialogue import ask_yes_or_no, confirm, show_lines, show_message

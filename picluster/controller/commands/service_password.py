@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from picluster.apps.commands.change_password import store_password
-from picluster.controller.commands.up_run import UpSettings, set_up_cluster
+from picluster.controller.commands.cluster_setup import set_up_cluster
+from picluster.controller.commands.up_run import UpSettings
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines
 from picluster.core.console.options import flag

@@ -23,8 +23,9 @@ import gc
 
 from picluster.agent.commands.own_machine import OwnMachineOption
 from picluster.apps.moves.commands.consent import AcceptDifferencesOption
+from picluster.controller.commands.cluster_setup import set_up_cluster
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption, parse_wait
-from picluster.controller.commands.up_run import UpSettings, set_up_cluster
+from picluster.controller.commands.up_run import UpSettings
 from picluster.controller.plan.desired_state import PARTS
 from picluster.core.console.command import Command
 from picluster.core.console.options import (

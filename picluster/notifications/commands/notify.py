@@ -248,7 +248,8 @@ def run_versions(options: VersionsOptions) -> int:
 def update_nodes(path: Path, *, yes: bool) -> int:
     """Bring the notification settings to the nodes, as `picluster up --only packages,agent` does, and return the exit code.
     `path` is the inventory's file, and `yes` skips the confirmation."""
-    from picluster.controller.commands.up_run import UpSettings, set_up_cluster  # noqa: PLC0415  loads all of provisioning
+    from picluster.controller.commands.cluster_setup import set_up_cluster  # noqa: PLC0415  loads all of provisioning
+    from picluster.controller.commands.up_run import UpSettings  # noqa: PLC0415  as above
 
     return set_up_cluster(path, UpSettings(yes=yes, only=("packages", "agent")))
 

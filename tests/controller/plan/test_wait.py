@@ -8,7 +8,8 @@ from dataclasses import replace
 import pytest
 
 from picluster.agent.clients.health import ClusterHealth
-from picluster.controller.commands.up_run import UpRound, join_rounds
+from picluster.controller.commands.cluster_setup import join_rounds
+from picluster.controller.commands.up_run import UpRound
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.wait_for_nodes import (
     GRACE_S,

@@ -1,0 +1,138 @@
+"""Runs the whole of `picluster up`: opens the session, waits for nodes that still boot, and moves in apps from Docker."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, nullcontext
+from dataclasses import replace
+from pathlib import Path
+
+from picluster.controller.commands.up_run import UpRound, UpRun, UpSettings
+from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.controller.plan.wait_for_nodes import (
+    NodeArrivals,
+    NodeWaiter,
+    build_timeout_plan,
+    build_timeout_report,
+    mark_all_as_missing,
+    merge_plans_and_reports,
+)
+from picluster.inventory.apps import apps_of
+from picluster.inventory.files import read_with_warnings
+from picluster.provision.commands.chosen_nodes import select_nodes
+from picluster.provision.commands.console import choose_watcher
+from picluster.provision.commands.ssh_session import NodeConnector, Session, lock_cluster, open_session
+from picluster.provision.nodes.pool import NodePool
+from picluster.provision.nodes.prompts import Prompts
+from picluster.provision.plan import Plan
+from picluster.services.commands.start_stop import require_services
+
+
+def set_up_cluster(path: Path, settings: UpSettings) -> int:
+    """Run the whole of `picluster up` for the inventory at `path`, in a new SSH session, and return the exit code.
+
+    It shows the plan, asks for confirmation, applies it and prints the report. The cluster is locked meanwhile, except in a
+    dry run. It also waits for nodes with `wait_s`, and moves in apps from Docker.
+    """
+    reading = read_with_warnings(path)
+    inventory = reading.inventory
+    nodes = select_nodes(inventory, settings.limit)
+    for name in settings.names:
+        require_services(inventory, name, path)
+    awaited = {} if settings.wait_s is None else mark_all_as_missing(nodes)
+    with (
+        nullcontext() if settings.dry_run else lock_cluster(path, "up"),
+        open_session(path, inventory, choose_watcher(nodes, quiet=settings.json), awaited) as session,
+    ):
+        if any(app.origin for app in apps_of(inventory).values()):
+            return run_with_moves_from_docker(session, settings, awaited)
+        up_run = UpRun(session, settings, offers=True, reading=None if awaited else reading)
+        return (
+            set_up_nodes_as_they_appear(up_run, session, awaited, settings.wait_s)
+            if awaited and settings.wait_s
+            else up_run.run()
+        )
+
+
+def run_with_moves_from_docker(session: Session, settings: UpSettings, awaited: dict[str, str]) -> int:
+    """Install the apps that are still with Docker on the Pis, move them in, and return the exit code.
+
+    All awaited nodes are set up together, since one of them may be the machine with Docker, which has the images. `awaited`
+    says by node why it is still missing. No new move begins in a dry run, with `--wait`, `--limit` or `--only`, or after a
+    failed, refused or declined plan.
+    """
+    from picluster.apps.moves.commands.consent import Consent  # noqa: PLC0415  most runs have none
+    from picluster.controller.commands.apps_from_docker import ArrivingApps  # noqa: PLC0415  as above
+
+    began_s = time.monotonic()
+    order = tuple(awaited)
+    present = settings.limit
+    if awaited and settings.wait_s:
+        with open_probing_pool(session) as pool:
+            arrivals = NodeArrivals(pool, select_nodes(session.inventory, order), awaited, session.watcher)
+            present = tuple(name for names in arrivals.wait_for_nodes(settings.wait_s) for name in names)
+    with ExitStack() as logins:
+        apps = ArrivingApps(session, logins, settings.names, Consent(settings.yes, settings.accept_differences))
+        apps.prepare(dry_run=settings.dry_run)
+        up_run = UpRun(session, settings, offers=True)
+        if settings.dry_run:
+            return up_run.run()
+        if awaited and settings.wait_s:
+            plan, report = join_rounds(
+                [up_run.plan_and_apply(present)] if present else [], order, awaited, settings.wait_s, began_s
+            )
+            return up_run.print_result(plan, apps.add_results(report))
+        up_round = up_run.plan_and_apply(settings.limit)
+        if up_round.report is None:
+            return 0
+        report = up_round.report
+        if not (report.failed or up_round.plan.refusals or settings.limit or settings.only):
+            report = apps.move_in(report, up_run.architectures, up_run.apply_after_moves)
+        return up_run.print_result(up_round.plan, apps.add_results(report))
+
+
+def set_up_nodes_as_they_appear(up_run: UpRun, session: Session, awaited: dict[str, str], timeout_s: float) -> int:
+    """Set up each of the awaited nodes as it appears, and return the exit code. Those that do not appear in time count as
+    failed.
+
+    `awaited` says by node why it is still missing, and loses the nodes that appear. One report for all is printed at the
+    end.
+    """
+    began_s = time.monotonic()
+    order = tuple(awaited)
+    with open_probing_pool(session) as pool:
+        arrivals = NodeArrivals(pool, select_nodes(session.inventory, order), awaited, session.watcher)
+        rounds = [up_run.plan_and_apply(ready_nodes) for ready_nodes in arrivals.wait_for_nodes(timeout_s)]
+    return up_run.print_result(*join_rounds(rounds, order, awaited, timeout_s, began_s))
+
+
+def join_rounds(
+    rounds: Sequence[UpRound], order: Sequence[str], awaited: Mapping[str, str], timeout_s: float, began_s: float
+) -> tuple[Plan, Report]:
+    """Merge the rounds into one plan and one report, in which the nodes that are still awaited have failed.
+
+    `order` has the names of the nodes, `awaited` the reason for each missing one, and `began_s` is the monotonic time of the
+    start.
+    """
+    plans = [plan for up_round in rounds for plan in up_round.plan.nodes]
+    plans += [build_timeout_plan(name, why, timeout_s) for name, why in awaited.items()]
+    reports = [up_round.report or build_declined_report(up_round.plan) for up_round in rounds]
+    reports.append(Report(tuple(build_timeout_report(name, why, timeout_s) for name, why in awaited.items()), 0.0))
+    plan, report = merge_plans_and_reports(order, plans, reports, time.monotonic() - began_s)
+    refusals = dict.fromkeys(refusal for up_round in rounds for refusal in up_round.plan.refusals)
+    notices = dict.fromkeys(notice for up_round in rounds for notice in up_round.plan.notices)
+    return replace(plan, notices=tuple(notices), refusals=tuple(refusals)), report
+
+
+@contextmanager
+def open_probing_pool(session: Session) -> Iterator[NodePool]:
+    """Yield a separate pool of connections that only checks which nodes are ready, and asks the user nothing."""
+    prompts = Prompts(NodeWaiter(session.watcher))
+    with NodePool(NodeConnector(session.inventory, session.secrets, prompts).open, prompts) as pool:
+        yield pool
+
+
+def build_declined_report(plan: Plan) -> Report:
+    """Return the report for a plan that the user has declined: every node is left as it was."""
+    return Report(tuple(NodeReport(node.node, State.NOTHING, text="left as it was") for node in plan.nodes), 0.0)
