@@ -104,11 +104,18 @@ def _collect_old_ports(apps: Sequence[LinkedApp]) -> dict[str, PortOwners]:
     machines: dict[str, PortOwners] = {}
     for app in (app for app in apps if app.keys.old_address):
         for service in app.imported.services:
-            for number in (*(port.number for port in service.ports), *app.keys.old_ports):
-                machines.setdefault(app.keys.old_address, {}).setdefault(
-                    number, list_port_owner_words(app.name, service.image)
-                )
+            owner_words = list_port_owner_words(app.name, service.image)
+            for number in (*_list_port_numbers(service), *app.keys.old_ports):
+                machines.setdefault(app.keys.old_address, {}).setdefault(number, owner_words)
     return machines
+
+
+def _list_port_numbers(service: ServiceDraft) -> Iterator[int]:
+    """Yield each port at which other apps can call the service, whether it is published alone or in a wide range."""
+    yield from (port.number for port in service.ports)
+    for ports in service.network.unmanaged_ports:
+        if ports.can_be_redirected:
+            yield from range(ports.number, ports.number + ports.count)
 
 
 def _add_machine_names(

@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import groupby
 
+from picluster.apps.compose.ports import MOST_SINGLE_PORTS
 from picluster.inventory.survival import program_of
 
 WORD = re.compile(r"(?:(?<=//)|(?<![\w./$-]))([\w.-]++)(?::(\d{1,5})\b(?!@)|(?![=:@]|[\"']\s*:))")
@@ -64,11 +66,24 @@ def guess_ports(mention: Mention, text: str, owners: Mapping[int, frozenset[str]
     """Return the ports of a machine that the mention of its address may mean. `owners` has `list_port_owner_words` for each.
 
     Without a port, a key such as MQTT_HOST may tell, or a number elsewhere in the text. Otherwise it may mean any. All ports
-    are then returned, or none if `may_be_any` is false. A stated port that `owners` lacks gives an empty list.
+    are then returned, or none if `may_be_any` is false. A stated port that `owners` lacks gives an empty list. A guess
+    names only the first port of a wide range.
     """
     if mention.port:
         return [mention.port] if mention.port in owners else []
+    owners = _shorten_wide_ranges(owners)
     usual_ports = {USUAL_PORTS.get(word) for word in mention.key_words}
     ports_by_key = [port for port, owner_words in owners.items() if port in usual_ports or owner_words & mention.key_words]
     numbers = set(re.findall(r"(?<![\w.])\d+(?![\w.])", text))
     return ports_by_key or [port for port in owners if str(port) in numbers] or list(owners if may_be_any else ())
+
+
+def _shorten_wide_ranges(owners: Mapping[int, frozenset[str]]) -> dict[int, frozenset[str]]:
+    """Return `owners` with only the first port of each wide range, so that one guess does not become thousands of links."""
+    positions = {port: position for position, port in enumerate(sorted(owners))}
+    omitted_ports: set[int] = set()
+    for _, consecutive_ports in groupby(positions, key=lambda port: (port - positions[port], owners[port])):
+        ports = list(consecutive_ports)
+        if len(ports) > MOST_SINGLE_PORTS:
+            omitted_ports.update(ports[1:])
+    return {port: owner_words for port, owner_words in owners.items() if port not in omitted_ports}

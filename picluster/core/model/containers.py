@@ -161,6 +161,11 @@ class PortRange:
     """The only IP address at which they are open; empty for all addresses of the node."""
 
     @property
+    def can_be_redirected(self) -> bool:
+        """Whether calls to an old machine can be sent to these ports: fixed ones of TCP or UDP, open at all addresses."""
+        return bool(self.number) and not self.at and self.protocol in ("tcp", "udp")
+
+    @property
     def is_loopback(self) -> bool:
         return self.at.startswith("127.") or self.at == "::1"
 

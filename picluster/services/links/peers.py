@@ -129,9 +129,7 @@ def _list_published_ports(service: Service) -> Iterator[PortRange]:
     yield from (
         PortRange(port.number, port.inside, 1, port.protocol) for port in service.ports if port.number not in door_ports
     )
-    yield from (
-        ports for ports in network.unmanaged_ports if ports.number and not ports.at and ports.protocol in ("tcp", "udp")
-    )
+    yield from (ports for ports in network.unmanaged_ports if ports.can_be_redirected)
     yield from (PortRange(number, number) for number in network.links.old_ports)
 
 

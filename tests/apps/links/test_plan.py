@@ -78,6 +78,31 @@ def test_a_link_has_one_fate_whichever_end_moves(tmp_path, value, moving, outcom
         assert form_groups(load(plan.text, str(tmp_path / "home.toml")), ["notes", "mqtt"]) == [("mqtt", "notes")]
 
 
+@pytest.mark.parametrize("protocol", ["tcp", "udp"])
+@pytest.mark.parametrize(
+    ("count", "value", "numbers"),
+    [
+        *((count, f"{OLD}:{5000 + offset}", [5000 + offset]) for count in (2, 32, 33, 1000) for offset in (0, count - 1)),
+        (33, f"{OLD}:5033", []),
+        (32, OLD, range(5000, 5032)),
+        (33, OLD, [5000]),
+        (1000, OLD, [5000]),
+    ],
+)
+def test_a_link_into_a_range_of_ports_keeps_working_however_wide_it_is(tmp_path, protocol, count, value, numbers):
+    ports = tuple(Port(number, number, protocol) for number in range(5000, 5000 + count))
+    span = f"5000-{ports[-1].number}"
+    projects = [make_project("relay", ports=ports), make_project("phone", variables={"RELAY_HOST": value})]
+    files = {
+        "relay": f"relay: {{image: a, ports: ['{span}:{span}/{protocol}']}}",
+        "phone": f"phone: {{image: a, environment: ['RELAY_HOST={value}']}}",
+    }
+    plan = make_plan(tmp_path, projects, files)
+    assert [(fate.outcome.value, fate.new) for fate in plan.links] == [("moves", f"{OLD}:{number}") for number in numbers]
+    groups = form_groups(load(plan.text, str(tmp_path / "home.toml")), ["phone", "relay"])
+    assert groups == ([("relay", "phone")] if numbers else [("phone",), ("relay",)])
+
+
 def test_each_port_is_listed_with_its_old_and_new_address(tmp_path):
     ports = [Port(53, 53, "udp"), Port(32768, 80), Port(90, 90, at="127.0.0.1"), Port(99, 99)]
     ports += [Port(number, number) for number in range(6000, 6100)]

@@ -131,3 +131,29 @@ def test_the_port_of_a_site_belongs_to_one_container(tmp_path, named, open_ports
     site = f'[addresses.web]\naddress = "192.168.1.9"\n[sites."notes.home"]\nservice = "{named}"\nport = 8080'
     inventory = write_home(tmp_path, notes=("web: {image: a}, admin: {image: a, ports: ['127.0.0.1:8080:8080']}", site))
     assert [port.number for port in find_service(inventory, "notes-admin").ports] == open_ports
+
+
+@pytest.mark.parametrize(
+    ("target", "is_link"),
+    [
+        ("192.168.1.20:1883", True),
+        ("192.168.1.20:1884", False),
+        ("192.168.1.21:1883", False),
+        ("192.168.1.20:5000", True),
+        ("192.168.1.20:5999", True),
+        ("192.168.1.20:6000", False),
+        ("192.168.1.20:7000", False),
+        ("192.168.1.20:8000", False),
+    ],
+)
+def test_a_link_needs_both_the_old_address_and_a_port_that_was_open_there(tmp_path, target, is_link):
+    ports = ["1883:1883", "5000-5999:5000-5999/udp", "127.0.0.1:7000:7000", "8000:8000/sctp"]
+    inventory = write_home(
+        tmp_path, mqtt=(f"broker: {{image: a, ports: {ports}}}", OLD), notes=("notes: {image: a}", f'calls = ["{target}"]')
+    )
+    assert [link.target for link in list_links(inventory)] == [target] * is_link
+
+
+def test_nothing_is_translated_for_an_app_that_has_taken_its_old_address_along(tmp_path):
+    inventory = write_home(tmp_path, mqtt=(BROKER, 'old_address = "192.168.1.61"'), notes="notes: {image: a}")
+    assert format_links(inventory, [find_service(inventory, "notes")]) == ""
