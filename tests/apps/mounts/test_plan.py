@@ -223,3 +223,9 @@ def test_apps_that_were_exported_with_one_folder_come_back_together(tmp_path):
 def test_no_seed_replaces_a_folder_under_another_app(tmp_path, mount, other_mount, has_seed):
     home = Home(tmp_path, site=mount, builder=other_mount).add("site", "builder")
     assert bool(home.service("site").seeds) is has_seed
+
+
+@pytest.mark.parametrize(("mount", "is_warned"), [("/music:ro", True), ("/music", False), ("/config:ro", False)])
+def test_a_copied_library_that_the_app_only_reads_gets_no_new_files(tmp_path, mount, is_warned):
+    home = Home(tmp_path, "", player=f"/data/small:{mount}").add("player")
+    assert ("Files that you add on me@old no longer arrive" in home.plan("player")) is is_warned

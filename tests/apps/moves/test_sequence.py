@@ -178,3 +178,8 @@ def test_the_pis_get_their_app_back_without_docker_if_it_fails_during_the_copy()
     world = prepare("export")
     play(world, "export", events={list_moments("export").index("copy_data"): PiclusterError})
     assert "stop" not in world.moments
+
+
+def test_the_long_copy_comes_before_the_outage():
+    moments = list_moments("up")
+    assert moments.index("copy_while_running") < moments.index("stop") < moments.index("copy_rest")

@@ -154,16 +154,19 @@ def test_new_settings_are_tried_at_once(release, failing, on_holder, updated):
 
     def enter(node):
         def program(line, _root):
+            [upload] = shell.requests
+            assert [step["value"] for step in upload["steps"]] == [offers[node.name].serialize()]
             requests[node.name].append(" ".join(word for word in line.split()[3:-1] if word != "id=first"))
             return 0, [
                 json.dumps({"error": "full"} if node.name == failing else {"result": to_plain(TrialResult(Verdict.PROVEN))})
             ]
 
-        return Answering([{"kind": "done"}], program=program)
+        shell = Answering([{"kind": "done"}], program=program)
+        return shell
 
     group = ServiceGroup("wiki", (Service("wiki", "wiki.service", RunMode.ONCE, "web"),))
     ending = UpdateOutcome(("wiki",), "first")
-    offers = dict.fromkeys(NAMES, UpdateRecord("wiki", "first", (), ()))
+    offers = {name: UpdateRecord("wiki", "first", (), (), inventory_before=name) for name in NAMES}
     with NodePool(enter, Heard().prompts()) as pool:
         rollout = rollout_with(Agents(cluster(once(), pi1={"version": release})), pool)
         rollout.update(group, offers, ending, rehearses=False, at_once=True)

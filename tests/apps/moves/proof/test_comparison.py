@@ -27,6 +27,7 @@ from tests.support.tables import cases
 OLD = FileView(100, 1, is_inherited=True)
 WRITTEN = FileView(100, 2, is_inherited=False)
 NEW = FileView(100, 3, is_inherited=False)
+EMPTY = replace(OLD, size=0)
 UNKNOWN = Unknown("it is dark")
 
 
@@ -47,6 +48,8 @@ def folder(old="", written="", new="", **keys):
         "a dump that is written anew": (folder(written="dump.rdb"), folder(new="dump.rdb")),
         "a clock that is behind": (folder(written="a b c"), folder(written="a b c")),
         "memory": (folder(written="a", is_in_memory=True), folder()),
+        "a single file": (MountView("file", files={"": OLD}), MountView("file", files={"": NEW})),
+        "a file that was empty": (MountView("file", files={"": EMPTY}), MountView("file", files={"": EMPTY})),
         "first files": (folder(), folder(new="a")),
         "settings that nobody wrote": (folder("a"), folder("a", is_read_only=True)),
     },
@@ -64,7 +67,7 @@ def test_what_programs_do_at_a_restart_is_no_difference(before, after):
         "a folder for a file": (MountView("file"), folder(), "now sees a folder"),
         "an emptied file": (
             MountView("file", files={"": OLD}),
-            MountView("file", files={"": replace(OLD, size=0)}),
+            MountView("file", files={"": EMPTY}),
             "empty",
         ),
         "the folder above": (folder("a b"), folder("inner/a inner/b"), "misses most"),
