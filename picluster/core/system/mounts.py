@@ -30,25 +30,36 @@ class MountTable:
         """The process and its namespace."""
         self._file: BinaryIO | None = None
         self._lines: dict[str, list[str]] = {}
+        self._begun_checks = 0
+        self._last_complete_check = 0
 
     def find_fields(self, point: str) -> list[str] | None:
         """Return the fields of the mountinfo line for this mount point, or None. Read the table again first if it has
         changed.
 
-        The table is cached and its file stays open. It is also read again in a new process or mount namespace.
+        Threads that wait together share one check, if that began after their calls. While many containers start, each
+        thread would otherwise find a change, and read the table anew.
         """
+        checks_before = self._begun_checks
         with self._lock:
-            process_and_namespace = os.getpid(), NAMESPACE.stat().st_ino
-            if self._file is None or process_and_namespace != self._opened_in or _has_changed(self._file):
-                if self._file is not None:
-                    self._file.close()
-                self._file = None  # also if it cannot be read now
-                file = self._path.open("rb", buffering=0)
-                lines = (os.fsdecode(line).split(" ") for line in file.readall().splitlines())
-                self._lines = {_unescape(fields[4]): fields for fields in lines}
-                self._file = file
-                self._opened_in = process_and_namespace
+            if self._last_complete_check <= checks_before:
+                self._begun_checks += 1
+                self._read_if_changed()
+                self._last_complete_check = self._begun_checks
             return self._lines.get(point)
+
+    def _read_if_changed(self) -> None:
+        """Read the table again after a change, and in a new process or mount namespace. Its file stays open."""
+        process_and_namespace = os.getpid(), NAMESPACE.stat().st_ino
+        if self._file is None or process_and_namespace != self._opened_in or _has_changed(self._file):
+            if self._file is not None:
+                self._file.close()
+            self._file = None  # also if it cannot be read now
+            file = self._path.open("rb", buffering=0)
+            lines = (os.fsdecode(line).split(" ") for line in file.readall().splitlines())
+            self._lines = {_unescape(fields[4]): fields for fields in lines}
+            self._file = file
+            self._opened_in = process_and_namespace
 
 
 _TABLE = MountTable()
