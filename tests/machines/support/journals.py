@@ -5,11 +5,11 @@ import re
 from picluster.lab.demo.report import read_log_tails
 
 LINES = 40
-EVENT = re.compile(r"picluster\[\d+\]: (warning|bad) ")
+EVENT = re.compile(r"picluster\[\d+\]: (warning|bad) |systemd\[1\]: picluster\S*: Watchdog timeout")
 
 
 def excerpts(logs):
-    """Their last lines, and before them the agents' warnings: the cause of a failure is often minutes older."""
+    """Their last lines, and before them warnings and kills by a watchdog: the cause of a failure is often minutes older."""
     warnings = [
         f"{log.stem}: {line}"
         for log in logs
