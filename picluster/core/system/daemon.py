@@ -48,7 +48,7 @@ class _Timer:
 
 
 class Job:
-    """Work that may block. A call starts it in a thread, unless it still runs. Call it in the main thread."""
+    """Work that may block. A call starts it in a thread, unless it still runs. Only one thread at a time may call it."""
 
     def __init__(self, work: Step) -> None:
         self._work = work
@@ -57,8 +57,9 @@ class Job:
     def __call__(self) -> None:
         """Start the work in a new thread, unless its previous run is still going."""
         if self._thread is None or not self._thread.is_alive():
-            self._thread = threading.Thread(target=self._work, daemon=True)
-            self._thread.start()
+            thread = threading.Thread(target=self._work, daemon=True)
+            thread.start()
+            self._thread = thread  # only a thread that has started can be joined
 
     def join(self, timeout_s: float) -> None:
         """Wait up to `timeout_s` for the present run of the work to end."""
@@ -210,6 +211,37 @@ class Daemon:
             for caller, line in callers.requests(readable):
                 answer(caller, line)
             callers.flush()
+
+
+class RegularJobs:
+    """Many jobs with one period, which a thread of their own starts.
+
+    Whoever starts a thread waits until that runs. On a busy board, dozens of starts would keep the main thread from its
+    requests and from systemd's watchdog.
+    """
+
+    def __init__(self, daemon: Daemon, period_s: float) -> None:
+        self._daemon = daemon
+        self._period_s = period_s
+        self._jobs: list[Job] = []
+        self._starter = daemon.create_job(self._start_all)
+
+    def add(self, job: Job) -> None:
+        """Start the job now, and then once in each period. Call this in the main thread."""
+        if not self._jobs:
+            self._daemon.call_every(self._period_s, self._starter)
+        job()
+        self._jobs.append(job)
+
+    def end(self, timeout_s: float) -> None:
+        """Start no more jobs, and wait up to `timeout_s` for a start that is under way. Running jobs go on."""
+        self._jobs.clear()
+        self._starter.join(timeout_s)
+
+    def _start_all(self) -> None:
+        """Start each job whose previous run has ended."""
+        for job in self._jobs:
+            job()
 
 
 def log(text: str) -> None:

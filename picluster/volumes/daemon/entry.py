@@ -24,7 +24,7 @@ from picluster.core.portable.line_writer import LineWriter
 from picluster.core.requests import Answer, Request
 from picluster.core.system import board_reset
 from picluster.core.system.clock import BootClock
-from picluster.core.system.daemon import Daemon, Job, log
+from picluster.core.system.daemon import Daemon, Job, RegularJobs, log
 from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError, VolumeError
 from picluster.provision.remote.edits.copies import list_applied
@@ -132,6 +132,7 @@ class ServedVolumes:
         self._space = SpaceWatch(PLACE, (), write_log)
         self.replicator = Replicator(self._node, self._starts, self._space)
         self._guard = WriteGuard(partial(has_data, self._node), log)
+        self._regular_jobs = RegularJobs(daemon, POLL_INTERVAL_S)
         self._poll_jobs: list[Job] = []
         self._ended = threading.Event()
         self._reloading = threading.Lock()
@@ -152,6 +153,7 @@ class ServedVolumes:
         """Stop the watches, apply the spooled snapshots and release the unused volumes, before the replicator exits."""
         self._ended.set()
         self._guard.end()
+        self._regular_jobs.end(POLL_INTERVAL_S)
         for job in self._poll_jobs:
             job.join(POLL_INTERVAL_S)  # or it would mount its volume again
         self._space.end()
@@ -188,9 +190,9 @@ class ServedVolumes:
             Job(partial(self._starts.run_until_ended, self._ended))()
         job = daemon.create_job(partial(poll_volume, self.replicator, self._guard, volume, {volume.name}))
         self._poll_jobs.append(job)
-        daemon.call_every(POLL_INTERVAL_S, job)
+        self._regular_jobs.add(job)
         check = daemon.create_job(self.storage[volume.name].checks.poll)
-        daemon.call_later(POLL_INTERVAL_S, partial(daemon.call_every, POLL_INTERVAL_S, check))  # after `resume`
+        daemon.call_later(POLL_INTERVAL_S, partial(self._regular_jobs.add, check))  # after `resume`
 
 
 def apply_spools(node: LocalNode, volumes: Iterable[Volume]) -> None:

@@ -17,6 +17,8 @@ TICK_S = 1.0
 HANGING_TICKS = 25
 """A worn card pauses for up to ten seconds and goes on. Ticks are counted, not seconds: a replicator that was stopped for a
 while knows nothing about that time."""
+IDLE_S = 30.0
+"""How long the thread of a probe waits for the next tick. If late ticks ended it, its restarts would make them later still."""
 
 
 class Probe(Protocol):
@@ -72,7 +74,7 @@ class StallDetector:
         while True:
             self.probe()
             self._has_ticked.clear()
-            if not self._has_ticked.wait(2 * TICK_S):
+            if not self._has_ticked.wait(IDLE_S):
                 return
 
     def probe(self) -> None:

@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 
 from picluster.core.signal_orders import Order
-from picluster.core.system.daemon import Daemon, Job
+from picluster.core.system.daemon import Daemon, Job, RegularJobs
 from picluster.core.system.file_changes import watch_file_changes
 from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import VolumeError
@@ -126,3 +126,48 @@ def test_a_file_that_is_replaced_is_noticed(daemon, tmp_path):
     with watch_file_changes(daemon, [file], look):
         daemon.run()
     assert seen == ["old", "new"]
+
+
+def test_jobs_that_are_slow_to_start_delay_no_timer(daemon):
+    released = threading.Event()
+    starts = []
+    ticks = []
+
+    def start_slowly():
+        starts.append("slow")
+        if starts.count("slow") > 1:
+            released.wait(PATIENCE_S)
+
+    def tick():
+        if starts.count("slow") > 1:
+            ticks.append(1)
+        if len(ticks) == 10:
+            daemon.stop()
+
+    jobs = RegularJobs(daemon, 0.001)
+    jobs.add(start_slowly)
+    jobs.add(lambda: starts.append("next"))
+    daemon.call_every(0.001, tick)
+    daemon.run()
+    jobs.end(0.0)
+    released.set()
+    jobs.end(PATIENCE_S)
+    assert starts == ["slow", "next", "slow"]
+
+
+def test_a_regular_job_that_hangs_holds_up_no_other(daemon):
+    released = threading.Event()
+    starts = []
+
+    def count():
+        starts.append("quick")
+        if starts.count("quick") >= 5 and "hanging" in starts:
+            daemon.stop()
+
+    jobs = RegularJobs(daemon, 0.001)
+    jobs.add(Job(lambda: (starts.append("hanging"), released.wait(PATIENCE_S))))
+    jobs.add(Job(count))
+    daemon.run()
+    jobs.end(PATIENCE_S)
+    released.set()
+    assert starts.count("hanging") == 1

@@ -26,7 +26,7 @@ class Storage:
 
 @pytest.fixture
 def storage(monkeypatch):
-    monkeypatch.setattr(stalls, "TICK_S", 0.001)
+    monkeypatch.setattr(stalls, "IDLE_S", 0.001)
     storage = Storage()
     yield storage
     storage.works.set()
