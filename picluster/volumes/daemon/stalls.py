@@ -18,7 +18,7 @@ HANGING_TICKS = 25
 """A worn card pauses for up to ten seconds and goes on. Ticks are counted, not seconds: a replicator that was stopped for a
 while knows nothing about that time."""
 IDLE_S = 30.0
-"""How long the thread of a probe waits for the next tick. If late ticks ended it, its restarts would make them later still."""
+"""How long the probing thread waits for the next tick. If late ticks ended it, its restarts would make them later still."""
 
 
 class Probe(Protocol):
