@@ -8,7 +8,14 @@ import pytest
 from tests.needs import NO_HISTORY, need
 
 PROJECT = Path(__file__).parents[2]
-RELEASES = {"0.1.0": "afcb0a0", "0.2.0": "36c181c", "0.3.0": "f1050b3e", "0.4.0": "947c8bcc", "0.5.0": "bc022de4"}
+RELEASES = {
+    "0.1.0": "afcb0a0",
+    "0.2.0": "36c181c",
+    "0.3.0": "f1050b3e",
+    "0.4.0": "947c8bcc",
+    "0.5.0": "bc022de4",
+    "0.6.0": "b9b337bb",
+}
 GIT = ("git", "-c", "safe.directory=*", "-C", str(PROJECT))
 
 
