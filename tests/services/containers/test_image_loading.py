@@ -1,6 +1,5 @@
 """Images on their way into the real Podman."""
 
-import hashlib
 import json
 import platform
 import tempfile
@@ -27,19 +26,19 @@ def test_official_images_are_in_the_library(image):
     assert service.container.image == "docker.io/library/redis:7"
 
 
-def image_step(name, base):
+def image_step(name, *layers):
     def described(kind, blob):
         return {"mediaType": f"application/vnd.oci.image.{kind}", "digest": f"sha256:{blob.digest}", "size": blob.size}
 
     system = {"os": "linux", "architecture": {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]}
-    files = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(base.data).hexdigest()}"]}
+    files = {"type": "layers", "diff_ids": [f"sha256:{blob.digest}" for blob in layers]}
     settings = Blob(json.dumps({**system, "config": {"Cmd": [name]}, "rootfs": files}).encode())
     manifest = {
         "schemaVersion": 2,
         "config": described("config.v1+json", settings),
-        "layers": [described("layer.v1.tar", base)],
+        "layers": [described("layer.v1.tar", blob) for blob in layers],
     }
-    return LoadImage(name, f"localhost/{name}:1", settings.digest, json.dumps(manifest).encode(), (settings, base))
+    return LoadImage(name, f"localhost/{name}:1", settings.digest, json.dumps(manifest).encode(), (settings, *layers))
 
 
 @pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")

@@ -5,56 +5,111 @@ transport, man 5 containers-transports). For each service a link leads to its im
 
     /var/lib/picluster/images/home -> /var/lib/containers/storage/overlay-images/6d0939…
 
-If somebody deletes the image, the link leads nowhere, and the node no longer counts as one that can run the service.
+The link is made when all of the image is on the card. If somebody deletes the image, the link leads nowhere, and the node no
+longer counts as one that can run the service.
 """
 
 from __future__ import annotations
 
 import base64
+import hashlib
+import json
 import os
 import shutil
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.failure import Failure, build_write_failure
-from picluster.provision.remote.layers import list_stored_layers
-from picluster.provision.remote.manifest import Entry, ensure_state_directory
+from picluster.provision.remote.layers import LOADING, list_stored_layers, read_image_layers, read_loading_note
+from picluster.provision.remote.manifest import Entry, ensure_state_directory, sync_folder
 from picluster.provision.remote.step_context import StepContext
-from picluster.provision.remote.steps.files import put_link
+from picluster.provision.remote.steps.files import put_file, put_link
 
 LINKS = "images"
 REHEARSAL = "picluster-rehearsal"
 LOAD_TIMEOUT_S = 1_800.0
 """The time that Podman gets to load an image, which is enough for a large one on a slow card."""
 VERSION = b"Directory Transport Version: 1.1\n"
+MEDIA_TYPE = "application/vnd.oci.image"
 STORE = "{{.Store.GraphRoot}}/{{.Store.GraphDriverName}}-images"
 
 
 def load_image(context: StepContext, step: dict[str, Any]) -> bool:
     """Load the step's image into Podman unless it is there, tag it, and link its service to it. Always returns True. Raises
     Failure if Podman refuses the image."""
+    node = context.node
     image_id = str(step["number"])
-    parts = [str(part["digest"]) for part in step["parts"]]
-    directory = context.node.state_path("image")
-    link = context.node.state_path(LINKS) / str(step["service"])
     try:
+        links = [ensure_state_directory(node, LINKS) / str(step["service"])]
+        _discard_unfinished_load(context)
         if not _has_image(context, image_id):
+            blobs = _find_received_blobs(context, [str(part["digest"]) for part in step["parts"]])
             context.manifest.add({"kind": "image", "name": image_id})
-            _assemble_image_directory(context, directory, base64.b64decode(step["manifest"]), parts)
+            links += _remove_links_to(context, image_id)
+            note = {"image": image_id, "layers": list(read_image_layers(node))}
+            put_file(node.locate(LOADING), json.dumps(note).encode(), 0o600)
             context.wait("unpacks the image")
-            context.node.commands.run(
-                "podman", "pull", "--quiet", f"dir:{directory}", emit=context.emit, most_s=LOAD_TIMEOUT_S
-            )
-        context.node.commands.run("podman", "tag", image_id, str(step["reference"]).partition("@")[0])
-        [store] = context.node.commands.run("podman", "info", "--format", STORE)
-        ensure_state_directory(context.node, LINKS)
-        put_link(link, f"{store}/{image_id}")
+            _pull_image(context, base64.b64decode(step["manifest"]), blobs)
+        node.commands.run("podman", "tag", image_id, str(step["reference"]).partition("@")[0])
+        [store] = node.commands.run("podman", "info", "--format", STORE)
+        node.commands.run("sync", "--file-system", store, most_s=LOAD_TIMEOUT_S)
+        node.locate(LOADING).unlink(missing_ok=True)
+        sync_folder(node.locate(LOADING).parent)
+        for link in links:
+            put_link(link, f"{store}/{image_id}")
     except OSError as error:
-        raise build_write_failure(str(directory), error) from error
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
+        raise build_write_failure(str(node.state_path("image")), error) from error
     return True
+
+
+def _remove_links_to(context: StepContext, image_id: str) -> list[Path]:
+    """Remove and return the links to an image that was deleted. They would lead to it again before it is on the card."""
+    folder = context.node.state_path(LINKS)
+    links = [link for link in folder.iterdir() if link.readlink().name == image_id]
+    for link in links:
+        link.unlink()
+    sync_folder(folder)
+    return links
+
+
+def _discard_unfinished_load(context: StepContext) -> None:
+    """Remove the image and the layers that an interrupted load has left. Layers that another image uses stay."""
+    node = context.node
+    if not (note := read_loading_note(node)):
+        return
+    context.wait("removes an unfinished image")
+    node.commands.run("podman", "image", "rm", "--ignore", "--no-prune", note["image"])
+    layers = read_image_layers(node)
+    parent_ids = {layer.get("parent") for layer in layers.values()}
+    for layer_id in layers.keys() - note["layers"] - parent_ids:
+        stack = [layers[layer_id]]
+        while stack[0].get("parent") in layers:
+            stack.insert(0, layers[stack[0]["parent"]])
+        _remove_unused_layers(context, stack)
+
+
+def _remove_unused_layers(context: StepContext, stack: Sequence[Mapping[str, Any]]) -> None:
+    """Remove those of these layers, the lowest first in `stack`, that no image has.
+
+    Podman removes layers only together with an image, so it gets one that consists of them.
+    """
+    files = {"type": "layers", "diff_ids": [layer["diff-digest"] for layer in stack]}
+    settings = json.dumps({"os": "linux", "config": {}, "rootfs": files}).encode()
+    image_id = hashlib.sha256(settings).hexdigest()
+    manifest = {
+        "schemaVersion": 2,
+        "config": {"mediaType": f"{MEDIA_TYPE}.config.v1+json", "digest": f"sha256:{image_id}", "size": len(settings)},
+        "layers": [
+            {"mediaType": f"{MEDIA_TYPE}.layer.v1.tar", "digest": layer["diff-digest"], "size": layer["diff-size"]}
+            for layer in stack
+        ],
+    }
+    blob = ensure_state_directory(context.node, "blobs") / image_id
+    blob.write_bytes(settings)
+    _pull_image(context, json.dumps(manifest).encode(), [blob])
+    blob.unlink()
+    context.node.commands.run("podman", "image", "rm", "--no-prune", image_id)
 
 
 def delete_image_blobs(context: StepContext, steps: Iterable[dict[str, Any]]) -> None:
@@ -110,17 +165,28 @@ def _list_directory(directory: Path) -> Iterable[Path]:
     return directory.iterdir() if directory.is_dir() else ()
 
 
-def _assemble_image_directory(context: StepContext, directory: Path, manifest: bytes, parts: Iterable[str]) -> None:
-    """Replace `directory` by one with an image's manifest and blobs, so that Podman can pull from it. `parts` are the blobs'
-    digests. Raises Failure if a part was neither received nor is in Podman's store."""
-    shutil.rmtree(directory, ignore_errors=True)
-    directory.mkdir(mode=0o700)
-    (directory / "version").write_bytes(VERSION)
-    (directory / "manifest.json").write_bytes(manifest)
+def _find_received_blobs(context: StepContext, digests: Iterable[str]) -> list[Path]:
+    """Return the files of those parts that the controller has sent. Raises Failure if Podman lacks one of the others."""
     stored_digests = list_stored_layers(context.node)
-    for digest in parts:
+    blobs = []
+    for digest in digests:
         blob = context.node.state_path(f"blobs/{digest}")
         if blob.exists():
-            os.link(blob, directory / digest)
+            blobs.append(blob)
         elif digest not in stored_digests:
             raise Failure(f"a part of the image is not on the node ({digest[:12]}); run this again")
+    return blobs
+
+
+def _pull_image(context: StepContext, manifest: bytes, blobs: Iterable[Path]) -> None:
+    directory = context.node.state_path("image")
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(mode=0o700)
+    try:
+        (directory / "version").write_bytes(VERSION)
+        (directory / "manifest.json").write_bytes(manifest)
+        for blob in blobs:
+            os.link(blob, directory / blob.name)
+        context.node.commands.run("podman", "pull", "--quiet", f"dir:{directory}", emit=context.emit, most_s=LOAD_TIMEOUT_S)
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
