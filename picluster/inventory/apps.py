@@ -7,7 +7,7 @@ import json
 import posixpath
 import re
 import zlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from picluster.core.model.inventory import Inventory
@@ -21,6 +21,7 @@ from picluster.inventory.toml.positions import KeyPath
 LONGEST_NAME = 32
 COMPOSE_LINE = re.compile(r"^# picluster: the app (\S+) is made from (\".*\")$", re.MULTILINE)
 """The line that names an app's Compose file in the nodes' inventory. It is a comment, so earlier releases accept it."""
+FILES_LINE = re.compile(r"^# picluster: the app (\S+) has the files (\[.*\])$", re.MULTILINE)
 ORIGIN = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+)(?::([^:]+))?")
 """A machine as for ssh, and the name of a project there."""
 
@@ -43,6 +44,18 @@ class DataFolder:
     volume: str
     path: str
     """The path within the volume; empty for the whole volume."""
+
+
+@dataclass(frozen=True, slots=True)
+class OptionalFiles:
+    """What tells whether this computer lacks a file of an app. Paths are as its Compose file would write them."""
+
+    present: tuple[str, ...] = ()
+    """The files of settings that were read, and are not empty."""
+    absent: frozenset[str] = frozenset()
+    """The files that would have been read if they were there."""
+    variables: tuple[tuple[str, str], ...] = ()
+    """Each service with each of its variables whose value may come from `.env`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +108,7 @@ class AppSource:
     """How much of their logs the nodes keep, for the services whose Compose file says so."""
     node_folders: tuple[str, ...] = ()
     """The paths of its only node that the key `volumes` names."""
+    optional_files: OptionalFiles = OptionalFiles()
 
     def docker_path_of(self, data: DataFolder) -> str:
         """Return the path of a data folder on the Docker host, resolved against the Compose file's folder."""
@@ -112,8 +126,18 @@ def format_compose_comment(app: str, path: str) -> str:
 
 
 def parse_compose_comments(text: str) -> dict[str, str]:
-    """Return the quoted path of each app's Compose file, from the comments in an inventory as nodes get it."""
-    return dict(COMPOSE_LINE.findall(text))
+    """Return the path of each app's Compose file, from the comments in an inventory as nodes get it."""
+    return {app: json.loads(path) for app, path in COMPOSE_LINE.findall(text)}
+
+
+def format_files_comment(app: str, files: Sequence[str]) -> str:
+    """Return the comment by which nodes remember an app's `OptionalFiles.present`."""
+    return f"# picluster: the app {app} has the files {json.dumps(list(files))}\n"
+
+
+def parse_files_comments(text: str) -> dict[str, list[str]]:
+    """Return the files of each app. An app that a release before 0.7.0 has installed has no entry."""
+    return {app: json.loads(files) for app, files in FILES_LINE.findall(text)}
 
 
 def part_name(app: str, part: str, main: str = "") -> str:

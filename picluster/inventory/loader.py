@@ -15,7 +15,7 @@ from picluster.errors import Mistake
 from picluster.features import load_feature_parts
 from picluster.inventory.access import read_access
 from picluster.inventory.addresses import check_unique_addresses, read_addresses
-from picluster.inventory.apps import apps_of, format_compose_comment
+from picluster.inventory.apps import apps_of, format_compose_comment, format_files_comment
 from picluster.inventory.failover import read_timing
 from picluster.inventory.keys import collect_inventory_keys
 from picluster.inventory.network import read_network
@@ -72,7 +72,10 @@ class LoadedInventory:
         text = self._text
         if self._expansion is not None:
             apps = apps_of(self.inventory).values()
-            origins = (format_compose_comment(app.name, app.compose) for app in apps)
+            origins = (
+                format_compose_comment(app.name, app.compose) + format_files_comment(app.name, app.optional_files.present)
+                for app in apps
+            )
             text = "\n".join(
                 [_remove_apps(normalize_toml_text(text)).rstrip("\n") + "\n", *(app.sections for app in apps), *origins]
             )

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -11,7 +10,12 @@ from typing import Any
 
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError
-from picluster.inventory.apps import format_compose_comment, parse_compose_comments
+from picluster.inventory.apps import (
+    format_compose_comment,
+    format_files_comment,
+    parse_compose_comments,
+    parse_files_comments,
+)
 from picluster.inventory.loader import load
 from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml
 from picluster.inventory.toml.writer import write_toml
@@ -27,18 +31,20 @@ class StoredInventory:
     tables: Table
     compose_files: Mapping[str, str] = field(default_factory=dict)
     """The path of each app's Compose file."""
+    app_files: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The files that each app was made from."""
 
     @classmethod
     def read(cls, text: str) -> StoredInventory:
         """Parse the text of an inventory as nodes store it. Raises InventoryError."""
         text = normalize_toml_text(text)
-        return cls(parse_toml(text, SOURCE), {app: json.loads(path) for app, path in parse_compose_comments(text).items()})
+        return cls(parse_toml(text, SOURCE), parse_compose_comments(text), parse_files_comments(text))
 
     def to_text(self) -> str:
-        """Return the TOML text that nodes store, with a comment for each app's Compose file."""
-        return write_toml(self.tables) + "".join(
-            format_compose_comment(app, path) for app, path in self.compose_files.items()
-        )
+        """Return the TOML text that nodes store, with comments that name each app's files."""
+        comments = [format_compose_comment(app, path) for app, path in self.compose_files.items()]
+        comments += [format_files_comment(app, files) for app, files in self.app_files.items()]
+        return write_toml(self.tables) + "".join(comments)
 
     @property
     def services(self) -> Mapping[str, Table]:
@@ -50,6 +56,14 @@ class StoredInventory:
         """Return a copy with these services added or replaced, and with those in `without` removed."""
         remaining_services = {name: keys for name, keys in self.services.items() if name not in without}
         return replace(self, tables={**self.tables, "services": {**remaining_services, **services}})
+
+    def with_files_of(self, apps: Collection[str], source: StoredInventory) -> StoredInventory:
+        """Return a copy that names those files for these apps that `source` names."""
+        compose_files = {app: path for app, path in source.compose_files.items() if app in apps}
+        app_files = {app: files for app, files in source.app_files.items() if app in apps}
+        return replace(
+            self, compose_files={**self.compose_files, **compose_files}, app_files={**self.app_files, **app_files}
+        )
 
     def with_volume_copy(self, volume: str, address: str, node: str) -> StoredInventory:
         """Return an inventory with the node added to the volume's `nodes` and the address's `candidates`. A list that is

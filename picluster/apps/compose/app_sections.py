@@ -483,4 +483,5 @@ def _build_app_source(
         log_allowances_mb={
             service.name: service.log_allowance_mb for service in imported.services if service.log_allowance_mb is not None
         },
+        optional_files=project.summarize_optional_files(imported),
     )

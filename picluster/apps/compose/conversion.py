@@ -84,6 +84,8 @@ class ConvertedProject:
     """The folders of file servers that its containers use, by their mount points."""
     file_texts: Mapping[str, str]
     """The texts of all `files` of its services."""
+    data_sources: frozenset[str]
+    """The paths beside the Compose file that become a part of a volume."""
 
 
 def convert_document(
@@ -154,6 +156,7 @@ def convert_document(
         list_docker_names(stack),
         stack.exports,
         stack.file_texts | stack.copies,
+        frozenset(stack.data_sources),
     )
 
 

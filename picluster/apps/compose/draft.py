@@ -269,6 +269,8 @@ class Stack:
         self.declared_files: dict[str, dict[str, DeclaredFile]] = {"configs": {}, "secrets": {}}
         self.volumes: dict[str, Volume] = {}
         """The volumes, by the present path of their data."""
+        self.data_sources: set[str] = set()
+        """The paths beside the Compose file that become a part of a volume."""
         self.copies: dict[str, str] = {}
         """Files to write beside the inventory, by their path there."""
         self.executables: dict[str, int] = {}

@@ -258,6 +258,7 @@ def _add_data_mount(draft: ServiceDraft, stack: Stack, path: KeyPath, fields: tu
     """Make a relative path a volume, and mount it in the draft. `fields` are the source, the target and the read-only
     flag."""
     source, target, read_only = fields
+    stack.data_sources.add(source)
     if source.startswith(("../", "~")):
         stack.notes.add_difference(path, f"{source} becomes a volume of these services alone", SHARING_ADVICE)
     bare_path = re.sub(r"^[./~]+", "", source)

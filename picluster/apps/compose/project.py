@@ -11,19 +11,20 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
 
 from picluster.apps.compose.conversion import ConvertedProject, convert_document
 from picluster.apps.compose.document import LONGEST_DOCUMENT, Document, parse_document
 from picluster.apps.compose.draft import ConversionTarget
 from picluster.apps.compose.environment import UNREADABLE_FILE_ADVICE, UNSET_VARIABLE_ADVICE, UNSET_VARIABLE_PROBLEM
-from picluster.apps.compose.merging import merge_compose_files, remove_services
+from picluster.apps.compose.merging import convert_to_mapping, merge_compose_files, remove_services
 from picluster.apps.compose.section import HOME_FOLDERS
 from picluster.apps.compose.variables import parse_environment_file
 from picluster.core.model.text_encoding import decode
 from picluster.core.portable.node_files import format_relative_path
 from picluster.core.portable.permissions import is_private
 from picluster.errors import Mistake, PiclusterError
+from picluster.inventory.apps import OptionalFiles
 from picluster.provision.steps import MAX_INLINE_BYTES
 
 COMPOSE_FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -54,12 +55,17 @@ class ProjectFolder:
         self.path = path
         self.used_paths: dict[str, None] = {}
         """The absolute paths of the files that were read."""
+        self.filled_names: set[str] = set()
+        """The files that were read and are not empty, by their normalised paths in the Compose file."""
+        self.absent_names: set[str] = set()
+        """The same for those that were looked for in vain."""
 
     def is_file(self, path: str) -> bool | None:
         """Return True for a file, False for a folder, and None if nothing has that name."""
         try:
             return not stat.S_ISDIR(self.resolve_path(path).stat().st_mode)
         except (OSError, ValueError):
+            self.absent_names.add(posixpath.normpath(path))
             return None
 
     def is_private(self, path: str) -> bool:
@@ -79,7 +85,7 @@ class ProjectFolder:
             text = decode(content, path).text
         except ValueError:
             return None
-        self.record_used_file(self.resolve_path(path))
+        self.record_used_file(path, content)
         return text
 
     def read_bytes(self, path: str) -> bytes | None:
@@ -87,7 +93,7 @@ class ProjectFolder:
         unreadable."""
         content = self._read_small_file(path)
         if content is not None:
-            self.record_used_file(self.resolve_path(path))
+            self.record_used_file(path, content)
         return content
 
     def _read_small_file(self, path: str) -> bytes | None:
@@ -98,9 +104,11 @@ class ProjectFolder:
         except (OSError, ValueError):
             return None
 
-    def record_used_file(self, file: Path) -> None:
-        """Add the file's absolute path to the list of files that were read."""
+    def record_used_file(self, path: str, content: bytes) -> None:
+        file = self.resolve_path(path)
         self.used_paths[str(file.parent.resolve() / file.name)] = None
+        if content.strip():
+            self.filled_names.add(posixpath.normpath(path))
 
     def resolve_path(self, path: str) -> Path:
         """Return where a path that the Compose file names is on this machine.
@@ -156,7 +164,7 @@ class ComposeProject:
         except (OSError, ValueError) as error:
             problem = f"{file} cannot be read: {getattr(error, 'strerror', error)}"
             raise ProjectFileError(problem, "Name a compose file, at its present path") from error
-        self.files.record_used_file(file)
+        self.files.record_used_file(path, content)
         return parse_document(decode(content, str(file)).text, str(file), is_part=not is_first)
 
     def read_variables(self, paths: Sequence[str], *, required: bool) -> dict[str, str]:
@@ -189,7 +197,31 @@ class ComposeProject:
         if configured_files := _list_configured_files(self.variables):
             return configured_files if self.path.name in map(os.path.normpath, configured_files) else [self.path.name]
         overrides = [name for name in OVERRIDE_FILE_NAMES if self.files.is_file(name)][:1]
+        if overrides:
+            self.files.absent_names -= set(OVERRIDE_FILE_NAMES)  # this one may have had another of the names
         return [self.path.name, *(overrides if self.path.name in COMPOSE_FILE_NAMES else ())]
+
+    def summarize_optional_files(self, imported: ConvertedProject) -> OptionalFiles:
+        """Return which files the project has here, and which it lacks. Call this after the conversion.
+
+        A file of data does not count, since the Pis have their own.
+        """
+        services = cast("Mapping[object, Any]", self.merged_document.content["services"])
+        environments = {
+            str(part): convert_to_mapping(keys.get("environment"))
+            for part, keys in services.items()
+            if isinstance(keys, dict)
+        }
+        variables = []
+        for part, service in zip(imported.names, imported.services, strict=True):
+            if isinstance(environment := environments.get(part), dict):
+                names = (name for name, value in environment.items() if value is None or "$" in str(value))
+                variables += [(service.name, str(name)) for name in names]
+        return OptionalFiles(
+            tuple(sorted(self.files.filled_names - imported.data_sources)),
+            frozenset(self.files.absent_names),
+            tuple(variables),
+        )
 
     def make_path_relative_to_inventory(self, inventory: str, path: str) -> str:
         """Return a path of the Compose file relative to the inventory's folder, or "" if it contains the inventory and its

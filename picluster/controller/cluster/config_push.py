@@ -25,6 +25,7 @@ from picluster.agent.clients.waiting import Wait
 from picluster.agent.install.agent import PART, UNIT, build_configuration_files
 from picluster.agent.requests import Reload
 from picluster.controller.cluster.epoch_order import group_into_epoch_waves
+from picluster.controller.edits.missing_files import refuse_missing_files
 from picluster.controller.edits.verdict import find_service_needing_up
 from picluster.core.majority import electorate_of
 from picluster.core.model.inventory import Inventory, Node
@@ -237,8 +238,12 @@ class _NodePush:
             )
 
     def _refuse_unsafe_edits(self, facts: Facts) -> None:
-        """Raise ProvisionError if the push would give services other data or another lease, which only `up` does safely."""
-        installed = read_installed(file_text_of(facts, self._inventory_file.path))
+        """Raise ProvisionError if the push would give services other data or another lease, which only `up` does safely, or
+        would make the node forget a file of an app that is missing here."""
+        text = file_text_of(facts, self._inventory_file.path)
+        for refusal in refuse_missing_files(self._files.inventory, [text]):
+            raise ProvisionError(f"{refusal.reason}. {refusal.way}")
+        installed = read_installed(text)
         if installed and (service := find_service_needing_up(installed, self._files.inventory)):
             raise ProvisionError(f"it lacks an edit of {service} or its volumes. Apply that first: picluster up")
 

@@ -45,6 +45,10 @@ class InstalledServices:
         on_nodes = StoredInventory.read(self.text)
         from_owner = StoredInventory.read(content.decode(errors="surrogateescape"))
         merged = replace(on_nodes, tables=self._merge_tables(from_owner.tables, on_nodes.tables))
+        edited_apps = {
+            keys.get("app", "") for name, keys in from_owner.services.items() if ("services", name) in self.edited
+        }
+        merged = merged.with_files_of(edited_apps, from_owner)
         text = self.text if merged == on_nodes else merged.to_text()
         try:
             loaded = load_installed(text)

@@ -27,6 +27,7 @@ class RefusalCode(enum.StrEnum):
     UNFINISHED = "unfinished"
     MOVED_IN = "moved-in"
     WITH_DOCKER = "with-docker"
+    FILE_MISSING = "file-missing"
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,6 +25,7 @@ from picluster.controller.edits.holdings import (
     runners,
     storage_kind_of,
 )
+from picluster.controller.edits.missing_files import refuse_missing_files
 from picluster.controller.edits.moved_apps import judge_absent_apps, judge_origins
 from picluster.controller.edits.renames import map_mounted_folders, match_edited_services
 from picluster.controller.edits.service_rules import judge_backups, judge_services
@@ -58,7 +59,9 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
     """Decide whether the edit is refused and, if not, which services stop, which data moves, and what the user is told."""
     journals = [holdings.journal for holdings in situation.seen.values() if holdings.journal]
     half_done = next((journal for journal in journals if _is_half_switched(situation, journal)), None)
+    newest_first = sorted(situation.seen.values(), key=lambda holdings: -holdings.installed_s)
     findings = [
+        *refuse_missing_files(situation.asked, [holdings.text for holdings in newest_first]),
         *judge_origins(situation),
         *(_resume_migrations(situation, half_done) if half_done else _apply_rules(situation)),
     ]

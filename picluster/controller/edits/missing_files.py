@@ -1,0 +1,66 @@
+"""Refuses to install an app from a copy of its folder that lacks one of its files.
+
+Compose does without `.env`, an override file and some others, and silently takes defaults instead. Such files are often
+kept out of version control, so a clone would empty an app's passwords.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterator, Sequence
+
+from picluster.controller.edits.findings import RefusalCode, join_unique_names
+from picluster.core.model.inventory import Inventory
+from picluster.inventory.apps import AppSource, apps_of, parse_compose_comments, parse_files_comments
+from picluster.inventory.stored import read_installed
+from picluster.provision.plan import Refusal
+
+ADVICE = "Copy it from the computer that has it. To do without it, put an empty file in its place"
+
+
+def refuse_missing_files(asked: Inventory, installed_texts: Sequence[str]) -> Iterator[Refusal]:
+    """Yield a refusal for each file that an installed app was made from, and that was looked for here in vain.
+
+    `installed_texts` are the inventories of the nodes, the newest first. The first one that has the app counts.
+    """
+    apps = apps_of(asked)
+    for app in apps.values():
+        for text in installed_texts:
+            compose_paths = parse_compose_comments(text)
+            earlier_names = [name for name, path in compose_paths.items() if path == app.compose and name not in apps]
+            if name := app.name if app.name in compose_paths else next(iter(earlier_names), ""):
+                for reason in _explain_missing_files(app, name, asked, text):
+                    yield Refusal(RefusalCode.FILE_MISSING, app.name, reason, ADVICE)
+                break
+
+
+def _explain_missing_files(app: AppSource, installed_name: str, asked: Inventory, text: str) -> Iterator[str]:
+    files = parse_files_comments(text).get(installed_name)
+    for file in sorted(app.optional_files.absent.intersection(files or ())):
+        yield f"{app.name} was installed with the file {_locate_file(app, file)}, which is missing here"
+    if files is None and ".env" in app.optional_files.absent and (names := _list_changed_variables(app, asked, text)):
+        yield f"{app.name} would get other values of {join_unique_names(names)}, and {_locate_file(app, '.env')} is missing"
+
+
+def _locate_file(app: AppSource, file: str) -> str:
+    return file if file.startswith("~") else posixpath.normpath(posixpath.join(app.folder, file))
+
+
+def _list_changed_variables(app: AppSource, asked: Inventory, text: str) -> list[str]:
+    """Return the variables that `.env` could set, and whose values differ from those of the installed containers.
+
+    Releases before 0.7.0 have not recorded an app's files, so this is the only sign of one that is missing.
+    """
+    installed = read_installed(text)
+    old_containers = {service.name: service.container for service in installed.services} if installed else {}
+    new_containers = {service.name: service.container for service in asked.services}
+    names = []
+    for service, name in app.optional_files.variables:
+        old = old_containers.get(service)
+        new = new_containers.get(service)
+        if old and new:
+            old_value = dict(old.environment).get(name)
+            may_have_been_set = old_value is not None or bool(old.environment_files)  # a secret is in such a file
+            if may_have_been_set and old_value != dict(new.environment).get(name):
+                names.append(name)
+    return names
