@@ -34,6 +34,7 @@ from picluster.apps.compose.service import read_service
 from picluster.apps.compose.shared_folders import add_image_volumes, add_volumes_from, merge_nested_volumes
 from picluster.apps.compose.site_ports import list_exposed_ports, read_labelled_containers
 from picluster.apps.compose.start_order import read_dependencies
+from picluster.apps.database_files import warn_of_database_files
 from picluster.apps.routes.route import LabelledContainer
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.apps import Weight
@@ -127,6 +128,7 @@ def convert_document(
         add_volumes_from(section, by_name[name], by_name, stack)
     for name, draft in by_name.items() if target.is_app else ():
         add_image_volumes(name, draft, stack)
+        warn_of_database_files(draft, stack)
     merge_nested_volumes(drafts, stack)
     join_networks(by_name, stack)
     labelled = read_labelled_containers(services, by_name, stack)

@@ -48,6 +48,10 @@ class ProjectFiles(Protocol):
     def read_bytes(self, path: str) -> bytes | None:
         """Return the content of the file, or None if it is missing, too long, or may not be read."""
 
+    def read_beginning(self, path: str, size: int) -> bytes | None:
+        """Return the first bytes of a file, and no bytes for a folder with files. None means that nothing here tells what
+        the path will have: it is missing, empty or unreadable."""
+
 
 @dataclass(frozen=True, slots=True)
 class ConversionTarget:
@@ -165,6 +169,8 @@ class ServiceDraft:
     spelling: Spelling = field(default_factory=Spelling)
     writable_files: list[tuple[KeyPath, str, str]] = field(default_factory=list)
     """Mounts that may be settings or data: where each is written, its source and its target."""
+    written_paths: list[tuple[KeyPath, str, str]] = field(default_factory=list)
+    """The same for all paths of the host that it may write to."""
     plain_command: list[str] = field(default_factory=list, repr=False)
     """The entry point and the command, before passwords are taken out of them."""
 

@@ -96,6 +96,16 @@ class ProjectFolder:
             self.record_used_file(path, content)
         return content
 
+    def read_beginning(self, path: str, size: int) -> bytes | None:
+        """Implements `picluster.apps.compose.draft.ProjectFiles`."""
+        file = self.resolve_path(path)
+        with suppress(OSError, ValueError):
+            if not file.is_file():
+                return b"" if any(file.iterdir()) else None
+            with file.open("rb") as stream:
+                return stream.read(size) or None
+        return None
+
     def _read_small_file(self, path: str) -> bytes | None:
         """Return the content of the file, or None if it is missing, unreadable, or larger than `MAX_INLINE_BYTES`."""
         file = self.resolve_path(path)
