@@ -12,6 +12,8 @@ from picluster.core.model.containers import Port
 from picluster.services.containers.image import list_exposed_tcp_ports
 
 COMPOSE_LABEL_PREFIX = "com.docker.compose."
+KEPT_LABEL = "picluster.kept"
+"""This marks the copy that an export has made of a container before it replaced that."""
 Volumes = Mapping[str, Mapping[str, Any]]
 """The answers of `docker volume inspect`, by the names of the volumes."""
 
@@ -128,11 +130,11 @@ def list_local_volume_names(containers: Iterable[Mapping[str, Any]]) -> list[str
 def parse_docker_projects(containers: Iterable[Mapping[str, Any]], volumes: Volumes) -> list[OldProject]:
     """Group the output of `docker container inspect` into projects, sorted by name.
 
-    Containers of `docker compose run` are left out.
+    Containers of `docker compose run` are left out, and so are the copies that an export has kept.
     """
     groups: dict[str, list[Mapping[str, Any]]] = {}
     for container in containers:
-        if _get_compose_label(container, "oneoff") != "True":
+        if _get_compose_label(container, "oneoff") != "True" and KEPT_LABEL not in (container["Config"].get("Labels") or {}):
             groups.setdefault(_get_compose_label(container, "project"), []).append(container)
     loose_containers = [_parse_container(container, volumes) for container in groups.pop("", ())]
     projects = {name: _parse_project(name, group, volumes) for name, group in groups.items()}

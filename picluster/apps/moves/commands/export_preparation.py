@@ -10,6 +10,7 @@ from picluster.apps.compose.section import ConversionNotes, Section
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.settings.docker_services import IMAGE_ID
 from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.apps.moves.system.old_layers import keep_container
 from picluster.apps.moves.system.saved_images import list_image_ids, pack_image
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory
@@ -35,10 +36,12 @@ def prepare_docker(
 ) -> None:
     """Bring the images that the Pis run to the host, and tag them so that Compose creates the app with them.
 
-    The app's data may not open with other versions. A stopped container of `docker run` that the app replaces is renamed
-    with `suffix`. Raises PiclusterError. `project_name` is the app's Compose project on the host, and `path` is the
+    The app's data may not open with other versions. The stopped containers that the app replaces are kept under names that
+    end with `suffix`. Raises PiclusterError. `project_name` is the app's Compose project on the host, and `path` is the
     inventory. Images without a known digest are skipped.
     """
+    if project := host.read_project(project_name):
+        _keep_old_containers(host, project.select_parts(app.parts), suffix)
     compose = load_project_beside(str(path), app.compose)
     sections = Section(
         ConversionNotes(compose.merged_document, compose.variables), compose.merged_document.content
@@ -56,10 +59,16 @@ def prepare_docker(
             ):
                 if "@" not in name and not IMAGE_ID.fullmatch(name):
                     host.run_script('docker tag "$1" "$2"', image, name)
-    project = host.read_project(project_name)
     for container in project.select_parts(app.parts).containers if project and not project.is_compose else ():
         if not container.is_running:
             host.run_script('docker rename "$1" "$2"', container.id, f"{container.name}.{suffix}")
+
+
+def _keep_old_containers(host: DockerHost, project: OldProject, suffix: str) -> None:
+    """Compose deletes its containers when it creates new ones, with all that they have written outside their mounts."""
+    for container in project.containers if project.is_compose else ():
+        if name := keep_container(host, container, suffix):
+            show_message(f"the files in the old container {container.name} are kept in {name}")
 
 
 def _pull_or_send_image(host: DockerHost, directory: Path, tagged_image: str, digest: str) -> str:

@@ -1,0 +1,109 @@
+"""Judges the files that a container has written outside its mounts, into its layer. A move does not take these along."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+
+from picluster.apps.database_files import DATABASE_NAME
+from picluster.apps.moves.projects import OldContainer
+from picluster.core.model.readable_sizes import format_size
+from picluster.core.texts.amounts import join_with_and
+
+DISPENSABLE = re.compile(
+    r"""/(?:dev|run|var/(?:lib/apt|lib/php/sessions|lock|run))/.*
+    | .*/(?:\.?caches?|__pycache__|\.npm|logs?|te?mp|supervise)/.*
+    | .*(?:\.(?:lock|pid|pyc|swp|te?mp|log(?:[.-][0-9-]+)?(?:\.gz)?)|/\.\w+_history|-shm)""",
+    re.VERBOSE | re.IGNORECASE | re.DOTALL,
+)
+"""Caches, logs and temporary files. This is narrow, since what it matches is left behind without a word."""
+DATABASE_LOG = re.compile(r"-(?:wal|journal)$")
+START_S = 60.0
+"""What a container writes within this time after its start may be a part of each start."""
+MOST_PLACES_SHOWN = 3
+ADVICE = "To take that along, see `picluster docs moving-in`, Files outside the mounts"
+
+
+@dataclass(frozen=True, slots=True)
+class LayerFile:
+    path: str
+    size: int | None = None
+    """This is None if Docker tells only the path. Then it may be a folder too."""
+    modified_s: float = 0.0
+    changed_s: float = 0.0
+    """The time at which it last got another content, name, owner or mode."""
+
+
+@dataclass(frozen=True, slots=True)
+class Layer:
+    """What a container has written outside its mounts."""
+
+    paths: frozenset[str] = frozenset()
+    """All that was seen, also the folders and what is dispensable."""
+    data: tuple[LayerFile, ...] = ()
+    start_files: tuple[LayerFile, ...] = ()
+    """The files that a start has written. They count as data if the start on the Pis does not write them again."""
+    failure: str = ""
+    """The reason why it could not be listed."""
+
+    def describe_loss(self, container: str) -> str:
+        """Return a sentence on what a move would leave behind, or an empty string if that is nothing."""
+        if self.failure:
+            return f"what {container} has outside its mounts is unknown, since a command fails {self.failure}"
+        return describe_left_data(container, self.data) if self.data else ""
+
+
+def classify_layer(container: OldContainer, files: Collection[LayerFile]) -> Layer:
+    """Sort the container's files into data and what a start writes, and pass over the empty and the dispensable ones."""
+    if not files:
+        return Layer()
+    created_s = datetime.fromisoformat(container.inspected["Created"]).timestamp()
+    started_s = datetime.fromisoformat(container.inspected["State"]["StartedAt"]).timestamp()
+    data = []
+    start_files = []
+    for file in files:
+        if file.size == 0 or DISPENSABLE.fullmatch(file.path):
+            continue
+        # A file of the image that only got another owner has kept its time, and so has one that was copied in.
+        written_s = file.modified_s if file.modified_s >= created_s else file.changed_s
+        is_from_start = any(-1.0 <= written_s - moment_s <= START_S for moment_s in (created_s, started_s))
+        # A start writes a database too, but an empty one.
+        is_database = DATABASE_NAME.fullmatch(file.path) or DATABASE_LOG.search(file.path)
+        if is_from_start and not is_database:
+            start_files.append(file)
+        else:
+            data.append(file)
+    return Layer(frozenset(file.path for file in files), tuple(data), tuple(start_files))
+
+
+def find_later_data(before: Layer, after: Layer) -> Layer:
+    """Return the data in folders that had none at the first look, such as what a program saves when it stops."""
+    named_folders = {posixpath.dirname(file.path) for file in before.data}
+    files = [file for file in after.data if file.size is not None or file.path not in before.paths]
+    files += [file for file in after.start_files if file.path not in before.paths]  # the stop came soon after the start
+    data = tuple(file for file in files if posixpath.dirname(file.path) not in named_folders)
+    return Layer(data=data, failure="" if before.failure else after.failure)
+
+
+def describe_left_data(container: str, files: Sequence[LayerFile]) -> str:
+    """Return a sentence that names the files' size and largest places, and says that they stay behind."""
+    sizes = [file.size for file in files if file.size is not None]
+    amount = format_size(sum(sizes)) if len(sizes) == len(files) else "files"
+    return f"{container} has {amount} outside its mounts, which a move leaves behind: {_name_places(files)}. {ADVICE}"
+
+
+def _name_places(files: Iterable[LayerFile]) -> str:
+    """Return the files' paths, the largest first. Several files in a folder of the first two levels are named together."""
+    groups: dict[str, list[LayerFile]] = {}
+    for file in files:
+        groups.setdefault("/".join(posixpath.dirname(file.path).split("/")[:3]), []).append(file)
+    places = [
+        f"{len(group):,} files in {posixpath.commonpath([file.path for file in group])}" if group[1:] else group[0].path
+        for group in sorted(groups.values(), key=lambda group: -sum(file.size or 0 for file in group))
+    ]
+    if rest := places[MOST_PLACES_SHOWN + 1 :]:
+        places[MOST_PLACES_SHOWN:] = [f"{len(rest) + 1} more places"]
+    return "".join(character if character.isprintable() else "?" for character in join_with_and(places))
