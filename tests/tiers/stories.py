@@ -46,6 +46,7 @@ COVERED = {
     "cluster/test_small_pis": "lab/booted",
     "cluster/test_standing": "lab/booted lab/commands",
     "cluster/test_worst_days": "controller/recovery backup volumes",
+    "moves/test_container_layers": "apps/moves",
     "moves/test_docker_settings": "apps/moves/settings",
     "moves/test_interrupted_moves": "apps/moves",
     "moves/test_moving_in": "apps/moves",

@@ -46,6 +46,8 @@ class Proposal:
     """The lines that are shown before all others, by app. Those about no single app have an empty key."""
     notes: dict[str, Sequence[str]] = field(default_factory=dict)
     """The lines that follow the table, by app. Those about no single app have an empty key."""
+    apps_leaving_data: Collection[str] = ()
+    """The apps with a container that has data outside its mounts."""
 
     @cached_property
     def inventory(self) -> Inventory:

@@ -111,6 +111,10 @@ def _describe_verdicts(proposal: Proposal, *, is_keep_explained: bool) -> Iterat
     is_loss_stated = is_keep_explained and len(losses_s) > 1 and len(set(losses_s)) == 1
     for app in proposal.apps:
         verdict = describe_survival(proposal.inventory, app.name, services[app.name])
+        if app.name in proposal.apps_leaving_data and can_survive_node_failure(
+            proposal.inventory, app.name, services[app.name]
+        ):
+            verdict = f"! {app.name} would lose the files outside its mounts, in the move and at each restart on the Pis."
         if is_loss_stated:
             verdict = verdict.replace(f", and loses about the last {losses_s[0]} s of its changes", "")
         yield proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.fates))
@@ -132,5 +136,5 @@ def build_candidate_json(candidate: Candidate, proposal: Proposal) -> dict[str, 
         "notes": [
             line for lines in (proposal.warnings, proposal.notes) for key in (name, "") for line in lines.get(key, ())
         ],
-        "survives": can_survive_node_failure(proposal.inventory, name, parts),
+        "survives": can_survive_node_failure(proposal.inventory, name, parts) and name not in proposal.apps_leaving_data,
     }

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from picluster.apps.moves.layers import LayerFile
+
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
@@ -67,6 +69,8 @@ class InsideView:
     """Tells whether each name resolves, or each port answers."""
     connections: frozenset[Endpoint] = frozenset()
     """The IP addresses and ports to which the container's programs have opened connections."""
+    file_sizes: Mapping[str, int] = field(default_factory=dict)
+    """The sizes of the single files that were looked for, and are there."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +163,8 @@ class PartQuestions:
     mounts: tuple[str, ...] = ()
     ports: frozenset[tuple[int, str]] = frozenset()
     links: tuple[Endpoint, ...] = ()
+    start_files: tuple[LayerFile, ...] = ()
+    """What its start has written outside its mounts under Docker."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -100,6 +100,11 @@ list_mount() {
         say listed
 }
 
+# PATH...
+list_sizes() (
+    cd "$root" && printf '.%s\0' "$@" | xargs -0 stat --printf 'size %s %n\0'
+)
+
 # HOST PORT: docker-proxy accepts a connection and closes it if no program listens.
 try_link() {
     [ "$2" != 0 ] || { timeout 8 getent -s 'files dns' hosts -- "$1" >/dev/null; return; }
@@ -146,6 +151,8 @@ class Search:
     mounts: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The files to look up in each mount besides the sample, since each file system lists in its own order."""
     links: tuple[Endpoint, ...] = ()
+    files: tuple[str, ...] = ()
+    """The files outside the mounts whose sizes are wanted."""
 
 
 class LookInside(UploadRequest[dict[str, InsideView | Unknown | None]]):
@@ -176,6 +183,8 @@ def build_observation_script(engine: str, searches: Mapping[str, Search]) -> byt
     for container, search in searches.items():
         lines += [f"if {shlex.join(['enter', engine, container])}; then", "list_sockets"]
         lines += [shlex.join(["list_mount", path, *files]) for path, files in search.mounts.items()]
+        if search.files:
+            lines.append(shlex.join(["list_sizes", *search.files]))
         if search.links:
             lines.append(shlex.join(["try_links", *(f"{link.host}:{link.port}" for link in search.links)]))
         lines.append("leave; fi")
@@ -248,6 +257,7 @@ def _read_container(section: Sequence[str], search: Search) -> InsideView | Unkn
             for link in search.links
         },
         frozenset(remote for protocol, port, remote in sockets if protocol == "tcp" and (port, protocol) not in listening),
+        {path: int(size) for size, path in (text.split(" .", 1) for text in records["size"])},
     )
 
 

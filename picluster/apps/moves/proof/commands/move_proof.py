@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -12,6 +12,7 @@ from operator import attrgetter
 from typing import Self
 
 from picluster.apps.moves.commands.old_proxy import GroupMember, find_machine_address
+from picluster.apps.moves.layers import Layer, find_later_data
 from picluster.apps.moves.old_routes import read_old_routes
 from picluster.apps.moves.proof.commands.container_observers import Views, observe_docker, observe_pis
 from picluster.apps.moves.proof.comparison import Finding, compare_observations, list_doubts
@@ -22,6 +23,7 @@ from picluster.apps.moves.proof.system.outage_client import OutageClient
 from picluster.apps.moves.proof.system.visitor import probe_entrance, probe_first_time
 from picluster.apps.moves.proof.verdict import Verdict, await_equality, choose_watched_entrances
 from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost
+from picluster.apps.moves.system.old_layers import read_layer
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import format_duration, join_with_and
@@ -55,6 +57,8 @@ class Proof:
         self._questions = Questions()
         self._before = Observation()
         self._after = Observation()
+        self._layers: dict[str, tuple[Part, Layer]] = {}
+        """What Docker's containers have written outside their mounts, by their IDs."""
         self._doubts: list[str] = []
         self._closed_routes: dict[str, set[str]] = {}
         self._outage_client = OutageClient({})
@@ -80,6 +84,7 @@ class Proof:
         move = self._read_move()
         first_look = Observation(self._observe_old(dict.fromkeys(move.parts, Search())))
         self._questions = move.choose_questions(first_look)
+        left_data = [] if self._to_docker else self._note_layers(move)
         containers = Observation(self._observe_old(self._list_searches()))
         idle_apps = {part.app for part in move.parts} - containers.list_running_apps()
         entrances = [entrance for entrance in self._questions.entrances if entrance.app not in idle_apps]
@@ -87,7 +92,7 @@ class Proof:
             containers, answers=_probe_in_parallel(entrances, lambda entrance: probe_first_time(entrance, entrance.old))
         )
         doubts = (*list_doubts(first_look), *list_doubts(self._before), *move.list_unprovable_routes())
-        self._doubts = list(dict.fromkeys(doubt.difference for doubt in doubts))
+        self._doubts = [*left_data, *dict.fromkeys(doubt.difference for doubt in doubts)]
         self._closed_routes = move.list_closed_routes()
         self._outage_client.stop()
         self._outage_client = OutageClient(choose_watched_entrances(self._before))
@@ -108,6 +113,7 @@ class Proof:
         findings = await_equality(self._observe_and_compare, now_s, time.sleep)
         outages_s = self._outage_client.measure_outages_s(self._after)
         self._outage_client.stop()
+        findings += self._find_later_data()
         differences = dict.fromkeys(finding.difference for finding in findings if finding.difference)
         return Verdict(tuple(differences), tuple(self._doubts), tuple(findings), outages_s, self._closed_routes)
 
@@ -126,6 +132,30 @@ class Proof:
                     parts[Part(app.name, name)] = MovingPart(app, services[service], container, machine)
         return Move(self._inventory, parts, self._to_docker)
 
+    def _note_layers(self, move: Move) -> list[str]:
+        """Return a sentence for each container with data outside its mounts, and add the files that its start has written
+        there to the questions."""
+        hosts = {app.name: host for app, host, _ in self._members}
+        self._layers = {
+            moving_part.container.id: (part, read_layer(hosts[part.app], moving_part.container))
+            for part, moving_part in move.parts.items()
+            if part.name not in moving_part.app.without
+        }
+        questions = dict(self._questions.parts)
+        for part, layer in self._layers.values():
+            questions[part] = replace(questions[part], start_files=layer.start_files)
+        self._questions = replace(self._questions, parts=questions)
+        return [loss for part, layer in self._layers.values() if (loss := layer.describe_loss(str(part)))]
+
+    def _find_later_data(self) -> Iterator[Finding]:
+        """Yield a finding for each old container that has got data since `observe_before`. Raises PiclusterError."""
+        for host in self._machines if self._layers else ():
+            containers = (container for project in host.read_projects() for container in project.containers)
+            for container in (container for container in containers if container.id in self._layers):
+                part, before = self._layers[container.id]
+                if loss := find_later_data(before, read_layer(host, container)).describe_loss(str(part)):
+                    yield Finding(part.app, "layer", f"the files of {part}", loss)
+
     def _list_searches(self) -> dict[Part, Search]:
         """Return which mounts, files and links to look at in each container.
 
@@ -133,13 +163,13 @@ class Proof:
         """
         searches = {}
         for part, questions in self._questions.parts.items():
+            start_paths = tuple(file.path for file in questions.start_files)
             if earlier_view := self._before.find_inside_view(part):
                 files = {path: list(view.files) for path, view in earlier_view.mounts.items() if isinstance(view, MountView)}
-                searches[part] = Search(
-                    files, tuple(link for link, is_reached in earlier_view.links.items() if is_reached is True)
-                )
+                links = tuple(link for link, is_reached in earlier_view.links.items() if is_reached is True)
+                searches[part] = Search(files, links, start_paths)
             else:
-                searches[part] = Search(dict.fromkeys(questions.mounts, ()), questions.links)
+                searches[part] = Search(dict.fromkeys(questions.mounts, ()), questions.links, start_paths)
         return searches
 
     def _list_hosts_with_unchanged_proxy(self) -> set[str]:
