@@ -19,20 +19,22 @@ from picluster.errors import PiclusterError
 MOST_FILES = 2_000
 MOST_BYTES = 8 * MEGABYTE
 MOST_PACKED_BYTES = 2 * MEGABYTE
+NOT_BROUGHT = "NOT-BROUGHT-TO-THE-PIS.txt"
+"""A folder with this file has only a part of what the app has there, so it is no seed."""
 FIRST_USER = 1_000
 """The ID of a Pi's first user, who gets the files that come from a system other than Linux."""
 
 
 def pack_seed_archive(source: Path, *, read_only: bool) -> bytes:
-    """Return a reproducible tar.gz of the file or folder under the name `seed`, or no bytes if it is missing or an empty
-    folder. `read_only` is noted in the archive's header, and changes no file's mode.
+    """Return a reproducible tar.gz of the file or folder under the name `seed`, or no bytes if it is missing, an empty
+    folder, or has the file `NOT_BROUGHT`. `read_only` is noted in the archive's header, and changes no file's mode.
 
     Raises PiclusterError if it is too large or cannot be read.
     """
     buffer = io.BytesIO()
     size = 0
     try:
-        if not source.exists() or (source.is_dir() and not any(source.iterdir())):
+        if not source.exists() or (source.is_dir() and not any(source.iterdir())) or (source / NOT_BROUGHT).exists():
             return b""
         headers = {READ_ONLY_SEED: "yes"} if read_only else {}
         with tarfile.open(fileobj=buffer, mode="w", pax_headers=headers) as archive:

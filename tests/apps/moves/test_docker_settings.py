@@ -70,7 +70,9 @@ class OldMachine(DockerHost):
                 "Labels": {COMPOSE_LABEL_PREFIX + key: value for key, value in compose.items() if is_compose},
             },
             "HostConfig": {"RestartPolicy": {"Name": "no"}, "PortBindings": {}, "NetworkMode": "bridge", **host_config},
-            "Mounts": [{"Type": "bind", "Source": str(source), "Destination": to, "RW": True} for source, to in mounts],
+            "Mounts": [
+                {"Type": "bind", "Source": str(source), "Destination": to, "RW": not flags} for source, to, *flags in mounts
+            ],
             "NetworkSettings": {"Networks": {"notes_default" if is_compose else "bridge": {}}},
         }
 

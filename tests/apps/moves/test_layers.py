@@ -1,4 +1,4 @@
-"""Which files outside a container's mounts count as data. tests/machines/moves/test_container_layers.py has a real Docker."""
+"""Which files outside a container's mounts count as data."""
 
 from dataclasses import replace
 
@@ -14,6 +14,10 @@ CREATED_S = 86_400
 STARTED_S = 3 * 86_400
 LATER_S = STARTED_S + 3_600
 TIMES = {"Created": "1970-01-02T00:00:00.123456789Z", "State": {"StartedAt": "1970-01-04T00:00:00.123456789Z"}}
+DISPENSABLE = """
+/tmp/a /var/tmp/a.db /run/nginx.pid /var/log/a /var/cache/nginx/a /root/.cache/a /app/a.log.2.gz /app/__pycache__/a
+/root/.ash_history /var/lib/apt/lists/a /etc/s6/web/supervise/status /a.db-shm
+"""
 
 
 def classify(path, size=1, modified_s=LATER_S, changed_s=None):
@@ -22,21 +26,7 @@ def classify(path, size=1, modified_s=LATER_S, changed_s=None):
     return "data" * len(layer.data) + "start" * len(layer.start_files)
 
 
-@pytest.mark.parametrize(
-    "path",
-    [
-        *(
-            "/tmp/a",
-            "/var/tmp/a.db",
-            "/run/nginx.pid",
-            "/var/log/a",
-            "/var/cache/nginx/a",
-            "/root/.cache/a",
-            "/app/a.log.2.gz",
-        ),
-        *("/app/__pycache__/a", "/root/.ash_history", "/var/lib/apt/lists/a", "/etc/s6/web/supervise/status", "/a.db-shm"),
-    ],
-)
+@pytest.mark.parametrize("path", DISPENSABLE.split())
 def test_caches_logs_and_temporary_files_are_passed_over(path):
     assert classify(path) == ""
 

@@ -11,6 +11,7 @@ from pathlib import Path
 from picluster.apps.moves.commands.docker_side import DockerSide, require_docker_project
 from picluster.apps.moves.commands.old_proxy import GroupMember, OldProxy
 from picluster.apps.moves.commands.pi_side import PiSide
+from picluster.apps.moves.commands.replaced_folders import describe_replaced_files
 from picluster.apps.moves.proof.commands.move_proof import MoveProof
 from picluster.apps.moves.proof.verdict import Verdict
 from picluster.apps.moves.sequence import Ending
@@ -74,7 +75,8 @@ class MovingGroup(ExitStack):
 
     def observe_before(self) -> Sequence[str]:
         """Record how the apps behave before the move, and return a sentence for each thing that cannot be proved. For an
-        export, these include stopped apps and settings that Docker will not get. This also sets `proxy`.
+        export, these include stopped apps and settings that Docker will not get; otherwise, files of Docker that the owner's
+        would replace. This also sets `proxy`.
 
         The proof and its doubts are kept for the comparison after the move, and the measuring of the outage begins.
         """
@@ -88,6 +90,8 @@ class MovingGroup(ExitStack):
                 for app in self.pis.list_stopped_apps()
             ]
             self._doubts = [*self._doubts, *stopped_app_doubts, *list_lost_settings(self.session.path, list(self.projects))]
+        else:
+            self._doubts = [*self._doubts, *describe_replaced_files(self.session.path, self.session.inventory, members)]
         return self._doubts
 
     def observe_after(self) -> Sequence[str]:

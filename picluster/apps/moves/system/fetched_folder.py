@@ -13,7 +13,7 @@ from picluster.apps.moves.projects import OldMount, OldProject
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.model.containers import is_within
 from picluster.core.portable.permissions import make_private_directory
-from picluster.services.install.seed_archives import MOST_FILES, MOST_PACKED_BYTES
+from picluster.services.install.seed_archives import MOST_FILES, MOST_PACKED_BYTES, NOT_BROUGHT
 
 FETCH = f"""[ -e "$1" ] || exit 0
 how=--no-recursion
@@ -24,6 +24,11 @@ fi
 exec tar -c --no-recursion -f - -C / ."""
 """Prints nothing, or a tar file: with a small file, with a small folder if `$2` is given, or else with an empty folder. That
 makes a large file count as data."""
+EXPLANATION = b"""\
+This folder is no copy of the one that Docker has. The move takes that into the app's volume, as data.
+So picluster up does not bring this folder to the Pis, except for files that the Compose file mounts by themselves.
+To change the app's files, see: picluster docs moving-in
+"""
 FIND_FILE = 'for file; do [ ! -f "$file" ] || { printf %s "$file"; break; }; done'
 
 
@@ -66,11 +71,16 @@ class FetchedFolder(ProjectFolder):
     def resolve_path(self, path: str) -> Path:
         """Return the local path for a path that the Compose file names, and fetch the file from the host on first use."""
         local_path = super().resolve_path(path)
-        if local_path not in self._requested_paths and not local_path.exists():
-            self._requested_paths.add(local_path)
-            source = self._locate_on_host(path)
-            if source.startswith("/"):  # a container of `docker run` has no folder
-                self._fetch(source, local_path)
+        source = self._locate_on_host(path)
+        if local_path in self._requested_paths or not source.startswith("/"):  # a container of `docker run` has no folder
+            return local_path
+        self._requested_paths.add(local_path)
+        is_read = any(mount.source == source and not mount.is_written for mount in self._mounts)
+        # A folder exists as soon as one of its files was fetched. The project's own also gets files that Docker lacks.
+        if not local_path.exists() or (is_read and local_path.is_dir()):
+            is_whole = local_path != self.path and self._fetch(source, local_path)
+            if is_read and not is_whole and local_path.is_dir() and not path.startswith(("/", "~")):
+                (local_path / NOT_BROUGHT).write_bytes(EXPLANATION)
         return local_path
 
     def read_remote_text(self, path: str) -> str:
@@ -100,26 +110,27 @@ class FetchedFolder(ProjectFolder):
             return self._manager.source + source.removeprefix(self._manager.target)
         return source
 
-    def _fetch(self, source: str, local_path: Path) -> None:
-        """Copy a small file or a small read-only mounted folder from the host. Anything else that exists becomes an empty
-        folder.
+    def _fetch(self, source: str, local_path: Path) -> bool:
+        """Copy a small file or a small read-only mounted folder from the host, and return True. Anything else that exists
+        becomes an empty folder.
 
         A folder that no container can write to has settings, which the owner edits here from now on. `source` is the path on
-        the host, and `local_path` its copy here, whose files are overwritten. A missing source creates nothing.
+        the host, and `local_path` its copy here, whose present files stay. A missing source creates nothing.
         """
         written_sources = [mount.source for mount in self._mounts if mount.is_written]
         is_written = any(is_within(folder, source) or is_within(source, folder) for folder in written_sources)
         is_mounted = any(mount.source == source for mount in self._mounts)
         whole_flag = "whole" if is_mounted and not is_written else ""
         if not (packed := b"".join(self._host.stream(FETCH, source, whole_flag))):
-            return
+            return False
         with tarfile.open(fileobj=io.BytesIO(packed)) as archive:
             for entry in archive:
                 inner_names = entry.name.split("/")[1:]
                 file = local_path.joinpath(*inner_names)
                 content = archive.extractfile(entry) if entry.isfile() else None
-                if ".." not in inner_names and (content or entry.isdir()):
+                if ".." not in inner_names and (content or entry.isdir()) and not file.exists():
                     (file.parent if content else file).mkdir(parents=True, exist_ok=True)
                     if content:
                         file.write_bytes(content.read())
                         file.chmod(entry.mode & 0o777 | 0o600)
+            return archive.getnames() != ["."]
