@@ -7,9 +7,10 @@ kept out of version control, so a clone would empty an app's passwords.
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
 
 from picluster.controller.edits.findings import RefusalCode, join_unique_names
+from picluster.controller.edits.holdings import Holdings
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.apps import AppSource, apps_of, parse_compose_comments, parse_files_comments
 from picluster.inventory.stored import read_installed
@@ -18,11 +19,12 @@ from picluster.provision.plan import Refusal
 ADVICE = "Copy it from the computer that has it. To do without it, put an empty file in its place"
 
 
-def refuse_missing_files(asked: Inventory, installed_texts: Sequence[str]) -> Iterator[Refusal]:
+def refuse_missing_files(asked: Inventory, nodes: Iterable[Holdings]) -> Iterator[Refusal]:
     """Yield a refusal for each file that an installed app was made from, and that was looked for here in vain.
 
-    `installed_texts` are the inventories of the nodes, the newest first. The first one that has the app counts.
+    The newest inventory that has the app counts, since a node that was off may remember a file that the owner has given up.
     """
+    installed_texts = [holdings.text for holdings in sorted(nodes, key=lambda holdings: -holdings.installed_s)]
     apps = apps_of(asked)
     for app in apps.values():
         for text in installed_texts:

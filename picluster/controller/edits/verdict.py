@@ -59,9 +59,8 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
     """Decide whether the edit is refused and, if not, which services stop, which data moves, and what the user is told."""
     journals = [holdings.journal for holdings in situation.seen.values() if holdings.journal]
     half_done = next((journal for journal in journals if _is_half_switched(situation, journal)), None)
-    newest_first = sorted(situation.seen.values(), key=lambda holdings: -holdings.installed_s)
     findings = [
-        *refuse_missing_files(situation.asked, [holdings.text for holdings in newest_first]),
+        *refuse_missing_files(situation.asked, situation.seen.values()),
         *judge_origins(situation),
         *(_resume_migrations(situation, half_done) if half_done else _apply_rules(situation)),
     ]

@@ -115,6 +115,12 @@ def test_a_file_that_is_no_longer_named_or_has_another_usual_name_may_go(desk):
     assert refuse(desk, before) == []
 
 
+def test_a_folder_in_its_place_is_no_file(desk):
+    copy = clone(desk, without="news/.env")
+    (copy.folder / "news/.env").mkdir()
+    assert len(refuse(copy, install(desk))) == 1
+
+
 def test_a_renamed_app_needs_its_files_too(desk):
     copy = clone(desk, without="news/.env").write({"home.toml": HOME + APP.replace("apps.news", "apps.daily")})
     assert len(refuse(copy, install(desk))) == 1

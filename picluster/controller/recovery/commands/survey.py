@@ -14,6 +14,7 @@ from picluster.backup.requests import ListBackups
 from picluster.backup.versions import Version
 from picluster.controller.cluster.installed_inventory import InstalledServices, find_installed_services
 from picluster.controller.edits.holdings import Holdings
+from picluster.controller.edits.missing_files import refuse_missing_files
 from picluster.controller.recovery.surviving_state import (
     CANNOT_LIST_YET,
     SurvivingState,
@@ -38,13 +39,15 @@ def survey_cluster(session: Session, agents: Cluster, choices: Mapping[str, str]
     """Find out which nodes answer, what data they have, which services run, and which backups exist.
 
     `choices` has the owner's `--use` values by app. The services are those that the Pis have installed, or with `with_edits`
-    those of the owner's file. Raises PiclusterError if a node that cannot be asked may be alive, or if the inventory has an
-    old epoch.
+    those of the owner's file. Raises PiclusterError if a node that cannot be asked may be alive, if the inventory has an
+    old epoch, or if a file of an app is missing.
     """
     owner_inventory, content = read_for_nodes(session.path)
     holdings_by_node, snapshots = _query_nodes(session, agents, owner_inventory)
     installed = InstalledServices() if with_edits else find_installed_services(holdings_by_node.values(), content)
     inventory = installed.merge_into(owner_inventory, content)[0]
+    for refusal in refuse_missing_files(inventory, holdings_by_node.values()):  # later, it would end the recovery halfway
+        raise PiclusterError(f"{refusal.reason}. {refusal.way}")
     if any(
         build_holdings_request(inventory, name) != build_holdings_request(owner_inventory, name) for name in holdings_by_node
     ):
