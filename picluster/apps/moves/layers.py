@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from picluster.apps.database_files import DATABASE_NAME
@@ -13,14 +13,15 @@ from picluster.apps.moves.projects import OldContainer
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.amounts import join_with_and
 
-DISPENSABLE = re.compile(
-    r"""/(?:dev|run|var/(?:lib/apt|lib/php/sessions|lock|run))/.*
-    | .*/(?:\.?caches?|__pycache__|\.npm|logs?|te?mp|supervise)/.*
+CACHE = re.compile(r"/(?:dev|run|var/(?:lib/apt|lock|run))/|.*/(?:\.?caches?|__pycache__|\.npm)/", re.IGNORECASE | re.DOTALL)
+LOG_OR_TEMPORARY = re.compile(
+    r"""/var/lib/php/sessions/.* | .*/(?:logs?|te?mp|supervise)/.*
     | .*(?:\.(?:lock|pid|pyc|swp|te?mp|log(?:[.-][0-9-]+)?(?:\.gz)?)|/\.\w+_history|-shm)""",
     re.VERBOSE | re.IGNORECASE | re.DOTALL,
 )
-"""Caches, logs and temporary files. This is narrow, since what it matches is left behind without a word."""
-DATABASE_LOG = re.compile(r"-(?:wal|journal)$")
+"""These two are narrow, since what they match is left behind without a word."""
+DATABASE_LOG = re.compile(r"(?:-wal|-journal|/[0-9]{6}\.log)$")
+"""SQLite's logs, and those of LevelDB and RocksDB."""
 START_S = 60.0
 """What a container writes within this time after its start may be a part of each start."""
 MOST_PLACES_SHOWN = 3
@@ -41,8 +42,8 @@ class LayerFile:
 class Layer:
     """What a container has written outside its mounts."""
 
-    paths: frozenset[str] = frozenset()
-    """All that was seen, also the folders and what is dispensable."""
+    files: Mapping[str, LayerFile] = field(default_factory=dict)
+    """All that was seen, by path: also the folders and what is dispensable."""
     data: tuple[LayerFile, ...] = ()
     start_files: tuple[LayerFile, ...] = ()
     """The files that a start has written. They count as data if the start on the Pis does not write them again."""
@@ -56,6 +57,14 @@ class Layer:
         return describe_left_data(container, self.data) if self.data else ""
 
 
+def is_dispensable(path: str) -> bool:
+    return bool(CACHE.match(path) or (LOG_OR_TEMPORARY.fullmatch(path) and not _is_database(path)))
+
+
+def _is_database(path: str) -> bool:
+    return bool(DATABASE_NAME.fullmatch(path) or DATABASE_LOG.search(path))
+
+
 def classify_layer(container: OldContainer, files: Collection[LayerFile]) -> Layer:
     """Sort the container's files into data and what a start writes, and pass over the empty and the dispensable ones."""
     if not files:
@@ -65,27 +74,31 @@ def classify_layer(container: OldContainer, files: Collection[LayerFile]) -> Lay
     data = []
     start_files = []
     for file in files:
-        if file.size == 0 or DISPENSABLE.fullmatch(file.path):
+        if file.size == 0 or is_dispensable(file.path):
             continue
         # A file of the image that only got another owner has kept its time, and so has one that was copied in.
         written_s = file.modified_s if file.modified_s >= created_s else file.changed_s
         is_from_start = any(-1.0 <= written_s - moment_s <= START_S for moment_s in (created_s, started_s))
-        # A start writes a database too, but an empty one.
-        is_database = DATABASE_NAME.fullmatch(file.path) or DATABASE_LOG.search(file.path)
-        if is_from_start and not is_database:
+        if is_from_start and not _is_database(file.path):  # a start writes a database too, but an empty one
             start_files.append(file)
         else:
             data.append(file)
-    return Layer(frozenset(file.path for file in files), tuple(data), tuple(start_files))
+    return Layer({file.path: file for file in files}, tuple(data), tuple(start_files))
 
 
 def find_later_data(before: Layer, after: Layer) -> Layer:
     """Return the data in folders that had none at the first look, such as what a program saves when it stops."""
     named_folders = {posixpath.dirname(file.path) for file in before.data}
-    files = [file for file in after.data if file.size is not None or file.path not in before.paths]
-    files += [file for file in after.start_files if file.path not in before.paths]  # the stop came soon after the start
+    files = [file for file in after.data if _is_written_since(file, before)]
+    files += [file for file in after.start_files if file.path not in before.files]  # the stop came soon after the start
     data = tuple(file for file in files if posixpath.dirname(file.path) not in named_folders)
     return Layer(data=data, failure="" if before.failure else after.failure)
+
+
+def _is_written_since(file: LayerFile, before: Layer) -> bool:
+    """A file without a size counts only if it is new. Times may be rounded to seconds."""
+    old = before.files.get(file.path)
+    return old is None or (file.size is not None and (file.size != old.size or abs(file.modified_s - old.modified_s) > 1.0))
 
 
 def describe_left_data(container: str, files: Sequence[LayerFile]) -> str:

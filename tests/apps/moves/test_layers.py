@@ -15,8 +15,8 @@ STARTED_S = 3 * 86_400
 LATER_S = STARTED_S + 3_600
 TIMES = {"Created": "1970-01-02T00:00:00.123456789Z", "State": {"StartedAt": "1970-01-04T00:00:00.123456789Z"}}
 DISPENSABLE = """
-/tmp/a /var/tmp/a.db /run/nginx.pid /var/log/a /var/cache/nginx/a /root/.cache/a /app/a.log.2.gz /app/__pycache__/a
-/root/.ash_history /var/lib/apt/lists/a /etc/s6/web/supervise/status /a.db-shm
+/tmp/a /var/tmp/a /var/cache/a.db /run/nginx.pid /var/log/a /var/cache/nginx/a /root/.cache/a /app/a.log.2.gz
+/app/__pycache__/a /root/.ash_history /var/lib/apt/lists/a /etc/s6/web/supervise/status /a.db-shm
 """
 
 
@@ -35,6 +35,11 @@ def test_caches_logs_and_temporary_files_are_passed_over(path):
     "path", ["/blog/a", "/data/travel-log.txt", "/data/run/1.gpx", "/etc/pihole/a", "/templates/a", "/cached", "/a.login"]
 )
 def test_a_similar_name_is_data(path):
+    assert classify(path) == "data"
+
+
+@pytest.mark.parametrize("path", ["/app/tmp/app.sqlite", "/app/log/app.db-wal", "/app/db/000003.log"])
+def test_a_database_is_data_also_among_logs_and_temporary_files(path):
     assert classify(path) == "data"
 
 
@@ -59,9 +64,11 @@ def test_the_time_tells_what_a_start_has_written(arguments, expected):
 
 
 def test_the_second_look_names_only_what_the_first_has_not():
-    before = Layer(frozenset({"/www/a", "/empty", "/etc/b"}), (LayerFile("/www/a", 1),))
-    later = (LayerFile("/dump", 1), LayerFile("/etc/b", 9), LayerFile("/unknown"))
-    assert find_later_data(before, Layer(data=(LayerFile("/www/b", 1), LayerFile("/empty"), *later))).data == later
+    files = [LayerFile("/www/a", 1), LayerFile("/empty", 0), LayerFile("/etc/b", 9, 5), LayerFile("/same", 1, 5.9, 99)]
+    before = Layer({file.path: file for file in files}, (files[0],))
+    later = (LayerFile("/dump", 1), LayerFile("/etc/b", 9, 7), LayerFile("/unknown"))
+    earlier = (LayerFile("/www/b", 1), LayerFile("/empty"), LayerFile("/same", 1, 5, 5))
+    assert find_later_data(before, Layer(data=(*earlier, *later))).data == later
     assert find_later_data(before, Layer(start_files=later[:2])).data == later[:1]
 
 

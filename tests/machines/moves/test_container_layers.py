@@ -97,9 +97,7 @@ def test_another_storage_driver_shows_the_same_files():
         data = {'/www/a $(b) "c" é': 5, "/-notes.db": 2}
         assert read_layers() == [data, data]
         home.docker.stop("news")
-        known, guessed = read_layers()
-        assert known == data
-        assert guessed == dict.fromkeys([*data, "/empty", "/etc/generated.conf"])
+        assert read_layers() == [data, data]
 
 
 def test_an_export_keeps_the_container_that_compose_replaces():
