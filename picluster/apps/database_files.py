@@ -27,7 +27,7 @@ def warn_of_database_files(draft: ServiceDraft, stack: Stack) -> None:
     for path, source, target in draft.written_paths:
         if _has_lasting_folder(draft, target) or not any(mount.target == target and mount.volume for mount in draft.mounts):
             continue
-        beginning = stack.files.read_beginning(source, len(SQLITE_HEADER))
+        beginning = stack.files.read_beginning(source, len(SQLITE_HEADER)) if source else None
         has_database_name = DATABASE_NAME.fullmatch(source) or DATABASE_NAME.fullmatch(target)
         may_be_sqlite = beginning is None and has_database_name and program_of(draft.image) not in PROGRAMS_WITHOUT_SQLITE
         if beginning == SQLITE_HEADER or may_be_sqlite:
@@ -36,4 +36,6 @@ def warn_of_database_files(draft: ServiceDraft, stack: Stack) -> None:
 
 
 def _has_lasting_folder(draft: ServiceDraft, target: str) -> bool:
-    return any(is_within(posixpath.dirname(target), mount.target) and not mount.read_only for mount in draft.mounts)
+    outer_mounts = (mount for mount in draft.mounts if is_within(posixpath.dirname(target), mount.target))
+    mount = max(outer_mounts, key=lambda mount: len(mount.target), default=None)
+    return mount is not None and not mount.read_only and (bool(mount.volume) or mount.path in draft.shares)

@@ -44,7 +44,7 @@ from picluster.inventory.toml.writer import write_section
 from picluster.provision.secrets import locate_secrets
 from picluster.services.containers.image import Reference, read_exposed_ports
 from picluster.services.containers.inventory import expand_image_reference
-from picluster.services.install.seed_archives import NOT_BROUGHT
+from picluster.services.install.seed_archives import is_marked_as_data
 from picluster.services.links.calls import describe_links
 from picluster.services.system.image_registry import ImageRegistry, layer_directory
 from picluster.services.system.registry_logins import Logins
@@ -224,7 +224,7 @@ def _list_seed_notes(services: Sequence[Service], inventory: Path, compose: str)
     return [
         Mistake(compose, None, source, "the Pis get a copy", "After an edit there, run picluster up")
         for source in sources
-        if (inventory.parent / source).exists() and not (inventory.parent / source / NOT_BROUGHT).exists()
+        if (inventory.parent / source).exists() and not is_marked_as_data(inventory.parent / source)
     ]
 
 

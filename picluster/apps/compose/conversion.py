@@ -124,12 +124,7 @@ def convert_document(
         _report_unprintable_option(section, draft, notes)
         drafts.append(draft)
     by_name = dict(zip(services, drafts, strict=True))
-    for name, section in services.items():
-        add_volumes_from(section, by_name[name], by_name, stack)
-    for name, draft in by_name.items() if target.is_app else ():
-        add_image_volumes(name, draft, stack)
-        warn_of_database_files(draft, stack)
-    merge_nested_volumes(drafts, stack)
+    _complete_mounts(services, by_name, stack)
     join_networks(by_name, stack)
     labelled = read_labelled_containers(services, by_name, stack)
     _bind_ports_to_floating_address(drafts, target)
@@ -160,6 +155,16 @@ def convert_document(
         stack.file_texts | stack.copies,
         frozenset(stack.data_sources),
     )
+
+
+def _complete_mounts(services: Mapping[str, Section], drafts: Mapping[str, ServiceDraft], stack: Stack) -> None:
+    """Add the mounts that come from other services and from images. Both mappings are by name in the Compose file."""
+    for name, section in services.items():
+        add_volumes_from(section, drafts[name], drafts, stack)
+    for name, draft in drafts.items() if stack.target.is_app else ():
+        add_image_volumes(name, draft, stack)
+        warn_of_database_files(draft, stack)
+    merge_nested_volumes(list(drafts.values()), stack)
 
 
 def _sort_notes_by_line(notes: Sequence[Mistake]) -> tuple[Mistake, ...]:

@@ -170,7 +170,7 @@ class ServiceDraft:
     writable_files: list[tuple[KeyPath, str, str]] = field(default_factory=list)
     """Mounts that may be settings or data: where each is written, its source and its target."""
     written_paths: list[tuple[KeyPath, str, str]] = field(default_factory=list)
-    """The same for all paths of the host that it may write to."""
+    """The same for all mounts that may be a file which it writes. A path within a named volume has no source."""
     plain_command: list[str] = field(default_factory=list, repr=False)
     """The entry point and the command, before passwords are taken out of them."""
 

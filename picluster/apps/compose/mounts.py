@@ -155,8 +155,8 @@ def _add_mount(
             path, "an empty volume gets the image's files in spite of nocopy", "Put a file into it first"
         )
     read_only = "ro" in options
-    if source.startswith(("/", ".", "~")) and not read_only:
-        draft.written_paths.append((path, source, target))
+    if (subpath or source.startswith(("/", ".", "~"))) and not read_only:
+        draft.written_paths.append((path, "" if subpath else source, target))
     if source.startswith("/"):
         _add_absolute_mount(draft, stack, path, (posixpath.normpath(f"/{source.lstrip('/')}"), target, read_only, options))
     elif source.startswith((".", "~")):

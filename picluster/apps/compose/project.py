@@ -26,6 +26,7 @@ from picluster.core.portable.permissions import is_private
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory.apps import OptionalFiles
 from picluster.provision.steps import MAX_INLINE_BYTES
+from picluster.services.install.seed_archives import NOT_BROUGHT
 
 COMPOSE_FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that `docker compose` looks for, in its order."""
@@ -63,10 +64,12 @@ class ProjectFolder:
     def is_file(self, path: str) -> bool | None:
         """Return True for a file, False for a folder, and None if nothing has that name."""
         try:
-            return not stat.S_ISDIR(self.resolve_path(path).stat().st_mode)
+            is_file = not stat.S_ISDIR(self.resolve_path(path).stat().st_mode)
         except (OSError, ValueError):
+            is_file = None
+        if not is_file:  # Docker creates a folder in the place of a missing file that is mounted
             self.absent_names.add(posixpath.normpath(path))
-            return None
+        return is_file
 
     def is_private(self, path: str) -> bool:
         """Return whether only its owner may read this file."""
@@ -101,7 +104,7 @@ class ProjectFolder:
         file = self.resolve_path(path)
         with suppress(OSError, ValueError):
             if not file.is_file():
-                return b"" if any(file.iterdir()) else None
+                return b"" if any(child.name != NOT_BROUGHT for child in file.iterdir()) else None
             with file.open("rb") as stream:
                 return stream.read(size) or None
         return None

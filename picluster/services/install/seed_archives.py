@@ -8,6 +8,7 @@ import stat
 import sys
 import tarfile
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.model.containers import READ_ONLY_SEED
@@ -34,7 +35,7 @@ def pack_seed_archive(source: Path, *, read_only: bool) -> bytes:
     buffer = io.BytesIO()
     size = 0
     try:
-        if not source.exists() or (source.is_dir() and not any(source.iterdir())) or (source / NOT_BROUGHT).exists():
+        if not source.exists() or (source.is_dir() and not any(source.iterdir())) or is_marked_as_data(source):
             return b""
         headers = {READ_ONLY_SEED: "yes"} if read_only else {}
         with tarfile.open(fileobj=buffer, mode="w", pax_headers=headers) as archive:
@@ -48,6 +49,12 @@ def pack_seed_archive(source: Path, *, read_only: bool) -> bytes:
     if len(packed) > MOST_PACKED_BYTES:
         raise PiclusterError(f"it has more than {MOST_PACKED_BYTES // MEGABYTE} MB when it is packed")
     return packed[:9] + b"\xff" + packed[10:]  # that byte names the system (RFC 1952)
+
+
+def is_marked_as_data(folder: Path) -> bool:
+    with suppress(OSError):
+        return (folder / NOT_BROUGHT).exists()
+    return False
 
 
 def _walk_tree(path: Path) -> Iterator[Path]:

@@ -15,7 +15,8 @@ from tests.support.tables import cases
 
 def judge(desk, mounts, image="notes:1"):
     """Return whether the app has lost its ✓. Then each `up` says so too."""
-    desk.write({"news/compose.yml": json.dumps({"services": {"web": {"image": image, "ports": [80], "volumes": mounts}}})})
+    compose = {"services": {"web": {"image": image, "ports": [80], "volumes": mounts}}, "volumes": {"all": {}}}
+    desk.write({"news/compose.yml": json.dumps(compose)})
     inventory = read_inventory(desk.path)
     verdict = describe_survival(inventory, "news", services_named(inventory, "news"))
     assert ("Mount its folder" in desk.warnings()) is not verdict.startswith("✓"), verdict
@@ -45,6 +46,9 @@ def test_each_journal_mode_needs_the_folder_whatever_name_and_size_the_file_has(
         "the long syntax": ({}, [{"type": "bind", "source": "a.db", "target": "/app/a.db"}], True),
         "a folder that is only read": ({}, ["./notes.db:/app/notes.db", "./app:/app:ro"], True),
         "a folder beside it": ({}, ["./notes.db:/app/notes.db", "./app:/app/notes"], True),
+        "an inner folder that is only read": ({}, ["./n.db:/app/db/n.db", "./app:/app", "./c:/app/db:ro"], True),
+        "a folder of the node": ({}, ["./n.db:/var/log/n.db", "/var/log:/var/log"], True),
+        "a file of a named volume": ({}, [{"source": "all", "target": "/app/n.db", "volume": {"subpath": "n.db"}}], True),
         "a folder further up": ({}, ["./notes.db:/app/a/notes.db", "./app:/app"], False),
         "another format": ({"news/notes.db": "one line for each note\n"}, ["./notes.db:/app/notes.db"], False),
         "a folder with such a name": ({"news/notes.db/CURRENT": "1"}, ["./notes.db:/app/notes.db"], False),

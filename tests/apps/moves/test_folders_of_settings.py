@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from picluster.apps.moves.commands.transfer import plan_copies
 from picluster.inventory.files import read_inventory
 from picluster.services.install.seed_archives import MOST_PACKED_BYTES, NOT_BROUGHT, pack_seed_archive
 from picluster.services.system.seeds import apply_seed
+from tests import patience
 from tests.apps.moves.test_docker_settings import OldMachine
 
 pytestmark = pytest.mark.slow
@@ -90,3 +92,26 @@ def test_files_that_the_owners_copy_lacks_need_consent(tmp_path):
     os.utime(old.folder / "site/page", (0, time.time() + 60))
     (tmp_path / "notes/site/server.conf").unlink()
     assert f"{old.folder}/site/page and 1 more. Copy" in list_doubts(old)[0]
+
+
+def test_a_file_that_was_unpacked_there_with_an_old_time_needs_consent_too(tmp_path):
+    old = add_app(tmp_path, OUTER_MOUNTS[:1])
+    old.write("site/page", "from an archive")
+
+    def unpack_and_list_doubts():
+        os.utime(old.folder / "site/page", (0, 0))
+        return list_doubts(old)
+
+    assert (
+        "site/page. Copy"
+        in patience.found(unpack_and_list_doubts, "its change is later than add", 30.0, partial(time.sleep, 0.5))[0]
+    )
+
+
+def test_a_large_database_that_is_also_mounted_for_reading_gets_no_tick(tmp_path):
+    old = OldMachine(tmp_path)
+    mounts = ["./notes.db:/app/notes.db", "./notes.db:/viewer/notes.db:ro"]
+    old.write("compose.yml", json.dumps({"services": {"web": {"image": "a", "volumes": mounts}}}))
+    old.write("notes.db", "x" * (MOST_PACKED_BYTES + 1))
+    old.run(mounts=[(old.folder / "notes.db", *mount.split(":")[1:]) for mount in mounts])
+    assert "Mount its folder" in old.add().splitlines()[-1]

@@ -24,7 +24,7 @@ from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, services_named
 from picluster.provision.nodes.calls import send_quietly
-from picluster.services.install.seed_archives import NOT_BROUGHT
+from picluster.services.install.seed_archives import is_marked_as_data
 
 CRASH_WATCH_S = 5.0
 """A container that cannot open its data usually ends within this time."""
@@ -149,7 +149,7 @@ class DockerDelivery:
         files = set(map(Path, app.sources))
         for service in services_named(session.inventory, app.name):
             for source in (session.path.absolute().parent / seed.source for seed in service.seeds if seed.read_only):
-                if not (source / NOT_BROUGHT).exists():
+                if not is_marked_as_data(source):
                     files |= {file for file in (source, *source.rglob("*")) if file.is_file()}
         buffer = io.BytesIO()
         folder = Path(app.folder)

@@ -60,4 +60,8 @@ def _is_brought(copy: Path) -> bool:
 def _is_missing_or_older(file: Path, entry: Entry) -> bool:
     if entry.kind == b"l":
         return not os.path.lexists(file)
-    return entry.kind == b"f" and (not file.is_file() or file.stat().st_mtime < float(entry.modified) - COARSEST_TIME_S)
+    if entry.kind != b"f" or not file.is_file():
+        return entry.kind == b"f"
+    status = file.stat()
+    # A file that was moved or unpacked there has an old time of modification.
+    return max(status.st_mtime, status.st_ctime) < max(float(entry.modified), entry.changed_s) - COARSEST_TIME_S
