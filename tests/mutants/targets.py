@@ -91,7 +91,9 @@ TARGETS = {
     "outages": Target(
         "power/drill/outage.py lab/client_log.py", "power/drill lab/test_client_log*.py lab/demo/test_report.py"
     ),
-    "apps/compose": Target("apps/compose", "apps/compose", "apps/commands/test_app*.py apps/commands/test_import_*.py"),
+    "apps/compose": Target(
+        "apps/compose apps/database_files.py", "apps/compose", "apps/commands/test_app*.py apps/commands/test_import_*.py"
+    ),
     "moves": Target(
         "apps/moves/sequence.py apps/moves/stop_notes.py apps/moves/folder_matching.py apps/moves/listings.py "
         "apps/moves/commands/docker_side.py apps/moves/commands/transfer.py apps/moves/commands/folder_exchange.py "
@@ -99,6 +101,7 @@ TARGETS = {
         "apps/moves/test_sequence.py apps/moves/test_sides.py agent/hosting/test_app_marks.py",
         "apps/moves/test_[!s]*.py apps/mounts/test_plan.py",
     ),
+    "moves/layers": Target("apps/moves/layers.py", "apps/moves/test_layers.py"),
     "moves/plan": Target(
         "apps/mounts/plan.py apps/moves/proxy_fate.py apps/moves/settings/comparison.py",
         "apps/mounts apps/moves/test_old_proxy.py apps/moves/test_docker_settings.py",

@@ -5,6 +5,8 @@ from dataclasses import replace
 import pytest
 
 from picluster.apps.moves.layers import Layer, LayerFile, classify_layer, describe_left_data, find_later_data
+from picluster.apps.moves.proof.comparison import compare_observations
+from picluster.apps.moves.proof.observation import ContainerView, InsideView, Observation, Part, PartQuestions, Questions
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_layers import read_layer
 from tests.apps.moves.test_plans import container
@@ -70,6 +72,15 @@ def test_the_second_look_names_only_what_the_first_has_not():
     earlier = (LayerFile("/www/b", 1), LayerFile("/empty"), LayerFile("/same", 1, 5, 5))
     assert find_later_data(before, Layer(data=(*earlier, *later))).data == later
     assert find_later_data(before, Layer(start_files=later[:2])).data == later[:1]
+
+
+@pytest.mark.parametrize(("sizes", "is_named"), [({}, True), ({"/key": 899}, True), ({"/key": 900}, False)])
+def test_a_file_of_the_start_is_data_unless_the_new_start_writes_it_again(sizes, is_named):
+    part = Part("news", "web")
+    questions = Questions({part: PartQuestions(start_files=(LayerFile("/key", 1_000),))})
+    after = Observation({part: ContainerView(True, inside=InsideView(60.0, file_sizes=sizes))})
+    differences = [finding.difference for finding in compare_observations(questions, Observation(), after)]
+    assert any("leaves behind: /key" in difference for difference in differences) is is_named
 
 
 def test_a_layer_that_cannot_be_listed_is_not_empty():

@@ -8,6 +8,7 @@ from picluster.controller.edits.findings import RefusalCode
 from picluster.controller.edits.holdings import DataLocation, DataMigration, Holdings, Journal
 from picluster.controller.edits.verdict import find_service_needing_up, is_edited, list_paths_to_measure
 from picluster.core.app_marks import AppMark, AppPlace
+from picluster.inventory.apps import AppSource, OptionalFiles, format_compose_comment, format_files_comment
 from picluster.volumes.rules.uncopied_folders import FolderNeed
 from tests.controller.edits.house import NAMES, PLACE, App, parsed
 from tests.controller.edits.situations import COPIED, LIVE, MB, MIRROR, NO_APP, ON_DISK, PLAIN, UNIT, Edit, free, volume_of
@@ -40,6 +41,17 @@ def renamed(old, new, program='unit = "db"'):
         return f'[services.db]\n{program}\naddress = "web"\nvolumes = {mounts}\n{volumes}'
 
     return Edit(replace(NO_APP, more=text(old)), more=text(new))
+
+
+class EditInClone(Edit):
+    """The app was installed with a `.env`, which is missing. `test_missing_files.py` has real files."""
+
+    def situation(self):
+        now = super().situation()
+        app = AppSource("app", "app", "/clone", (), (), (), (), {}, (), {}, optional_files=OptionalFiles(absent={".env"}))
+        text = format_compose_comment("app", "compose.yml") + format_files_comment("app", [".env"])
+        seen = {name: replace(holdings, text=text) for name, holdings in now.seen.items()}
+        return replace(now, asked=replace(now.asked, settings=(*now.asked.settings, app)), seen=seen)
 
 
 # By code: the edit, and a part of what the owner is told.
@@ -152,6 +164,7 @@ REFUSED = {
             "app was given away to old, and would run on the Pis too as new",
         ),
     },
+    RefusalCode.FILE_MISSING: {"no .env": (EditInClone(COPIED), "/clone/.env, which is missing here. Copy it")},
     RefusalCode.UNFINISHED: {
         "cut off on a node": (interrupted("switching", "held", "held"), "Write [volumes.data] as it was"),
         "cut off between two nodes": (interrupted("switched", "held", "held"), "Write [volumes.data] as it was"),
