@@ -2,12 +2,14 @@
 
 import json
 import tomllib
+from contextlib import nullcontext
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from picluster.apps.compose.variables import parse_environment_file, set_variables
+from picluster.apps.moves.commands import add_apps
 from picluster.apps.moves.commands.docker_survey import DockerSurvey
 from picluster.apps.moves.commands.image_pinning import find_digest
 from picluster.apps.moves.commands.processors import is_database_incompatible
@@ -133,6 +135,14 @@ def test_dockers_value_is_taken_where_the_owner_can_edit_it(old, keys, place):
     assert (old.path.parent / "notes/compose.yml").read_text().startswith(FILE)
     old.edit(place, "closed", "later")
     assert (old.variables, old.check()) == ({"MODE": "later"}, ["notes moves with the edits of the variable MODE of web"])
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+def test_a_dry_run_reports_the_app_and_leaves_no_file(old, monkeypatch, capsys, as_json):
+    monkeypatch.setattr(add_apps, "log_in_to_docker_host", lambda *_: nullcontext(old))
+    assert add_apps.add_apps(old.path, "old", "notes", {"address": "apps"}, asks=False, dry_run=True, as_json=as_json) == 0
+    assert "notes/compose.yml" in capsys.readouterr().out
+    assert (old.path.read_text(), old.path.with_name("notes").exists()) == (INVENTORY, False)
 
 
 def test_only_the_used_variables_of_an_env_file_come_along(old):

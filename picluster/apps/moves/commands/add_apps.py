@@ -10,7 +10,7 @@ from pathlib import Path
 from picluster.apps.compose.draft import join_name_parts
 from picluster.apps.moves.commands.docker_survey import DockerSurvey
 from picluster.apps.moves.commands.host_login import log_in_to_docker_host, split_host_argument
-from picluster.apps.moves.commands.survey import FolderSurvey, Survey
+from picluster.apps.moves.commands.survey import FolderSurvey, Proposal, Survey
 from picluster.apps.moves.commands.survey_report import (
     build_candidate_json,
     describe_added_apps,
@@ -56,23 +56,29 @@ def add_apps(
         if final_proposal.apps and not dry_run:
             survey.write_files(final_proposal)
             replace_file(path, document.encode(final_proposal.text))
-    if as_json:
-        fields = {
-            app.name: build_candidate_json(app, proposal)
-            for proposal in (offer, final_proposal)
-            for app in proposal.candidates
-        }
-        print(json.dumps(list(fields.values()), indent=2))
-    else:
-        refused_apps = [app for app in final_proposal.candidates if app.why_not and app.name in offered_names]
-        for app in refused_apps:
-            show_lines(f"{app.name} stays: {app.why_not}")
-        if final_proposal.apps:
-            show_lines(
-                *describe_changes(final_proposal, offer),
-                *describe_added_apps(final_proposal, is_move=bool(docker_host), dry_run=dry_run),
-            )
+        # The report reads the fetched files, which a dry run deletes at the end.
+        if as_json:
+            _print_json(offer, final_proposal)
+        elif lines := list(_describe_choice(offer, final_proposal, is_move=bool(docker_host), dry_run=dry_run)):
+            show_lines(*lines)
     return 0 if offered_names else 1
+
+
+def _print_json(offer: Proposal, final_proposal: Proposal) -> None:
+    fields = {
+        app.name: build_candidate_json(app, proposal) for proposal in (offer, final_proposal) for app in proposal.candidates
+    }
+    print(json.dumps(list(fields.values()), indent=2))
+
+
+def _describe_choice(offer: Proposal, final_proposal: Proposal, *, is_move: bool, dry_run: bool) -> Iterator[str]:
+    offered_names = {app.name for app in offer.apps}
+    for app in final_proposal.candidates:
+        if app.why_not and app.name in offered_names:
+            yield f"{app.name} stays: {app.why_not}"
+    if final_proposal.apps:
+        yield from describe_changes(final_proposal, offer)
+        yield from describe_added_apps(final_proposal, is_move=is_move, dry_run=dry_run)
 
 
 @contextmanager
