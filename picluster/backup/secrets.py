@@ -11,7 +11,7 @@ from __future__ import annotations
 import gzip
 import io
 import tarfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,6 +27,7 @@ from picluster.provision.node_context import BackupMaterial
 from picluster.provision.secrets import KeyMaker, Secrets, locate_secrets
 from picluster.provision.steps import MAX_INLINE_BYTES
 from picluster.provision.trust.known_hosts import KnownHosts
+from picluster.services.install.seed_archives import NOT_BROUGHT, NOT_BROUGHT_TEXT, has_other_files
 
 PRIVATE = 0o600
 PRIVATE_DIRECTORY = 0o700
@@ -135,7 +136,12 @@ def _pack_cluster_files(inventory: Inventory, inventory_path: Path, secrets: Sec
     content."""
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
-        for name, file in _list_archive_entries(inventory, inventory_path, secrets).items():
+        entries = _list_archive_entries(inventory, inventory_path, secrets)
+        for name in _list_partial_folders(inventory, inventory_path.parent.resolve(), entries.values()):
+            entry = tarfile.TarInfo(f"{name}/{NOT_BROUGHT}")
+            entry.size = len(NOT_BROUGHT_TEXT)
+            archive.addfile(entry, io.BytesIO(NOT_BROUGHT_TEXT))
+        for name, file in entries.items():
             entry = tarfile.TarInfo(name)
             entry.size = file.stat().st_size
             entry.mode = file.stat().st_mode & (0o700 if WINDOWS else 0o777)
@@ -145,22 +151,32 @@ def _pack_cluster_files(inventory: Inventory, inventory_path: Path, secrets: Sec
 
 
 def _list_archive_entries(inventory: Inventory, inventory_path: Path, secrets: Secrets) -> dict[str, Path]:
-    """Return the files of the cluster's archive by their names in it, including Compose files and what they read.
-
-    A file outside the inventory's folder has its whole path below `outside`, since tar extracts no name with `..`.
-    """
+    """Return the files of the cluster's archive by their names in it, including Compose files and what they read."""
     folder = inventory_path.parent.resolve()
     files = [
         (folder / place.relative_to(inventory_path.parent), file)
         for place, file in _list_inventory_files(inventory, inventory_path, secrets)
     ]
     files += [(Path(source), Path(source)) for app in apps_of(inventory).values() for source in app.sources]
-    entries = {}
-    for written_place, file in files:
-        place = written_place.resolve() if ".." in written_place.parts else written_place
-        name = place.relative_to(folder) if place.is_relative_to(folder) else Path("outside", *place.parts[1:])
-        entries[name.as_posix()] = file
-    return entries
+    return {_name_entry(place, folder): file for place, file in files}
+
+
+def _name_entry(written_place: Path, folder: Path) -> str:
+    """A path outside the inventory's `folder` is whole below `outside`, since tar extracts no name with `..`."""
+    place = written_place.resolve() if ".." in written_place.parts else written_place
+    return (place.relative_to(folder) if place.is_relative_to(folder) else Path("outside", *place.parts[1:])).as_posix()
+
+
+def _list_partial_folders(inventory: Inventory, folder: Path, archived_files: Iterable[Path]) -> Iterator[str]:
+    """Yield the archive's names of the mounted folders of which it has some files, but not all.
+
+    From a new computer, `up` would put that part in the place of the app's folder.
+    """
+    archived = {file.parent.resolve() / file.name for file in archived_files}
+    for source in sorted({seed.source for service in inventory.services for seed in service.seeds}):
+        top = (folder / source).resolve()
+        if any(top in file.parents for file in archived) and has_other_files(top, archived):
+            yield _name_entry(folder / source, folder)
 
 
 def _list_inventory_files(inventory: Inventory, inventory_path: Path, secrets: Secrets) -> list[tuple[Path, Path]]:

@@ -7,7 +7,7 @@ import io
 import stat
 import sys
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -22,6 +22,11 @@ MOST_BYTES = 8 * MEGABYTE
 MOST_PACKED_BYTES = 2 * MEGABYTE
 NOT_BROUGHT = "NOT-BROUGHT-TO-THE-PIS.txt"
 """A folder with this file has only a part of what the app has there, so it is no seed."""
+NOT_BROUGHT_TEXT = b"""\
+This folder has only a part of the app's files, so picluster up does not bring it to the Pis.
+Files that the Compose file mounts by themselves are still brought. To change another one, use picluster edit.
+If you delete this file, this folder replaces that of the Pis. Make it complete first.
+"""
 FIRST_USER = 1_000
 """The ID of a Pi's first user, who gets the files that come from a system other than Linux."""
 
@@ -55,6 +60,14 @@ def is_marked_as_data(folder: Path) -> bool:
     with suppress(OSError):
         return (folder / NOT_BROUGHT).exists()
     return False
+
+
+def has_other_files(folder: Path, known_files: Collection[Path]) -> bool:
+    """What cannot be read counts as such a file. A missing folder has none."""
+    try:
+        return folder.exists() and any(not file.is_dir() and file not in known_files for file in _walk_tree(folder))
+    except OSError:
+        return True
 
 
 def _walk_tree(path: Path) -> Iterator[Path]:

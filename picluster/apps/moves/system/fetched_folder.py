@@ -13,7 +13,7 @@ from picluster.apps.moves.projects import OldMount, OldProject
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.model.containers import is_within
 from picluster.core.portable.permissions import make_private_directory
-from picluster.services.install.seed_archives import MOST_FILES, MOST_PACKED_BYTES, NOT_BROUGHT
+from picluster.services.install.seed_archives import MOST_FILES, MOST_PACKED_BYTES, NOT_BROUGHT, NOT_BROUGHT_TEXT
 
 FETCH = f"""[ -e "$1" ] || exit 0
 how=--no-recursion
@@ -24,11 +24,6 @@ fi
 exec tar -c --no-recursion -f - -C / ."""
 """Prints nothing, or a tar file: with a small file, with a small folder if `$2` is given, or else with an empty folder. That
 makes a large file count as data."""
-EXPLANATION = b"""\
-This folder is no copy of the one that Docker has. The move takes that into the app's volume, as data.
-So picluster up does not bring this folder to the Pis, except for files that the Compose file mounts by themselves.
-To change the app's files, see: picluster docs moving-in
-"""
 FIND_FILE = 'for file; do [ ! -f "$file" ] || { printf %s "$file"; break; }; done'
 
 
@@ -80,7 +75,7 @@ class FetchedFolder(ProjectFolder):
         if not local_path.exists() or (is_read and local_path.is_dir()):
             is_whole = local_path != self.path and self._fetch(source, local_path)
             if is_read and not is_whole and local_path.is_dir() and not path.startswith(("/", "~")):
-                (local_path / NOT_BROUGHT).write_bytes(EXPLANATION)
+                (local_path / NOT_BROUGHT).write_bytes(NOT_BROUGHT_TEXT)
         return local_path
 
     def read_remote_text(self, path: str) -> str:

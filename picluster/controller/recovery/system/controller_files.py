@@ -19,6 +19,7 @@ from picluster.core.portable.permissions import make_private_directory
 from picluster.core.portable.processes import start
 from picluster.errors import BackupError
 from picluster.provision.secrets import SUFFIX
+from picluster.services.install.seed_archives import NOT_BROUGHT, has_other_files
 
 
 def archive_in_repository(place: str, password: str) -> bytes:
@@ -68,6 +69,10 @@ def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes
     in the way; and OSError.
     """
     files = _read_archive(archive)
+    known_files = {folder / name for name in files}
+    for marker in [name for name in files if name.name == NOT_BROUGHT]:
+        if has_other_files(folder / marker.parent, known_files):  # as in a clone, which has the whole folder
+            del files[marker]
     replaceable = _read_archive(earlier_archive) if earlier_archive else {}
     for name, (content, _) in files.items():
         if (folder / name).exists() and (folder / name).read_bytes() not in (content, replaceable.get(name, (None,))[0]):
