@@ -26,7 +26,7 @@ from picluster.agent.install.agent import PART, UNIT, build_configuration_files
 from picluster.agent.requests import Reload
 from picluster.controller.cluster.epoch_order import group_into_epoch_waves
 from picluster.controller.edits.holdings import Holdings
-from picluster.controller.edits.missing_files import refuse_missing_files
+from picluster.controller.edits.missing_files import require_app_files
 from picluster.controller.edits.verdict import find_service_needing_up
 from picluster.core.majority import electorate_of
 from picluster.core.model.inventory import Inventory, Node
@@ -244,8 +244,7 @@ class _NodePush:
         would make the node forget a file of an app that is missing here."""
         text = file_text_of(facts, self._inventory_file.path)
         if parse_files_comments(self._files.text.decode(errors="replace")) != parse_files_comments(text):
-            for refusal in refuse_missing_files(self._files.inventory, [Holdings(text=text)]):
-                raise ProvisionError(f"{refusal.reason}. {refusal.way}")
+            require_app_files(self._files.inventory, [Holdings(text=text)])
         installed = read_installed(text)
         if installed and (service := find_service_needing_up(installed, self._files.inventory)):
             raise ProvisionError(f"it lacks an edit of {service} or its volumes. Apply that first: picluster up")

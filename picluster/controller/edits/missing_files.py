@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from picluster.controller.edits.findings import RefusalCode, join_unique_names
 from picluster.controller.edits.holdings import Holdings
 from picluster.core.model.inventory import Inventory
+from picluster.errors import ProvisionError
 from picluster.inventory.apps import AppSource, apps_of, parse_compose_comments, parse_files_comments
 from picluster.inventory.stored import read_installed
 from picluster.provision.plan import Refusal
@@ -34,6 +35,12 @@ def refuse_missing_files(asked: Inventory, nodes: Iterable[Holdings]) -> Iterato
                 for reason in _explain_missing_files(app, name, asked, text):
                     yield Refusal(RefusalCode.FILE_MISSING, app.name, reason, ADVICE)
                 break
+
+
+def require_app_files(asked: Inventory, nodes: Iterable[Holdings]) -> None:
+    """Raise the first refusal of `refuse_missing_files` as ProvisionError, for commands that have no plan."""
+    if refusal := next(refuse_missing_files(asked, nodes), None):
+        raise ProvisionError(f"{refusal.reason}. {refusal.way}")
 
 
 def _explain_missing_files(app: AppSource, installed_name: str, asked: Inventory, text: str) -> Iterator[str]:

@@ -14,7 +14,7 @@ from picluster.backup.requests import ListBackups
 from picluster.backup.versions import Version
 from picluster.controller.cluster.installed_inventory import InstalledServices, find_installed_services
 from picluster.controller.edits.holdings import Holdings
-from picluster.controller.edits.missing_files import refuse_missing_files
+from picluster.controller.edits.missing_files import require_app_files
 from picluster.controller.recovery.surviving_state import (
     CANNOT_LIST_YET,
     SurvivingState,
@@ -46,8 +46,7 @@ def survey_cluster(session: Session, agents: Cluster, choices: Mapping[str, str]
     holdings_by_node, snapshots = _query_nodes(session, agents, owner_inventory)
     installed = InstalledServices() if with_edits else find_installed_services(holdings_by_node.values(), content)
     inventory = installed.merge_into(owner_inventory, content)[0]
-    for refusal in refuse_missing_files(inventory, holdings_by_node.values()):  # later, it would end the recovery halfway
-        raise PiclusterError(f"{refusal.reason}. {refusal.way}")
+    require_app_files(inventory, holdings_by_node.values())  # later, a refusal would end the recovery halfway
     if any(
         build_holdings_request(inventory, name) != build_holdings_request(owner_inventory, name) for name in holdings_by_node
     ):
