@@ -32,12 +32,12 @@ def describe_replaced_files(inventory_path: Path, inventory: Inventory, members:
         source = _find_docker_path(seed, copies)
         if not source or not _is_brought(copy):
             continue
-        listing = {os.fsdecode(name): entry for name, entry in list_tree(host, source).items()}
+        listing = {name.decode(errors="surrogateescape"): entry for name, entry in list_tree(host, source).items()}
         if names := [name for name, entry in listing.items() if _is_missing_or_older(copy / name, entry)]:
-            example = os.fsencode(f"{source}/{names[0]}".rstrip("/")).decode(errors="replace")
+            example = f"{source}/{names[0]}".rstrip("/").encode(errors="surrogateescape").decode(errors="replace")
             others = f" and {len(names) - 1:,} more" if names[1:] else ""
             yield (
-                f"the Pis would get your {seed.source}, but {host.name} has files that are missing or older there: "
+                f"the Pis would get your {seed.source}, which lacks files of {host.name} or has older ones: "
                 f"{example}{others}. Copy them here, unless you have removed or replaced them on purpose"
             )
 
