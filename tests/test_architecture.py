@@ -188,6 +188,23 @@ def test_only_the_transport_and_the_owners_commands_use_a_shell() -> None:
     assert users == {"provision/nodes/calls.py", "provision/nodes/run_command.py", "provision/commands/run.py"}
 
 
+def test_one_module_enters_containers() -> None:
+    """A process that enters in another way stays outside the app's control group, and writes all through a pause."""
+    entering = re.compile(
+        r"""["'](podman|crun)["'],\s*["'](exec|cp)["']|(PODMAN|CRUN), "(exec|cp)"|(?<!`)\b(podman|crun) (exec|cp) """
+        r"|os\.chroot|nsenter|/proc/\S+/root\b"
+    )
+    scripts = [path for path in HOUSE.glob("*/systemd/*") if not path.suffix]
+    files = [path for path in (*MODULES, *scripts) if parts_of(path)[0] != "lab"]
+    assert {place(path) for path in files if entering.search(path.read_text(encoding="utf-8"))} == {
+        "services/system/container_entry.py",
+        "services/systemd/picluster-step",  # its checks are started by the container's own unit
+        "services/systemd/picluster-links",  # it enters networks only
+        "apps/moves/proof/observation_script.py",  # it only reads, also on machines without picluster
+        "apps/moves/system/old_layers.py",  # as above
+    }
+
+
 def test_no_modules_import_each_other_in_a_circle() -> None:
     """Imports inside functions count too."""
     modules = {".".join(("picluster", *parts_of(path))).removesuffix(".__init__"): path for path in MODULES}

@@ -17,7 +17,7 @@ from picluster.agent.requests import Move
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.containers import VOLUME_CLIENT, Volume, is_within
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.services import RunMode, Service
+from picluster.core.model.services import RunMode, Service, slice_of
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool
@@ -97,6 +97,7 @@ class AccessFile(RemoteRequest[FileAnswer]):
         if self.new is not None:
             message["content"] = base64.b64encode(self.new).decode()
             message["expected"] = None if self.old is None else hashlib.sha256(self.old).hexdigest()
+            message["slice"] = slice_of(self.file.service.name)
         if self.opens_volume:
             message |= {
                 action: [*VOLUME_CLIENT.split(), action, volume.name, self.file.service.name] for action in ("open", "close")

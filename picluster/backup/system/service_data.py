@@ -16,15 +16,19 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
+from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.backup.places import CACHE, DOWNLOAD_FOLDER
 from picluster.backup.system.service_freezer import freeze_service
 from picluster.backup.versions import VolumeContent
 from picluster.core.model.backup import RESTORING_MARKER, format_restore_conditions
 from picluster.core.model.containers import Volume, is_within
-from picluster.core.model.services import RunMode, Service
+from picluster.core.model.services import RunMode, Service, slice_of
 from picluster.core.system.programs import run
 from picluster.errors import BackupError
 from picluster.provision.remote.edits import swap
+from picluster.provision.remote.failure import Failure
+from picluster.services.system.container_entry import enter_container, refuse_paused_service
+from picluster.services.system.container_process import ContainerCommand
 from picluster.volumes.system.btrfs import PLACE
 
 SNAPSHOT = "backup"
@@ -147,13 +151,13 @@ class ServiceData:
 
         Raises BackupError if it fails, or takes longer than `DUMP_TIMEOUT_S`.
         """
-        if service.dump:
-            container_prefix = ("podman", "exec", service.name) if service.container else ()
-            fix = f"Check the key dump of [services.{service.name}]; the service has to run"
-            try:
-                _run(*container_prefix, "sh", "-c", service.dump, most_s=DUMP_TIMEOUT_S, called="its dump")
-            except BackupError as error:
-                raise BackupError(f"{error}. {fix}") from error
+        if not service.dump:
+            return
+        try:
+            with _prepare_dump(service) as command_line:
+                _run(*command_line, most_s=DUMP_TIMEOUT_S, called="its dump")
+        except (BackupError, Failure, OSError, ValueError) as error:
+            raise BackupError(f"{error}. Check the key dump of [services.{service.name}]; the service has to run") from error
 
     @contextmanager
     def take_snapshots(self, volumes: Iterable[Volume]) -> Iterator[dict[str, str]]:
@@ -325,6 +329,25 @@ class ServiceData:
             status = volume_path.stat()
             shutil.rmtree(download)
             os.utime(volume_path, ns=(status.st_atime_ns, status.st_mtime_ns))
+
+
+@contextmanager
+def _prepare_dump(service: Service) -> Iterator[list[str]]:
+    """Yield the command line that runs the service's dump, so that it is paused and killed with the service.
+
+    Outside a container it gets a scope beside the service's unit, which a dump may restart (man 1 systemd-run).
+    """
+    words = ["sh", "-c", service.dump]
+    if service.container:
+        with enter_container(service.name).prepare_command(ContainerCommand(words)) as command_line:
+            yield command_line
+    elif ServiceProcesses().pids(service.name):
+        refuse_paused_service(service.name)
+        # A second shell reads the dump from its input, since systemd-run may replace variables in its arguments.
+        scope = f"systemd-run --quiet --collect --scope --description=dump --slice={slice_of(service.name)}"
+        yield ["sh", "-c", f'printf %s "$1" | {scope} sh -c \'sh -c "`cat`"\'', "-", service.dump]
+    else:
+        yield words
 
 
 @contextmanager

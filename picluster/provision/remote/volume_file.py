@@ -17,14 +17,17 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 
 FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+GROUP_ROOTS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")
 
 
 def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
     """Handle the request `volume_file`: send the content of one file in a volume, and optionally replace it.
 
-    With `content`, the file is replaced if it still has the digest `expected`. `open` and `close` are commands for a copied
-    volume whose service is stopped.
+    With `content`, the file is replaced if it still has the digest `expected`, and the service's `slice` is not paused.
+    `open` and `close` are commands for a copied volume whose service is stopped.
     """
+    if request.get("slice") and _is_paused(node, request["slice"]):
+        raise Failure("the service is paused here, since its lease is late. Try again when picluster ps shows it running")
     top = node.locate(request["volume"])
     with ExitStack() as stack:
         if request.get("open"):
@@ -44,6 +47,12 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
         except OSError as error:
             reason = "its path has a symbolic link" if "symbolic" in str(error) else error.strerror
             raise Failure(f"{request['volume']}/{request['path']}: {reason}") from error
+
+
+def _is_paused(node: Node, slice_name: str) -> bool:
+    """Return whether the control group of a service's slice is set to be frozen."""
+    switches = (node.locate(f"{root}/picluster.slice/{slice_name}/cgroup.freeze") for root in GROUP_ROOTS)
+    return any(switch.exists() and switch.read_text().strip() == "1" for switch in switches)
 
 
 def _read_and_replace(folder_descriptor: int, name: str, request: dict[str, Any]) -> str | None:

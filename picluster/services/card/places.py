@@ -7,5 +7,3 @@ USAGE = "/run/picluster-card/usage.json"
 PROGRAMS = "/opt/picluster/bin/python3 -I -B -m picluster.services.card.system"
 DROP_IN = "/etc/systemd/system/container-.service.d/picluster.card.conf"
 """A drop-in for the units of all containers (man 5 systemd.unit). Running ones need no restart for it."""
-HAS_ROOM = '[ $(($(stat -f -c "%a * %S > 8000000 && (%d > 100 || !%c)" /var/lib/containers))) = 1 ]'
-"""A shell's test of whether Podman has the blocks and inodes that it needs. btrfs counts no inodes."""

@@ -35,6 +35,7 @@ from picluster.services.files.system.unpacking import unpack_tree
 CONTAINER_PATH = re.compile(r"(\w[\w.-]+(?:/[\w.-]+)?):(.*)", re.DOTALL)
 """The form APP:PATH. A name needs two characters, since one letter before the colon is a drive of Windows."""
 STREAM = "-"
+WAS_KILLED = "it was killed, probably with its container. See picluster events"
 EXAMPLES = "Write picluster cp ./theme gitea:/data, or picluster cp gitea/db:/backup.sql ."
 
 
@@ -162,7 +163,7 @@ def _send_copy_request(
         return summaries[-1]
     if any("No module named 'picluster" in line for line in error_lines):
         raise PiclusterError(f"{node.name} has an earlier release, which cannot copy files. Run picluster upgrade")
-    reason = describe_error(outcome.failure) if outcome.failure else "".join(error_lines[-1:]) or "no reason was given"
+    reason = describe_error(outcome.failure) if outcome.failure else "".join(error_lines[-1:]) or WAS_KILLED
     raise PiclusterError(f"the copy has failed on {node.name}: {reason}")
 
 

@@ -18,14 +18,12 @@ from picluster.provision.commands.ssh_session import NodeConnector, open_session
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.secrets import Secrets, open_secrets
 from picluster.provision.ssh.openssh import build_openssh_command
-from picluster.services.card.places import DROP_IN, HAS_ROOM, PROGRAMS
+from picluster.services.card.places import PROGRAMS
 from picluster.services.commands.exec_arguments import separate_exec_command
 from picluster.services.commands.running_container import choose_container, find_running_nodes
 from picluster.services.commands.service_options import ServiceArgument
 
 AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec "$@"; fi; exec sudo "$@"'
-FULL_CARD_FALLBACK = f'[ ! -e {DROP_IN} ] || {HAS_ROOM} || {{ shift 2; set -- {PROGRAMS}.direct_exec "$@"; }}'
-"""Shell code that replaces `podman exec` by `direct_exec` if the card is full, unless the node has an earlier release."""
 
 
 class ExecOptions(ServiceArgument):
@@ -47,18 +45,18 @@ class ExecOptions(ServiceArgument):
 
 
 def run(options: ExecOptions) -> int:
-    """Run `picluster exec`: replace this process by `podman exec`, on this node or over SSH on the node with the
-    container."""
+    """Run `picluster exec`: replace this process by the command, on this node or over SSH on the node with the container."""
     path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
     if without_value := [pair for pair in options.env if "=" not in pair]:
         raise PiclusterError(f"-e {without_value[0]} has no value. Write -e {without_value[0]}=VALUE")
     service = choose_container(inventory, options.service, path)
     at_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not options.no_tty
-    command = ["podman", "exec", "--interactive", *["--tty"] * at_terminal, *(f"--env={pair}" for pair in options.env)]
+    command = [*f"{PROGRAMS}.direct_exec".split(), "--interactive", *["--tty"] * at_terminal]
+    command += [f"--env={pair}" for pair in options.env]
     command += [f"--user={options.user}"] if options.user else []
     command += [f"--workdir={options.workdir}"] if options.workdir else []
     command += [service.name, *(options.command or ["sh"])]
-    as_root = ["sh", "-c", f"{FULL_CARD_FALLBACK}; {AS_ROOT}", "-", *command]
+    as_root = ["sh", "-c", AS_ROOT, "-", *command]
     if path == NODE_INVENTORY:
         _require_local_container(service)
         replace_process(as_root)

@@ -10,10 +10,12 @@ import picluster
 from picluster.errors import PiclusterError
 from picluster.provision.remote.failure import Failure
 from picluster.services.card.schedule import is_check_due
-from picluster.services.card.system.direct_exec import ProcessOptions, build_process, parse_exec_arguments
+from picluster.services.card.system.direct_exec import parse_exec_arguments
 from picluster.services.install.seed_archives import pack_seed_archive
+from picluster.services.system.container_process import ContainerCommand, build_process
 
-FIRST = {"env": ["A=1", "B=2"], "cwd": "/", "user": {"uid": 5, "gid": 5}, "capabilities": {"bounding": ["CAP_CHOWN"]}}
+HOME = "HOME=/home/app"
+FIRST = {"env": ["A=1", "B=2", HOME], "cwd": "/", "user": {"uid": 5, "gid": 5}, "capabilities": {"bounding": ["CAP_CHOWN"]}}
 
 
 @pytest.mark.parametrize(
@@ -39,8 +41,8 @@ def test_a_card_is_counted_only_for_news(percent, checked_percent, age_s, is_due
     ("options", "expected"),
     [
         ("--interactive", FIRST | {"terminal": False, "args": ["rm", "--user=x", "--", "-f"]}),
-        ("--tty --env=B=3=4 --workdir=/www", {"terminal": True, "env": ["A=1", "B=3=4"], "cwd": "/www"}),
-        ("--user=www", {"user": {"uid": 33, "gid": 34}}),
+        ("--tty --env=B=3=4 --workdir=/www", {"terminal": True, "env": ["TERM=xterm", "A=1", "B=3=4", HOME], "cwd": "/www"}),
+        ("--user=www", {"user": {"uid": 33, "gid": 34, "additionalGids": [44]}, "env": ["A=1", "B=2"]}),
         ("--user=33:staff", {"user": {"uid": 33, "gid": 50}}),
         ("--user=7", {"capabilities": {"bounding": ["CAP_CHOWN"], "effective": [], "permitted": []}}),
         ("--user=0", {"capabilities": {name: ["CAP_CHOWN"] for name in ("bounding", "effective", "permitted")}}),
@@ -48,16 +50,16 @@ def test_a_card_is_counted_only_for_news(percent, checked_percent, age_s, is_due
 )
 def test_a_command_gets_the_settings_of_its_container_and_its_own_options(tmp_path, options, expected):
     (tmp_path / "etc").mkdir()
-    (tmp_path / "etc/passwd").write_text("www:x:33:34::/:/bin/sh\n")
-    (tmp_path / "etc/group").write_text("staff:x:50:\n")
-    parsed, _, command = parse_exec_arguments(f"{options} wiki rm --user=x -- -f".split())
-    process = build_process(FIRST, parsed, command, tmp_path)
+    (tmp_path / "etc/passwd").write_text("www:x:33:34::/:/bin/sh\napp:x:5:5::/home/app:/bin/sh\n")
+    (tmp_path / "etc/group").write_text("staff:x:50:\nvideo:x:44:app,www\n")
+    _, command = parse_exec_arguments(f"{options} wiki rm --user=x -- -f".split())
+    process = build_process(FIRST, command, tmp_path)
     assert {key: process[key] for key in expected} == expected
 
 
 def test_an_unknown_user_is_refused(tmp_path):
     with pytest.raises(Failure, match="/etc/passwd has no www"):
-        build_process(FIRST, ProcessOptions(user="www"), ["sh"], tmp_path)
+        build_process(FIRST, ContainerCommand(["sh"], user="www"), tmp_path)
 
 
 def test_the_manual_has_a_limit_for_each_folder_that_picluster_keeps_on_a_card():

@@ -16,6 +16,9 @@ from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.layers import STORE
 from picluster.provision.remote.node import Node
 
+CRUN = ("crun", "--root=/run/crun")
+"""In a session of root, crun would look for its containers below XDG_RUNTIME_DIR."""
+
 
 class StoredContainer(NamedTuple):
     name: str
@@ -40,7 +43,7 @@ def list_containers(node: Node) -> Iterator[StoredContainer]:
 def find_first_process(node: Node, container: StoredContainer) -> int | None:
     """Return the ID of the container's main process, or None if it does not run. Raises Failure if that is unknown."""
     with suppress(ValueError, LookupError):
-        state = json.loads(node.commands.ask("crun", "state", container.id) or "")
+        state = json.loads(node.commands.ask(*CRUN, "state", container.id) or "")
         return None if state["status"] == "stopped" else int(state["pid"])
     if node.locate(f"/run/crun/{container.id}/status").exists():
         raise Failure(f"crun does not tell whether {container.name} runs. Try again, or reboot this node")

@@ -1,26 +1,22 @@
-"""Stands in for `podman exec` on a full card. Podman would note the command in its database; crun writes nothing there."""
+"""The node's side of `picluster exec`. Earlier controllers call it by this name, with the arguments of `podman exec`."""
 
 from __future__ import annotations
 
-import json
 import os
-import stat
+import shutil
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
 
 from picluster.core.console.options import Options, flag, option, repeated
 from picluster.core.console.parser import parse_options
 from picluster.core.portable.processes import replace_process
-from picluster.provision.remote.card.containers import find_first_process, list_containers
 from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.node import Node
+from picluster.services.system.container_entry import NOT_STARTED, ContainerEntry, enter_container
+from picluster.services.system.container_process import ContainerCommand
 
-NOT_STARTED = 125
-"""The exit code of `podman exec` for its own errors."""
-LONGEST_TABLE = 1 << 20
-"""The most characters that are read of a container's /etc/passwd or /etc/group."""
+NOT_EXECUTABLE = 126
+NOT_FOUND = 127
 
 
 class ProcessOptions(Options):
@@ -33,73 +29,44 @@ class ProcessOptions(Options):
     workdir: str | None = option("--workdir", help="the working directory")
 
 
-def parse_exec_arguments(arguments: Sequence[str]) -> tuple[ProcessOptions, str, list[str]]:
-    """Split the arguments of `podman exec` into options, container name and command. Each option must be one argument."""
+def parse_exec_arguments(arguments: Sequence[str]) -> tuple[str, ContainerCommand]:
+    """Split the arguments of `podman exec` into the container's name and the command. Each option must be one argument."""
     name_index = next(index for index, argument in enumerate(arguments) if not argument.startswith("--"))
-    name, *command = arguments[name_index:]
-    return parse_options(ProcessOptions, arguments[:name_index], "podman exec"), name, command
+    name, *words = arguments[name_index:]
+    options = parse_options(ProcessOptions, arguments[:name_index], "podman exec")
+    return name, ContainerCommand(words, options.env, options.user or "", options.workdir or "", options.tty)
 
 
-def build_process(main_process: dict[str, Any], options: ProcessOptions, command: list[str], root: Path) -> dict[str, Any]:
-    """Return the OCI runtime specification of a process that runs `command` like the container's main process.
-
-    `options` override its variables, folder and user. Raises Failure if the user is unknown. `root` is the container's file
-    system, in which that user is looked up. Naming a user other than root drops the effective and permitted capabilities.
-    """
-    variables = {pair.partition("=")[0]: pair for pair in (*main_process["env"], *options.env)}
-    process: dict[str, Any] = main_process | {"args": command, "terminal": options.tty, "env": list(variables.values())}
-    if options.workdir:
-        process["cwd"] = options.workdir
-    if options.user:
-        process["user"] = _resolve_user(options.user, root)
-        allowed = main_process.get("capabilities", {}).get("bounding", [])
-        granted = [] if process["user"]["uid"] else allowed
-        process["capabilities"] = {"bounding": allowed, "effective": granted, "permitted": granted}
-    return process
-
-
-def _resolve_user(user_and_group: str, root: Path) -> dict[str, int]:
-    """Return the `uid` and `gid` of `USER[:GROUP]` in the container whose file system is at `root`."""
-    user, _, group = user_and_group.partition(":")
-    account = _find_record(root / "etc/passwd", user)
-    group_number = _find_record(root / "etc/group", group)[2] if group else account[3]
-    return {"uid": int(account[2]), "gid": int(group_number)}
-
-
-def _find_record(file: Path, name: str) -> list[str]:
-    """Return the fields of a user's or group's line in `file` (man 5 passwd, man 5 group).
-
-    A number without a line gets a made-up one. Raises Failure for an unknown name.
-    """
-    if file.exists() and not file.parent.is_symlink() and stat.S_ISREG(file.lstat().st_mode):
-        with file.open(errors="replace") as table:
-            for line in table.read(LONGEST_TABLE).splitlines():
-                fields = line.split(":")
-                if len(fields) >= 4 and name in (fields[0], fields[2]):
-                    return fields
-    if not name.isdecimal():
-        raise Failure(f"the container's /etc/{file.name} has no {name}. Give its number")
-    return [name, "", name, "0"]
+def find_start_failure(entry: ContainerEntry, command: ContainerCommand) -> tuple[int, str] | None:
+    """Return Docker's exit code and a message if the command's program or folder is missing. crun has no such codes."""
+    process = entry.describe_process(command)
+    search_path = next((pair.removeprefix("PATH=") for pair in process["env"] if pair.startswith("PATH=")), os.defpath)
+    program = command.words[0]
+    with entry.visit_files():
+        if not Path(process["cwd"]).is_dir():
+            return NOT_FOUND, f"the container has no folder {process['cwd']}"
+        os.chdir(process["cwd"])
+        if shutil.which(program, path=search_path):
+            return None
+        if "/" in program and Path(program).exists():
+            return NOT_EXECUTABLE, f"{program} is not executable"
+    return NOT_FOUND, f"the container has no program {program}"
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Replace this process by `crun exec`, given the arguments of `podman exec`. Return an exit code only if that fails."""
-    options, name, command = parse_exec_arguments(arguments)
-    node = Node()
+    """Replace this process by the command, given the arguments of `podman exec`. Return an exit code only if that fails."""
+    name, command = parse_exec_arguments(arguments)
     try:
-        for container in list_containers(node):
-            if container.name == name and (pid := find_first_process(node, container)):
-                main_process = json.loads(container.configuration.read_bytes())["process"]
-                # Variables may be secrets, so they are not put into the command line.
-                descriptor = os.memfd_create("process", 0)
-                os.write(
-                    descriptor, json.dumps(build_process(main_process, options, command, Path(f"/proc/{pid}/root"))).encode()
-                )
-                replace_process(["crun", "exec", f"--process=/proc/self/fd/{descriptor}", container.id])
-        print(f"{name} does not run here any more. See picluster services", file=sys.stderr)
+        entry = enter_container(name)
+        with entry.prepare_command(command) as command_line:
+            failure = find_start_failure(entry, command)
+            if failure is None:
+                replace_process(command_line)
     except (Failure, OSError, ValueError) as error:
-        print(f"the command was not started: {error}", file=sys.stderr)
-    return NOT_STARTED
+        failure = NOT_STARTED, str(error)
+    code, reason = failure
+    print(f"the command was not started: {reason}", file=sys.stderr)
+    return code
 
 
 if __name__ == "__main__":

@@ -19,40 +19,38 @@ from pathlib import Path
 
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.errors import PiclusterError
-from picluster.provision.remote.card.containers import find_first_process, list_containers
 from picluster.provision.remote.failure import Failure
-from picluster.provision.remote.node import Node
 from picluster.services.files.messages import DATA, CopyOrder, CopySummary, describe_error
 from picluster.services.files.system.packing import list_tree, pack_tree
 from picluster.services.files.system.unpacking import Owners, unpack_tree
+from picluster.services.system.container_entry import ContainerEntry, enter_container
 
 HAS_STOPPED = "the container has stopped. Try again when picluster ps shows it running"
 
 
-def copy_files(order: CopyOrder, pid: int) -> None:
-    """Unpack standard input into the container with process `pid`, or print files from it as a tar file in base64 lines. A
-    summary is printed as JSON; a download that only lists prints nothing else.
+def copy_files(order: CopyOrder, entry: ContainerEntry) -> None:
+    """Unpack standard input into the container, or print files from it as a tar file in base64 lines. A summary is printed
+    as JSON; a download that only lists prints nothing else.
 
-    This changes the root directory to the container's, so nothing can be imported afterwards. Raises KeyboardInterrupt or
-    PiclusterError if the container stops meanwhile.
+    Nothing can be imported afterwards. Raises KeyboardInterrupt or PiclusterError if the container stops meanwhile.
     """
+    pid = entry.first_pid
     pidfd = os.pidfd_open(pid)
     os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY)  # keeps the mounts, so that a half-written file can be removed
     mounts = _read_mounts(pid)
     _interrupt_when_process_ends(pidfd)
-    os.chroot(f"/proc/{pid}/root")
-    os.chdir("/")
-    sys.meta_path.clear()  # a module would now come from the container
-    if order.is_upload:
-        owners = Owners.SOURCE if order.keeps_owners else Owners.DESTINATION
-        place = unpack_tree(sys.stdin.buffer, order.path, owners, is_one_tree=order.is_one_tree, mounts=mounts)
-        file_system = next(mounts[folder] for folder in (place, *place.parents) if folder in mounts)
-        print(json.dumps(to_plain(CopySummary(place=str(place), is_temporary=file_system in ("overlay", "tmpfs")))))
-    else:
-        tree = list_tree(order.path, follow_link=order.follow_link)
-        print(json.dumps(to_plain(CopySummary(tree.size_bytes, tree.describe_left_out()))))
-        for piece in () if order.only_lists else pack_tree(tree):
-            print(DATA + base64.b64encode(piece).decode())
+    sys.meta_path.clear()  # a module would come from the container
+    with entry.visit_files():
+        if order.is_upload:
+            owners = Owners.SOURCE if order.keeps_owners else Owners.DESTINATION
+            place = unpack_tree(sys.stdin.buffer, order.path, owners, is_one_tree=order.is_one_tree, mounts=mounts)
+            file_system = next(mounts[folder] for folder in (place, *place.parents) if folder in mounts)
+            print(json.dumps(to_plain(CopySummary(place=str(place), is_temporary=file_system in ("overlay", "tmpfs")))))
+        else:
+            tree = list_tree(order.path, follow_link=order.follow_link)
+            print(json.dumps(to_plain(CopySummary(tree.size_bytes, tree.describe_left_out()))))
+            for piece in () if order.only_lists else pack_tree(tree):
+                print(DATA + base64.b64encode(piece).decode())
     if select.select([pidfd], [], [], 0)[0]:
         raise PiclusterError(HAS_STOPPED)
 
@@ -67,7 +65,8 @@ def _interrupt_when_process_ends(pidfd: int) -> None:
     """Start a thread that raises KeyboardInterrupt in the calling thread when the container's process ends.
 
     Nothing may go on writing into a volume whose app has had to stop. `pidfd` is a file descriptor of that process. The
-    handler of SIGINT is reset to Python's default.
+    handler of SIGINT is reset to Python's default. SIGTERM is ignored, so that the end of the container's unit does not
+    interrupt the removal of a half-written file.
     """
 
     def wait_and_interrupt() -> None:
@@ -77,22 +76,19 @@ def _interrupt_when_process_ends(pidfd: int) -> None:
 
     main_thread = threading.get_ident()
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
     threading.Thread(target=wait_and_interrupt, daemon=True).start()
 
 
 def main(order: CopyOrder) -> str | None:
     """Find the order's running container and copy the files. Return an error message, or None on success."""
-    node = Node()
     try:
-        for container in list_containers(node):
-            if container.name == order.container and (pid := find_first_process(node, container)):
-                copy_files(order, pid)
-                return None
+        copy_files(order, enter_container(order.container))
     except (Failure, OSError, PiclusterError, tarfile.TarError) as error:
         return describe_error(error)
     except KeyboardInterrupt:
         return HAS_STOPPED
-    return HAS_STOPPED
+    return None
 
 
 if __name__ == "__main__":

@@ -1,0 +1,104 @@
+"""The one way into a running container: for `exec`, `cp`, timed commands and dumps.
+
+Whatever enters joins the container's control groups. So the app's limits apply to it, and it is paused and killed with the
+app when a lease is late. Commands are started by crun. `podman exec` would write its database to the card each time, fail on
+a full card, and keep all other containers of the node from starting if it were paused with a lock.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from picluster.agent.system.service_processes import ServiceProcesses
+from picluster.provision.remote.card.containers import CRUN, StoredContainer, find_first_process, list_containers
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.node import Node
+from picluster.services.system.container_process import ContainerCommand, build_process
+
+NOT_STARTED = 125
+"""The exit code of `docker exec` for its own errors."""
+JOIN_AND_RUN = f'until [ "$1" = -- ]; do echo $$ >"$1" || exit {NOT_STARTED}; shift; done; shift; exec "$@"'
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerEntry:
+    """Leads into one running container."""
+
+    container: StoredContainer
+    first_pid: int
+    group_files: tuple[str, ...]
+    """A process joins the container's control groups by writing its ID to these files (man 7 cgroups)."""
+
+    def describe_process(self, command: ContainerCommand) -> dict[str, Any]:
+        """Return the specification of the command's process. Raises Failure, OSError or ValueError."""
+        main_process = json.loads(self.container.configuration.read_bytes())["process"]
+        return build_process(main_process, command, Path(f"/proc/{self.first_pid}/root"))
+
+    @contextmanager
+    def prepare_command(self, command: ContainerCommand, pid_file: Path | None = None) -> Iterator[list[str]]:
+        """Yield the command line that runs the command in the container. It is valid during the block, for a child of this
+        process or in its place. `pid_file` gets the ID of the command's process."""
+        # Variables may be secrets, so they are not put into the command line.
+        with os.fdopen(os.memfd_create("process", 0), "w", encoding="ascii") as process_file:
+            json.dump(self.describe_process(command), process_file)
+            process_file.flush()
+            options = [f"--process=/proc/{os.getpid()}/fd/{process_file.fileno()}"]
+            options += [f"--pid-file={pid_file}"] if pid_file else []
+            yield ["sh", "-c", JOIN_AND_RUN, "-", *self.group_files, "--", *CRUN, "exec", *options, self.container.id]
+
+    @contextmanager
+    def visit_files(self) -> Iterator[None]:
+        """Make the container's root that of this process during the block, in which no module may be imported. The process
+        stays in the container's control groups afterwards. Raises OSError."""
+        for file in self.group_files:
+            Path(file).write_text(str(os.getpid()), encoding="ascii")
+        own_root = os.open("/", os.O_RDONLY)
+        try:
+            os.chroot(f"/proc/{self.first_pid}/root")
+            os.chdir("/")
+            yield
+        finally:
+            os.fchdir(own_root)
+            os.chroot(".")
+            os.close(own_root)
+
+
+def enter_container(service: str) -> ContainerEntry:
+    """Return the way into the service's container on this node. Raises Failure if that does not run or is paused.
+
+    A rehearsal's copy has another name, and so is never found.
+    """
+    refuse_paused_service(service)
+    node = Node()
+    for container in list_containers(node):
+        if container.name == service and (pid := find_first_process(node, container)):
+            return ContainerEntry(container, pid, tuple(_list_group_files(pid)))
+    raise Failure(f"the container {service} does not run here. See picluster ps")
+
+
+def refuse_paused_service(service: str) -> None:
+    """Raise Failure if the service is paused on this node, since another one may be running it by now."""
+    if ServiceProcesses().is_frozen(service):
+        raise Failure(f"{service} is paused on this node, since its lease is late. See picluster ps")
+
+
+def _list_group_files(pid: int) -> Iterator[str]:
+    """Yield the files by which this process can join the control groups of the process `pid`. Raises Failure if it cannot
+    join that of version 2, in which a service is paused."""
+    own_groups = Path("/proc/self/cgroup").read_text(encoding="utf-8").splitlines()
+    for line in Path(f"/proc/{pid}/cgroup").read_text(encoding="utf-8").splitlines():
+        if line in own_groups:
+            continue
+        _, controllers, group = line.split(":", 2)
+        hierarchies = (controllers.removeprefix("name="),) if controllers else ("", "unified")
+        candidates = (f"/sys/fs/cgroup/{hierarchy}{group}/cgroup.procs" for hierarchy in hierarchies)
+        files = [file for file in candidates if os.access(file, os.W_OK)]
+        if not files and not controllers:
+            raise Failure(f"the control group {group} cannot be joined, so a pause would not stop this command")
+        yield from files
