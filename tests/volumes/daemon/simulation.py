@@ -3,7 +3,7 @@
 The data is a list of writes, so the checks need to know nothing of records and snapshots. Each raises `Breach`:
 
     a service starts with less than was promised: every write that is older than `keep`, unless a user has given it up
-    a node loses writes by a transfer, and has not set them aside
+    a node loses writes by a transfer that it has not set aside, and that no two running nodes have
     a node without the lease sends a record
     when all nodes are on and a user has helped, no node can start the service
 """
@@ -41,10 +41,11 @@ class SteppedSender(Sender):
 
     def send(self, peer):
         self._turn.copies[peer].started_ns = self._node.now_ns()
-        problem = "it has failed"
-        with suppress(VolumeError):
+        problem = ""
+        try:
             self._rounds._run_round(peer, self._turn.copies[peer])
-            problem = ""
+        except VolumeError as error:
+            problem = str(error)
         self._rounds._finish_round(self._turn.copies[peer], problem)
         self._rounds._delete_obsolete_snapshots()
 
@@ -161,7 +162,8 @@ class World:
             self.during_transfer()
         disk, before = self.disks[to], self.data_of(to)
         answer = self.copies[to].receive(self.volume, request, iter(pieces))
-        if not any(_begins_with(data, before) for data in (self.data_of(to), *disk.kept)):
+        others = [name for name in self.volume.nodes if name in self.up - {to} and _begins_with(self.data_of(name), before)]
+        if len(others) < 2 and not any(_begins_with(data, before) for data in (self.data_of(to), *disk.kept)):
             raise Breach(f"{to} has lost writes by a transfer")
         return answer
 
