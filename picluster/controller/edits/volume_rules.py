@@ -27,7 +27,7 @@ from picluster.core.majority import is_majority
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
-from picluster.core.model.volume_space import CARD_RESERVE_BYTES
+from picluster.core.model.volume_space import APP_RESERVE_BYTES, CARD_RESERVE_BYTES
 from picluster.core.units import MEGABYTE
 from picluster.inventory.apps import apps_of
 from picluster.provision.plan import Refusal
@@ -525,7 +525,7 @@ def _estimate_card_bytes(volume: Volume, node: str, data_bytes: int) -> int:
     if node not in volume.nodes or volume.disk_on(node):
         return 0
     if volume.grows and data_bytes > volume.reserved_mb * MEGABYTE // 2:
-        return round(data_bytes / USABLE_FRACTION) + CARD_RESERVE_BYTES
+        return round(data_bytes / USABLE_FRACTION) + CARD_RESERVE_BYTES + (APP_RESERVE_BYTES if len(volume.nodes) > 1 else 0)
     return volume.reserved_mb * MEGABYTE
 
 

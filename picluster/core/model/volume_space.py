@@ -13,6 +13,8 @@ FULL_BYTES = 5_000_000, 100_000_000
 """A volume is full if less than one percent is free, but within these limits."""
 CARD_RESERVE_BYTES = 1_000_000_000
 """Volumes that grow leave so much of a card to the system."""
+APP_RESERVE_BYTES = 1_000_000_000
+"""Copies that no service uses leave so much more of a card to the apps that run there."""
 
 
 class SpaceLimit(Enum):

@@ -165,8 +165,9 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "discard",
-        "give up a node's data of a mirror, after the other node's older copy was accepted",
-        "The accepted copy then overwrites this node's newer data.\n\n"
+        "give up a node's data, so that the data of another node can replace it",
+        "Use this for an outdated copy beside which a new one does not fit. Until that has arrived, the node has no copy.\n"
+        "For a mirror, use it after the other node's older copy was accepted, which then overwrites the newer data.\n\n"
         "    picluster volumes discard pages --node pi1    let the other copy replace pi1's",
     ),
     _build_action(

@@ -91,6 +91,13 @@ class CopyChecks:
         copied_s = self._node.files.copied_at(volume)
         return encode_copy_age(None if copied_s is None else self._node.wall_s() - copied_s, is_by_wall_clock=True)
 
+    def ask_for_data(self, peer: str, volume: Volume) -> bool:
+        """Return whether another node answers, and has data of the volume."""
+        try:
+            return bool(self._node.call(peer, ListSnapshots(volume.name)).reached_position)
+        except VolumeError:
+            return False
+
     def _ask_for_holding(self, peer: str, volume: Volume, record: Record) -> Holding | None:
         """Ask another node what it has of the volume, and return None if it is silent. A silent node that a recovery has
         given up counts as empty."""

@@ -63,6 +63,9 @@ class CardSpace(Protocol):
     def is_on_card(self, volume: Volume) -> bool:
         """Return whether the volume is a file on the card, as opposed to a part of a disk."""
 
+    def is_an_app_short_of_room(self) -> bool:
+        """Return whether a growing volume is in use here, and the card has little room left for it."""
+
     def measure_app(self, volume: Volume, space: Space) -> int | None:
         """Return the size of the app's files, or None while they are being counted."""
 
@@ -254,12 +257,10 @@ class Replicator:
         self._mirrors.mark_peer_stale(self._get_local_volume(name))
 
     def discard(self, name: str) -> None:
-        """Let the other node's accepted copy of a mirror overwrite this node's data, at a user's request. Raises
-        VolumeError."""
+        """Give up this node's data for that of another node, at a user's request: an outdated copy, or the half of a mirror
+        whose other half was accepted. Raises VolumeError."""
         volume = self._get_local_volume(name)
-        if not volume.mirrored:
-            raise VolumeError("it is not a mirror. Its outdated data is set aside by itself. See picluster services kept")
-        self._mirrors.discard(volume)
+        self._get_backend(volume).discard(volume)
 
     # ── for other nodes ─────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -340,6 +341,8 @@ class Replicator:
         try:
             self._adopt_mounted_volume(volume)
             self._publish_warnings(volume)
+            if self._card is not None and self._card.is_on_card(volume) and self._card.is_an_app_short_of_room():
+                self._copies.make_room_for_apps(volume)
         except (VolumeError, OSError) as failure:
             if not error:
                 self._node.log(f"{name}: {failure}")

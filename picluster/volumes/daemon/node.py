@@ -13,6 +13,7 @@ from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.messages import AnswerKind, Request
 from picluster.volumes.rules.mirror import Mirror
 from picluster.volumes.rules.record import Record
+from picluster.volumes.rules.space_ranks import Rank
 
 
 class SnapshotStorage(Protocol):
@@ -125,7 +126,10 @@ class SnapshotStorage(Protocol):
         """Delete the data that a service has used here."""
 
     def tidy(self, volume: Volume) -> None:
-        """Delete incomplete snapshots, and what was set aside a week ago."""
+        """Delete incomplete snapshots, and what was set aside a week ago, unless that is all the data here."""
+
+    def delete_history(self, volume: Volume, wanted_for: Rank) -> None:
+        """Delete the data from before an update, if it has to give way to data of this rank."""
 
     def snapshot(self, volume: Volume, turn: int) -> str:
         """Take a snapshot of the present data if necessary, and return its name."""

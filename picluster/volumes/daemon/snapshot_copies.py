@@ -41,7 +41,8 @@ from picluster.volumes.rules.messages import (
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.send_streams import unpack_pieces
 from picluster.volumes.rules.snapshots import is_at_most_one_behind, list_obsolete_snapshots, sort_snapshot_names, turn_of
-from picluster.volumes.rules.space_failures import FAILURES_BEFORE_CLEARING, SpaceFailures
+from picluster.volumes.rules.space_failures import SpaceFailures
+from picluster.volumes.rules.space_ranks import LEAST_OTHER_HOLDERS, Concession, Rank, decide_concession, rank_copy
 
 ROOM_FOR_TWO_PERCENT = 30
 STARTING_S = 20
@@ -303,19 +304,21 @@ class SnapshotCopies:
         """Raise VolumeFullError before a transfer that would fail for lack of space, as the last ones did."""
         node = self._node
         failures = self._space_failures.get(volume.name)
-        if (
-            failures
-            and offer.used_bytes
-            and not failures.allows_attempt(node.now_ns(), self.space(volume).free_bytes, offer.used_bytes)
-        ):
-            raise VolumeFullError(f"{node.name} has no room for the copy. Free space there; see picluster services kept")
+        if not failures or not offer.used_bytes:
+            return
+        if failures.is_whole_copy and self._give_way(volume, Rank.CURRENT_COPY):  # another copy has become current since
+            return
+        if not failures.allows_attempt(node.now_ns(), self.space(volume).free_bytes, offer.used_bytes):
+            advice = "Free space there; see picluster services kept"
+            if failures.is_whole_copy and node.files.position(volume):
+                advice += f". Or give its outdated copy up: picluster volumes discard {volume.name} --node {node.name}"
+            raise VolumeFullError(f"{node.name} has no room for the copy. {advice}")
 
     def _store_snapshot(self, volume: Volume, request: TakeSnapshot, pieces: Iterator[bytes]) -> None:
-        """Write an arriving snapshot to this node's storage. If whole copies repeatedly do not fit, set the stale copy aside
-        for the next attempt. Raises VolumeError.
+        """Write an arriving snapshot to this node's storage. Raises VolumeError.
 
         `pieces` is the snapshot's stream, which is unpacked if the request says so. Each failure for lack of space is
-        counted, and a success clears the count.
+        counted, and a success clears the count. After repeated failures, the volume's history gives way.
         """
         node = self._node
         free_bytes = self.space(volume).free_bytes
@@ -323,19 +326,60 @@ class SnapshotCopies:
         try:
             node.files.receive(volume, request.name, stream, request.parent if request.may_spool else "")
         except VolumeFullError:
-            node.files.flush(volume)  # which frees what has arrived
             count = self._space_failures.get(volume.name, SpaceFailures()).count + 1
-            failures = SpaceFailures(count, node.now_ns(), free_bytes, request.used_bytes)
-            is_in_the_way = not request.parent and bool(node.files.position(volume))
-            if failures.clears_old_copy and is_in_the_way and node.name not in self._record.read(volume).current:
-                with self._locks[volume.name]:
-                    self._yield_to_turn(volume, request.turn)
-                    if node.lease_ns(volume.name) <= node.now_ns():  # or a user may just have accepted it
-                        self._set_copy_aside(volume)
-                        failures = replace(failures, count=FAILURES_BEFORE_CLEARING)
+            failures = SpaceFailures(count, node.now_ns(), free_bytes, request.used_bytes, not request.parent)
             self._space_failures[volume.name] = failures
+            if failures.needs_room:
+                node.files.delete_history(volume, Rank.CURRENT_COPY)
+            node.files.flush(volume)  # which frees what has arrived
             raise
         self._space_failures.pop(volume.name, None)
+
+    def make_room_for_apps(self, volume: Volume) -> None:
+        """Delete this node's copy if it cannot catch up for lack of space, and ranks below running apps. Raises
+        VolumeError."""
+        if volume.name in self._space_failures and self._receiving[volume.name].acquire(blocking=False):
+            try:
+                self._give_way(volume, Rank.RUNNING_APP)
+            finally:
+                self._receiving[volume.name].release()
+
+    def _give_way(self, volume: Volume, wanted_for: Rank) -> bool:
+        """Delete this node's copy if transfers have failed repeatedly, and its rank is lower. Return whether it was
+        deleted. The caller holds the lock for receiving. Raises VolumeError."""
+        failures = self._space_failures.get(volume.name)
+        if not failures or not failures.needs_room or not self._node.files.position(volume):
+            return False
+        if decide_concession(self._rank_own_copy(volume), wanted_for) is not Concession.IS_DELETED:
+            return False
+        self._delete_outdated_copy(volume, least_others=LEAST_OTHER_HOLDERS)
+        return True
+
+    def _rank_own_copy(self, volume: Volume) -> Rank:
+        """Return the rank of this node's copy. Raises VolumeError."""
+        has_own_writes = self._node.files.has_changes_since(volume, "")
+        return rank_copy(self._node.name, self._record.read(volume).current, has_own_writes=has_own_writes)
+
+    def _delete_outdated_copy(self, volume: Volume, least_others: int) -> None:
+        """Delete this node's snapshots, and set aside what a service has used here.
+
+        Raises VolumeError and deletes nothing, unless so many other nodes with current data answer now. The record alone may
+        name nodes that have died since.
+        """
+        node = self._node
+        current_nodes = self._record.read(volume).current
+        holdings = (self._checks.ask_for_data(peer, volume) for peer in current_nodes if peer != node.name)
+        if node.name not in current_nodes and sum(holdings) < least_others:
+            raise VolumeError(f"the nodes with the newer data do not answer, so {node.name} keeps its copy")
+        with self._locks[volume.name]:
+            if node.name in current_nodes or node.lease_ns(volume.name) > node.now_ns() or self.is_open(volume):
+                raise VolumeError(f"the copy on {node.name} is current, or about to be used. Nothing was deleted")
+            self._report_kept(volume, node.files.set_aside(volume))
+            node.files.delete(volume, node.files.snapshots(volume))
+            node.files.flush(volume)
+            self._received_ns.pop(volume.name, None)
+            self._space_failures.pop(volume.name, None)
+        node.log(f"{volume.name}: the outdated copy was deleted to make room")
 
     def _set_copy_aside(self, volume: Volume) -> None:
         """Move this node's newest data to the folder `kept`, report that, and delete its snapshots. Such data does not count
@@ -489,7 +533,7 @@ class SnapshotCopies:
                 self._node.files.discard_spool(volume)
             local_holding = self._checks.read_local_holding(volume)
             if record.had_data and not local_holding.position:
-                raise VolumeError("this node has no copy of it. See picluster services")
+                raise VolumeError("this node has no copy of it. See picluster services, and picluster services kept")
             identity = local_holding.lineage.identity or record.identity
             self._record.begin(
                 volume, replace(record, current=(self._node.name,), identity=identity, floor=local_holding.position)
@@ -502,20 +546,33 @@ class SnapshotCopies:
         with self._locks[volume.name]:
             self._node.files.begin_empty(volume, Lineage(identity, replaces_turn=self._record.read(volume).turn))
 
+    def discard(self, volume: Volume) -> None:
+        """Delete this node's outdated copy at a user's request, even if it is the only one beside the data in use. Raises
+        VolumeError."""
+        if not self._receiving[volume.name].acquire(blocking=False):
+            raise VolumeError("a copy is arriving, and may still fit. See picluster volumes, and try again later")
+        try:
+            self._node.files.prepare(volume)
+            self._delete_outdated_copy(volume, least_others=1)
+        finally:
+            self._receiving[volume.name].release()
+
     def drop_damaged(self, volume: Volume) -> None:
-        """Delete the snapshots of this node's damaged copy. The newest is set aside if there is room for two copies.
+        """Delete the snapshots of this node's damaged copy. The newest is set aside if it is the only copy, or if there is
+        room for two.
 
         The node that uses the volume sees at its next offer that this one has no copy, and sends all. Raises VolumeError,
         and deletes nothing, while the volume is open or still has the data that a service has used here.
         """
         files = self._node.files
+        is_only_copy = self._rank_own_copy(volume) is Rank.ONLY_COPY
         with self._receiving[volume.name], self._locks[volume.name]:
             if self.is_open(volume) or files.has_changes_since(volume, ""):
                 raise VolumeError("it stays until the node that took over has sent its first snapshot")
             self._received_ns.pop(volume.name, None)
             with suppress(DataElsewhereError):  # then its base is kept
                 self._apply_spool(volume)
-            if (names := files.snapshots(volume)) and files.space(volume).percent < ROOM_FOR_TWO_PERCENT:
+            if (names := files.snapshots(volume)) and (is_only_copy or files.space(volume).percent < ROOM_FOR_TWO_PERCENT):
                 files.keep_snapshot(volume, names[-1])
             files.delete(volume, names)
 

@@ -23,10 +23,12 @@ class SpaceFailures:
     """The free space on this node before the last attempt."""
     sender_bytes: int = 0
     """The used space on the sender at the last attempt."""
+    is_whole_copy: bool = False
+    """Whether that attempt needed room beside the old copy. A difference builds on it."""
 
     @property
-    def clears_old_copy(self) -> bool:
-        """Whether so many attempts have failed that the old copy is set aside to make room."""
+    def needs_room(self) -> bool:
+        """Whether so many attempts have failed that data of a lower rank has to give way."""
         return self.count >= FAILURES_BEFORE_CLEARING
 
     def allows_attempt(self, now_ns: int, free_bytes: int, sender_bytes: int) -> bool:

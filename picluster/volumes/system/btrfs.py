@@ -10,6 +10,7 @@
         spare        space that the service cannot take, so that snapshots of a full volume succeed
         anchor       keeps the first chunks of a growing volume (`picluster.volumes.space`)
         kept/        data that this node had beyond the others, or that an update set aside, for a week
+        kept.held    this node has had no other data, so that week has not begun
     /var/lib/picluster-volumes/home.spool    the newest snapshot of a waiting copy, until that is applied
 
 A power cut leaves the last state that was synced. So whatever a service or another node relies on is synced before a method
@@ -39,6 +40,7 @@ from picluster.provision.remote.edits.copies import find_newest_data, list_appli
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.send_streams import count_changed_bytes
 from picluster.volumes.rules.snapshots import next_snapshot_name, sort_snapshot_names, turn_of
+from picluster.volumes.rules.space_ranks import Concession, Rank, decide_concession, rank_set_aside
 from picluster.volumes.space.system.image import measure_space
 from picluster.volumes.space.system.preallocation import release_preallocated
 from picluster.volumes.system.btrfs_kernel import (
@@ -358,8 +360,8 @@ class VolumeFiles:
             (top / "turn").unlink(missing_ok=True)
 
     def tidy(self, volume: Volume) -> None:
-        """Delete incomplete snapshots, and what was set aside a week ago. What cannot be deleted stays until the next call,
-        and harms no service."""
+        """Delete incomplete snapshots, and what was set aside a week ago, unless that is all the data here. What cannot be
+        deleted stays until the next call, and harms no service."""
         top = self._get_mount_point(volume)
         with suppress(OSError, VolumeError), self._locks[volume.name]:
             if list_incomplete_snapshots(top):
@@ -368,10 +370,21 @@ class VolumeFiles:
                         if top / name not in self._unfinished and name not in list_applied(top):
                             delete_snapshot(top, name)
         with suppress(OSError, VolumeError):
-            self._kept.delete_old(top / "kept")
-            for pre_update_data in (top / "kept").glob(f"{BEFORE_UPDATE}*"):
-                if not self.space(volume).is_ample:  # the service needs the space more
-                    run("btrfs", "subvolume", "delete", str(pre_update_data))
+            if list_names(top / "kept"):
+                self._kept.delete_old(top / "kept", may_expire=self._is_history_dispensable(volume, Rank.CURRENT_COPY))
+                if not self.space(volume).is_ample:
+                    self.delete_history(volume, Rank.RUNNING_APP)
+
+    def delete_history(self, volume: Volume, wanted_for: Rank) -> None:
+        """Delete the data from before an update, if it has to give way to data of this rank."""
+        for pre_update_data in (self._get_mount_point(volume) / "kept").glob(f"{BEFORE_UPDATE}*"):
+            if self._is_history_dispensable(volume, wanted_for):
+                run("btrfs", "subvolume", "delete", str(pre_update_data))
+
+    def _is_history_dispensable(self, volume: Volume, wanted_for: Rank) -> bool:
+        """Return whether data that was set aside, and has been superseded since, gives way to data of this rank."""
+        rank = rank_set_aside(has_other_data=bool(self.position(volume)))
+        return decide_concession(rank, wanted_for) is Concession.IS_DELETED
 
     # ── copies ──────────────────────────────────────────────────────────────────────────────────────────────────────
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import time
@@ -47,23 +48,33 @@ class KeptData:
         os.utime(kept_path, (self._wall_s(), self._wall_s()))
         self._since_s[kept_path] = self._running_s()
 
-    def delete_old(self, directory: Path) -> None:
+    def delete_old(self, directory: Path, *, may_expire: bool) -> None:
         """Delete the subvolumes in a directory that were set aside over a week ago, and correct their times if the clock has
-        jumped. Raises OSError or VolumeError."""
+        jumped. Raises OSError or VolumeError.
+
+        Nothing is deleted unless it `may_expire`. The week begins anew after that, since the owner may start a lost volume
+        empty in order to restore what was set aside.
+        """
         now_s = self._wall_s()
+        hold_file = directory.with_suffix(".held")
+        if not may_expire:
+            if not hold_file.exists():
+                hold_file.touch()
+            return
+        was_held = hold_file.exists()
         for subvolume in sorted(directory.iterdir()):
             status = subvolume.stat()
             age_s = now_s - max(status.st_ctime, status.st_mtime)
-            if (
-                subvolume in self._since_s
-                and age_s > (true_age_s := self._running_s() - self._since_s[subvolume]) + CLOCK_JUMP_S
-            ):
+            if was_held:
+                self._since_s[subvolume] = self._running_s()
+            true_age_s = self._running_s() - self._since_s.get(subvolume, -math.inf)
+            if was_held or age_s > true_age_s + CLOCK_JUMP_S:
                 os.utime(subvolume, (now_s - true_age_s, now_s - true_age_s))
-            elif (
-                age_s > KEPT_S and now_s - _read_creation_timestamp(subvolume) > KEPT_S
-            ):  # a snapshot inherits the times of its source
+            # A snapshot inherits the times of its source.
+            elif age_s > KEPT_S and now_s - _read_creation_timestamp(subvolume) > KEPT_S:
                 run("btrfs", "subvolume", "delete", str(subvolume))
                 self._since_s.pop(subvolume, None)
+        hold_file.unlink(missing_ok=True)
 
 
 def read_creation_time(subvolume: Path) -> str:

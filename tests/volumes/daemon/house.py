@@ -44,6 +44,9 @@ class Disk:
 
     grow = release = tidy = flush = prepare
 
+    def delete_history(self, _volume, _wanted_for):
+        pass
+
     def limit_card_share(self, _volume, is_limited):
         self.is_limited = is_limited
 

@@ -443,6 +443,6 @@ def test_with_three_copies_the_next_holder_sends_the_third_one_only_a_difference
     assert all(parents)
 
 
-def test_only_a_mirror_can_be_discarded(house):
-    with pytest.raises(VolumeError, match="not a mirror"):
+def test_a_current_copy_cannot_be_discarded(house):
+    with pytest.raises(VolumeError, match="is current"):
         house.replicators["pi1"].discard("diary")

@@ -6,8 +6,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.units import NS_PER_S
-from picluster.errors import DataElsewhereError, VolumeFullError
+from picluster.errors import DataElsewhereError, VolumeError, VolumeFullError
 from picluster.volumes.rules.messages import OfferSnapshot, Snapshots
+from tests.volumes.daemon.house import Disk
 from tests.volumes.daemon.simulation import World
 
 
@@ -180,32 +181,63 @@ def test_short_space_starts_a_round_for_a_pi_that_answers():
     assert home.disks["pi1"].whole_copies == 1
 
 
-@pytest.mark.parametrize("freed_on", ["pi1", "pi2"])
-def test_a_copy_that_does_not_fit_sets_the_old_one_aside_and_then_waits_for_space(freed_on):
-    home = Home()
+def outgrow_successor(home):
+    """pi2 returns after its snapshots have given way, and no whole copy fits beside its old one. Returns the attempts."""
     successor = home.disks["pi2"]
-    home.play(5, write_every_s=5)
-    old_data = home.world.data_of("pi2")
+    home.play(70, write_every_s=70)
     home.world.cut("pi2")
     home.play(60)
     for home.disks["pi1"].used_percent in (61, 80):
         home.play(2, write_every_s=1)
     attempts = []
 
-    def fail(*arguments):
-        attempts.append(arguments)
-        raise VolumeFullError("No space left on device")
+    def receive_if_empty(*arguments):
+        if successor.copies:
+            attempts.append(arguments)
+            raise VolumeFullError("No space left on device")
+        return Disk.receive(successor, *arguments)
 
-    successor.receive = fail
+    successor.receive = receive_if_empty
     successor.used_percent = 61
     home.world.boot("pi2")
+    return attempts
+
+
+@pytest.mark.parametrize("cure", ["space on pi1", "space on pi2", "discard"])
+def test_the_only_copy_stays_usable_while_a_new_one_waits_for_space(cure):
+    home = Home()
+    attempts = outgrow_successor(home)
+    old_data = home.world.data_of("pi2")
     home.play(3600, write_every_s=5)
     assert len(attempts) == 4
-    assert successor.kept == [old_data]
+    assert home.world.data_of("pi2") == old_data != []
     assert home.count_snapshots() < 120
-    del successor.receive
-    home.disks[freed_on].used_percent = 20
+    assert "picluster volumes discard diary --node pi2" in home.world.sender.state()["problems"]["pi2"]
+    if cure == "discard":
+        home.world.copies["pi2"].discard(home.world.volume)
+    else:
+        del home.disks["pi2"].receive
+        home.disks[cure[-3:]].used_percent = 20
     home.play(50)
+    assert home.is_copied()
+
+
+def test_not_even_the_owner_discards_a_copy_while_the_newer_data_does_not_answer():
+    home = Home()
+    outgrow_successor(home)
+    home.play(100, write_every_s=5)
+    home.world.cut("pi1")
+    with pytest.raises(VolumeError, match="pi2 keeps its copy"):
+        home.world.copies["pi2"].discard(home.world.volume)
+    home.world.accept("pi2")
+    assert len(home.disks["pi2"].live) == 1
+
+
+def test_an_outdated_copy_gives_way_by_itself_if_a_third_node_is_current():
+    home = Home(nodes=3)
+    attempts = outgrow_successor(home)
+    home.play(200, write_every_s=200)
+    assert len(attempts) == 2
     assert home.is_copied()
 
 

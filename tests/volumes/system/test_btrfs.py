@@ -93,6 +93,7 @@ def test_what_was_set_aside_is_deleted_after_a_week(tmp_path, last, rebooted):
     clocks = Clocks()
     pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
     kept = Path(pi.files.set_aside(pi.volume))
+    pi.open(2)
     files = VolumeFiles(pi.place, "pi1", kept=clocks.kept()) if rebooted else pi.files
     for passed_s, is_there in ((KEPT_S - 60, True), (120, False)):
         clocks.wall_s += passed_s
@@ -101,11 +102,27 @@ def test_what_was_set_aside_is_deleted_after_a_week(tmp_path, last, rebooted):
         assert kept.exists() is is_there
 
 
+def test_the_only_data_of_a_node_expires_a_week_after_it_has_got_other_data(tmp_path, last):
+    clocks = Clocks()
+    pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
+    kept = Path(pi.files.set_aside(pi.volume))
+    clocks.wall_s += 2 * KEPT_S
+    clocks.running_s += 2 * KEPT_S
+    pi.files.tidy(pi.volume)
+    pi.files.begin_empty(pi.volume, Lineage("anew", replaces_turn=1))
+    for passed_s, is_there in ((0, True), (KEPT_S - 60, True), (120, False)):
+        clocks.wall_s += passed_s
+        clocks.running_s += passed_s
+        pi.files.tidy(pi.volume)
+        assert kept.exists() is is_there
+
+
 def test_a_clock_that_is_set_after_the_boot_does_not_shorten_that_week(tmp_path, last):
     """A Pi that was off for a month begins with the time at which it went off."""
     clocks = Clocks()
     pi = Pi(tmp_path, last, kept=clocks.kept()).open(1)
     kept = Path(pi.files.set_aside(pi.volume))
+    pi.open(2)
     clocks.wall_s += 30 * 86_400
     pi.files.tidy(pi.volume)
     VolumeFiles(pi.place, "pi1", kept=clocks.kept()).tidy(pi.volume)

@@ -12,9 +12,10 @@ from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import LEAST_GROWN_MB
 from picluster.core.units import MEGABYTE
 from picluster.provision.remote.edits.copies import list_applied
+from picluster.volumes.rules.space_ranks import Rank
 from picluster.volumes.space import sizing
 from picluster.volumes.space.system.file_sizes import measure_files
-from picluster.volumes.space.system.image import Image, measure_room, open_image
+from picluster.volumes.space.system.image import Image, open_image
 from picluster.volumes.system.kept_data import BEFORE_UPDATE
 from picluster.volumes.system.reserved_files import OWN_SIZE, read_own_size
 
@@ -32,14 +33,15 @@ def list_set_aside(top: Path, *, is_receiving: bool) -> list[Path]:
     return [*folders, top / "live"] if is_receiving and (top / "live").exists() else folders
 
 
-def add_extra_space(volume: Volume, file: Path, folders: list[Path]) -> None:
-    """Enlarge the file by what these folders hold, as far as the card has room. Raises VolumeError or OSError."""
+def add_extra_space(volume: Volume, file: Path, folders: list[Path], rank: Rank = Rank.RUNNING_APP) -> None:
+    """Enlarge the file by what these folders hold, as far as the card has room for a volume of this rank. Raises VolumeError
+    or OSError."""
     top = file.with_suffix("")
     snapshots = list_applied(top)
     present_folder = top / ("live" if (top / "live").exists() or not snapshots else snapshots[-1])
     held_bytes = sum(map(measure_files, folders))
     app_bytes = 0 if present_folder in folders else measure_files(present_folder)
-    with open_image(file) as image:
+    with open_image(file, rank) as image:
         unshared_bytes = image.measure().used_bytes - app_bytes  # blocks that the app's files share cost nothing
         _enlarge(volume, file, image, min(held_bytes, unshared_bytes))
 
@@ -47,7 +49,7 @@ def add_extra_space(volume: Volume, file: Path, folders: list[Path]) -> None:
 def add_space_for_copy(volume: Volume, file: Path, copy_bytes: int) -> None:
     """Enlarge the file if a whole copy may not fit beside the old data, which stays until that has arrived. `copy_bytes`
     is 0 if the sender does not tell. Raises VolumeError."""
-    with open_image(file) as image:
+    with open_image(file, Rank.CURRENT_COPY) as image:
         usage = image.measure()
         if usage.used_bytes + (copy_bytes or usage.used_bytes) > usage.size_bytes * FITTING_SHARE:
             _enlarge(volume, file, image, usage.used_bytes)
@@ -59,7 +61,7 @@ def _enlarge(volume: Volume, file: Path, image: Image, extra_bytes: int) -> None
     present_bytes = image.measure().size_bytes
     own_bytes = max(read_own_size(file) or file.stat().st_size, volume.size_mb * MEGABYTE)
     wanted_bytes = max(own_bytes + extra_bytes, LEAST_GROWN_MB * MEGABYTE)
-    size_bytes = min(wanted_bytes, present_bytes + measure_room(file))
+    size_bytes = min(wanted_bytes, present_bytes + image.measure_own_room())
     if min(extra_bytes, size_bytes - present_bytes) >= sizing.STEP_BYTES:
         os.setxattr(file, OWN_SIZE, b"%d" % own_bytes)
         image.enlarge(size_bytes)

@@ -16,11 +16,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from picluster.core.model.containers import Volume
-from picluster.core.model.volume_space import CARD_RESERVE_BYTES, LEAST_GROWN_MB, Space
+from picluster.core.model.volume_space import APP_RESERVE_BYTES, CARD_RESERVE_BYTES, LEAST_GROWN_MB, Space
 from picluster.core.system.programs import space_of
 from picluster.core.units import MEGABYTE
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import open_descriptor
+from picluster.volumes.rules.space_ranks import Concession, Rank, decide_concession
 from picluster.volumes.space import sizing
 from picluster.volumes.space.sizing import MIB, Chunk, Usage
 from picluster.volumes.space.system import kernel
@@ -47,6 +48,11 @@ def measure_room(place: Path | int) -> int:
     """
     card = os.statvfs(place)
     return card.f_bavail * card.f_frsize - CARD_RESERVE_BYTES
+
+
+def compute_withheld_bytes(rank: Rank) -> int:
+    """Return how much of the card's room a volume of this rank may not take."""
+    return 0 if decide_concession(rank, Rank.RUNNING_APP) is Concession.NONE else APP_RESERVE_BYTES
 
 
 def measure_usage(file: Path | int, top: int) -> Usage:
@@ -95,16 +101,16 @@ def apply_size(volume: Volume, file: Path) -> None:
 
 
 @contextmanager
-def open_image(file: Path) -> Iterator[Image]:
-    """Lock the file of a volume, which is mounted beside it, and yield it for resizing. Raises VolumeError, also for an
-    OSError in the block."""
+def open_image(file: Path, rank: Rank = Rank.RUNNING_APP) -> Iterator[Image]:
+    """Lock the file of a volume, which is mounted beside it, and yield it for resizing within the room of its `rank`. Raises
+    VolumeError, also for an OSError in the block."""
     try:
         with open_descriptor(file, os.O_RDWR) as descriptor:
             fcntl.flock(descriptor, fcntl.LOCK_EX)
             with open_descriptor(file.with_suffix("")) as top:
                 if not file.with_suffix("").is_mount() or kernel.read_identity(top) != _read_superblock(descriptor)[1]:
                     raise VolumeError(f"{file} is not mounted")
-                yield Image(file, descriptor, top)
+                yield Image(file, descriptor, top, rank)
     except OSError as error:
         raise VolumeError(f"{file} cannot be resized: {error.strerror}") from error
 
@@ -112,10 +118,15 @@ def open_image(file: Path) -> Iterator[Image]:
 class Image:
     """The locked file of a volume. Its methods raise OSError."""
 
-    def __init__(self, path: Path, file: int, top: int) -> None:
+    def __init__(self, path: Path, file: int, top: int, rank: Rank) -> None:
         self._path = path
         self._file = file
         self._top = top
+        self._rank = rank
+
+    def measure_own_room(self) -> int:
+        """Return the bytes that this volume may still take from the card, which may be less than zero."""
+        return measure_room(self._file) - compute_withheld_bytes(self._rank)
 
     def measure(self) -> Usage:
         """Return the total, reserved, allocated and used size of the file system."""
@@ -127,10 +138,10 @@ class Image:
         Returns whether the card could hold all chunks; if not, no room is offered. `owed_by_others` returns the bytes that
         other volumes have yet to reserve, which do not count as room.
         """
-        if self.measure().chunk_bytes <= UNUSED_CHUNK_BYTES and measure_room(self._file) > FIRST_SIZE_BYTES:
+        if self.measure().chunk_bytes <= UNUSED_CHUNK_BYTES and self.measure_own_room() > FIRST_SIZE_BYTES:
             self._make_first_chunks()
         is_reserved = self._reserve_chunks(sizing.MARGIN_BYTES)
-        room_bytes = measure_room(self._file) - owed_by_others() if is_reserved else 0
+        room_bytes = self.measure_own_room() - owed_by_others() if is_reserved else 0
         self._resize_without_moving(sizing.choose_size(self.measure(), room_bytes))
         self.limit_chunk_size()
         return is_reserved
@@ -211,7 +222,7 @@ class Image:
         chunks = kernel.read_chunks(self._top)
         with RESERVING:
             usage = self.measure()
-            wanted_bytes = sizing.choose_reservation(usage, chunks[-1].end, measure_room(self._file), margin_bytes)
+            wanted_bytes = sizing.choose_reservation(usage, chunks[-1].end, self.measure_own_room(), margin_bytes)
             card = os.statvfs(self._file)
             fits = wanted_bytes - usage.reserved_bytes <= max(0, card.f_bfree * card.f_frsize - SPARE_BYTES)
             if not fits or not self._reserve_range(Chunk(0, wanted_bytes)):

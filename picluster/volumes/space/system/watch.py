@@ -21,11 +21,12 @@ from picluster.core.model.volume_space import Space
 from picluster.core.system.programs import space_of
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import open_descriptor
+from picluster.volumes.rules.space_ranks import Rank
 from picluster.volumes.space import sizing
 from picluster.volumes.space.sizing import Usage
 from picluster.volumes.space.system import extra_space
 from picluster.volumes.space.system.file_sizes import measure_files
-from picluster.volumes.space.system.image import measure_room, measure_usage, open_image
+from picluster.volumes.space.system.image import compute_withheld_bytes, measure_room, measure_usage, open_image
 from picluster.volumes.system.btrfs_kernel import sync_file_system
 from picluster.volumes.system.reserved_files import OWN_SIZE, read_own_size
 
@@ -59,6 +60,11 @@ class _WatchedVolume:
     whole_copies: int = 0
     """The number of whole copies that are arriving."""
     error: str = ""
+
+    @property
+    def rank(self) -> Rank:
+        """The rank of what this volume would grow by."""
+        return Rank.CURRENT_COPY if self.is_receiving else Rank.RUNNING_APP
 
 
 @dataclass(slots=True)
@@ -108,8 +114,8 @@ class SpaceWatch:
     def note_role(self, volume: Volume, *, is_receiving: bool) -> None:
         """Remember whether this node receives copies of the volume, or has opened it.
 
-        `is_receiving` is True for the former. Its `live` data then counts as set aside, and may get extra space. A volume
-        that is not watched is ignored.
+        `is_receiving` is True for the former. The volume then leaves room for running apps, and its `live` data counts as
+        set aside, and may get extra space. A volume that is not watched is ignored.
         """
         if volume.name in self._watched:
             self._watched[volume.name].is_receiving = is_receiving
@@ -136,6 +142,13 @@ class SpaceWatch:
     def is_on_card(self, volume: Volume) -> bool:
         """Return whether the volume is a file on the card, as opposed to a part of a disk."""
         return (self._place / f"{volume.name}.btrfs").exists()
+
+    def is_an_app_short_of_room(self) -> bool:
+        """Return whether a growing volume is in use here, and half of the room that copies leave for apps is gone. Raises
+        OSError."""
+        in_use = (watched for watched in self._watched.values() if watched.usage and not watched.is_receiving)
+        is_wanted = any(watched.volume.grows for watched in in_use)
+        return is_wanted and measure_room(self._place) < compute_withheld_bytes(Rank.CURRENT_COPY) // 2
 
     def measure_app(self, volume: Volume, space: Space) -> int | None:
         """Return the size of the app's files in bytes, or None if it is not known at present.
@@ -193,7 +206,7 @@ class SpaceWatch:
                 continue
             choose_work = self._choose_work_for_growing if watched.volume.grows else self._choose_work_for_fixed
             with suppress(OSError, VolumeError):  # it was unmounted just now
-                if work := choose_work(watched, watched.usage, room_bytes):
+                if work := choose_work(watched, watched.usage, room_bytes - compute_withheld_bytes(watched.rank)):
                     watched.worker = _start_thread(partial(self._run_resize, watched, work))
         return room_bytes
 
@@ -211,7 +224,7 @@ class SpaceWatch:
     ) -> Callable[[_WatchedVolume], None] | None:
         """Return the function that resizes or shrinks a self-growing volume, or None if neither is due.
 
-        `room_bytes` is what volumes may still take from the card. A resize is due if the size no longer suits that, or if
+        `room_bytes` is what it may still take from the card. A resize is due if the size no longer suits that, or if
         the volume's sizes have changed. These are then marked as handled in `watched`.
         """
         sizes = (usage.size_bytes, usage.chunk_bytes, usage.reserved_bytes)
@@ -224,7 +237,7 @@ class SpaceWatch:
         """Return whether a volume should give space back: it has a surplus, and has neither grown nor failed to shrink
         lately.
 
-        `room_bytes` is what volumes may still take from the card. If that is short, a tenth of the usual time without growth
+        `room_bytes` is what it may still take from the card. If that is short, a tenth of the usual time without growth
         is enough.
         """
         quiet_s = self._quiet_s / 10 if room_bytes < sizing.SHORT_ROOM_BYTES else self._quiet_s
@@ -237,7 +250,7 @@ class SpaceWatch:
         """Return the function that gives a volume of fixed size extra space for data that was set aside, or takes it back;
         None if neither is due.
 
-        `room_bytes` is what volumes may still take from the card. Below one step, no extra space is given. When some is, the
+        `room_bytes` is what it may still take from the card. Below one step, no extra space is given. When some is, the
         fill level and the number of folders are marked as handled in `watched`, so that they do not cause it twice.
         """
         has_extra = bool(read_own_size(watched.file))
@@ -250,7 +263,7 @@ class SpaceWatch:
         if sizes == watched.handled or room_bytes < sizing.STEP_BYTES or space_of(watched.top).is_ample:
             return None
         watched.handled = sizes
-        return lambda _: extra_space.add_extra_space(watched.volume, watched.file, folders)
+        return lambda _: extra_space.add_extra_space(watched.volume, watched.file, folders, watched.rank)
 
     def _run_resize(self, watched: _WatchedVolume, work: Callable[[_WatchedVolume], None]) -> None:
         """Call `work` on a volume. If it fails, log a new error and have the volume handled again.
@@ -276,7 +289,7 @@ class SpaceWatch:
         The size of new chunks is limited, and stored in `watched`. If the card can hold the data but not all chunks, the
         volume may be shrunk instead. Nothing happens after the watch has ended.
         """
-        with open_image(watched.file) as image:
+        with open_image(watched.file, watched.rank) as image:
             if self._ended.is_set():
                 return
             if read_own_size(watched.file):  # it had a configured size until now
@@ -299,8 +312,8 @@ class SpaceWatch:
         gets the new usage, and its time of last growth is cleared.
         """
         sync_file_system(watched.top)  # what is only in the page cache has its chunks, but does not count as used
-        with open_image(watched.file) as image:
-            if self._ended.is_set() or not self._is_shrink_due(watched, image.measure(), measure_room(self._place)):
+        with open_image(watched.file, watched.rank) as image:
+            if self._ended.is_set() or not self._is_shrink_due(watched, image.measure(), image.measure_own_room()):
                 return
             _put_off_shrinking(watched, image.measure())
             if image.shrink_one_step():
@@ -319,7 +332,7 @@ class SpaceWatch:
         """Shrink a mounted volume to its reserved space, with a larger margin if it has grown lately."""
         if _sample_usage(watched):
             is_busy = time.monotonic() < watched.grown_s + self._quiet_s
-            with open_image(watched.file) as image:
+            with open_image(watched.file, watched.rank) as image:
                 image.withdraw_offer(sizing.WORKING_BYTES if is_busy else sizing.MARGIN_BYTES)
 
 
