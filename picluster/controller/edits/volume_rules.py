@@ -520,12 +520,15 @@ def _estimate_card_bytes(volume: Volume, node: str, data_bytes: int) -> int:
     """Return the free space that a new volume needs on this node's card, to take that data.
 
     This is the volume's reserved size, unless it grows and `data_bytes`, the size of the data, exceeds half of that: then it
-    is the data plus a margin. It is 0 if the node does not have the volume, or has a disk for it.
+    is the data plus a margin, which is larger for a copy. It is 0 if the node does not have the volume,
+    or has a disk for it.
     """
     if node not in volume.nodes or volume.disk_on(node):
         return 0
     if volume.grows and data_bytes > volume.reserved_mb * MEGABYTE // 2:
-        return round(data_bytes / USABLE_FRACTION) + CARD_RESERVE_BYTES + (APP_RESERVE_BYTES if len(volume.nodes) > 1 else 0)
+        return (
+            round(data_bytes / USABLE_FRACTION) + CARD_RESERVE_BYTES + (APP_RESERVE_BYTES if node in volume.nodes[1:] else 0)
+        )
     return volume.reserved_mb * MEGABYTE
 
 

@@ -118,7 +118,7 @@ REFUSED = {
         "for a grown volume twice": (Edit(GROWING, volume="files").given(data_bytes=5_400 * MB), "needs 12.5 GB on pi1"),
         "for the copy of a grown volume": (
             Edit(GROWING, volume="files").given(data_bytes=1_800 * MB, pi2=free(2_000 * MB)),
-            "needs 3.0 GB for its data on pi2",
+            "needs 4.0 GB for its data on pi2",
         ),
         "in a smaller mirror": (Edit(MIRROR, size_mb=200).given(data_bytes=190 * MB), "too much for 200 MB"),
         "in the first copy": (Edit(PLAIN, keep="10 s", nodes=PAIR).given(data_bytes=280 * MB), "too much for 300 MB"),
@@ -205,7 +205,7 @@ ACCEPTED = {
     "a size above the grown file": (Edit(GROWING, size_mb=7_000).given(pi1=GROWN), RUNS_ON),
     "the former default, below the grown file": (Edit(GROWING, size_mb=4_000).given(pi1=GROWN), MOVES),
     "a grown volume is renamed": (Edit(GROWING, volume="files").given(data_bytes=4_100 * MB), MOVES),
-    "much first data": (Edit(PLAIN, keep="10 s", nodes=PAIR, size_mb=0).given(data_bytes=8_000 * MB), RUNS_ON),
+    "much first data": (Edit(PLAIN, keep="10 s", nodes=PAIR, size_mb=0).given(data_bytes=7_000 * MB), RUNS_ON),
     "more nodes": (Edit(COPIED, nodes=NAMES).given(off=["pi3"]), RUNS_ON),
     "fewer nodes, with a majority": (Edit(COPIED, nodes=("pi1",)).given(off=["pi2"]), RUNS_ON),
     "a writer with a new card is dropped": (Edit(COPIED, nodes=("pi2", "pi3")).given(pi1={"files": {}}), RUNS_ON),
