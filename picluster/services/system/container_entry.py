@@ -91,14 +91,22 @@ def refuse_paused_service(service: str) -> None:
 def _list_group_files(pid: int) -> Iterator[str]:
     """Yield the files by which this process can join the control groups of the process `pid`. Raises Failure if it cannot
     join that of version 2, in which a service is paused."""
-    own_groups = Path("/proc/self/cgroup").read_text(encoding="utf-8").splitlines()
-    for line in Path(f"/proc/{pid}/cgroup").read_text(encoding="utf-8").splitlines():
-        if line in own_groups:
+    own_groups = _read_groups("self")
+    first_groups = _read_groups("1")
+    for controllers, group in _read_groups(str(pid)).items():
+        if group == own_groups.get(controllers):
             continue
-        _, controllers, group = line.split(":", 2)
         hierarchies = (controllers.removeprefix("name="),) if controllers else ("", "unified")
-        candidates = (f"/sys/fs/cgroup/{hierarchy}{group}/cgroup.procs" for hierarchy in hierarchies)
-        files = [file for file in candidates if os.access(file, os.W_OK)]
-        if not files and not controllers:
+        # A system within a container may have mounted only its own part of a hierarchy.
+        paths = dict.fromkeys((group, group.removeprefix(first_groups.get(controllers, "").removesuffix("/init.scope"))))
+        candidates = (f"/sys/fs/cgroup/{hierarchy}{path}/cgroup.procs" for hierarchy in hierarchies for path in paths)
+        if file := next((file for file in candidates if os.access(file, os.W_OK)), None):
+            yield file
+        elif not controllers:
             raise Failure(f"the control group {group} cannot be joined, so a pause would not stop this command")
-        yield from files
+
+
+def _read_groups(process: str) -> dict[str, str]:
+    """Return the control groups of a process by their controllers, which are empty for version 2."""
+    lines = Path(f"/proc/{process}/cgroup").read_text(encoding="utf-8").splitlines()
+    return {controllers: group for _, controllers, group in (line.split(":", 2) for line in lines)}

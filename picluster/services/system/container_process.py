@@ -36,7 +36,8 @@ def build_process(main_process: dict[str, Any], command: ContainerCommand, root:
     # Without a HOME, crun looks up that of the user.
     inherited = [pair for pair in main_process["env"] if not (command.user and _is_home_of_user(pair, main_process, root))]
     variables = {pair.partition("=")[0]: pair for pair in (*defaults, *inherited, *command.environment)}
-    process = main_process | {"args": list(command.words), "terminal": command.has_terminal, "env": [*variables.values()]}
+    process = dict(main_process)
+    process.update(args=list(command.words), terminal=command.has_terminal, env=[*variables.values()])
     if command.workdir:
         process["cwd"] = command.workdir
     if command.user:
