@@ -200,6 +200,7 @@ def test_one_module_enters_containers() -> None:
         "services/system/container_entry.py",
         "services/systemd/picluster-step",  # its checks are started by the container's own unit
         "services/systemd/picluster-links",  # it enters networks only
+        "services/layers/system/database_logs.py",  # it confines SQLite to a folder, within the container's unit
         "apps/moves/proof/observation_script.py",  # it only reads, also on machines without picluster
         "apps/moves/system/old_layers.py",  # as above
     }

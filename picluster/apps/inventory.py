@@ -56,6 +56,7 @@ PART = Section(
             "volumes",
             "main",
             "rehearse",
+            "disposable",
             "from",
             "without",
             "leave_out",

@@ -38,6 +38,8 @@ class UnitStep(StrEnum):
     STOP = "stop"
     CLEAN_UP = "clean-up"
     MAKE_ROOM = "make-room"
+    APPLY_LOG = "apply-log"
+    WATCH_LAYERS = "watch-layers"
     TRIM_LOGS = "trim-logs"
     AWAIT_READY = "await-ready"
     WATCH_HEALTH = "watch-health"

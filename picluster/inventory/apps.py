@@ -109,6 +109,8 @@ class AppSource:
     node_folders: tuple[str, ...] = ()
     """The paths of its only node that the key `volumes` names."""
     optional_files: OptionalFiles = OptionalFiles()
+    disposable: tuple[str, ...] = ()
+    """The paths in its containers whose files may go at any start, as patterns."""
 
     def docker_path_of(self, data: DataFolder) -> str:
         """Return the path of a data folder on the Docker host, resolved against the Compose file's folder."""

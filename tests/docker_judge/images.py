@@ -35,7 +35,7 @@ def configuration(name: str) -> dict[str, object]:
     return {"Env": ["PATH=/bin"], "Cmd": ["idle"], **SETTINGS[name]}
 
 
-def layer() -> bytes:
+def layer(scratch_file: str = "of-image") -> bytes:
     [package] = repository_directory_of().glob("busybox-static_*.deb")
     unpacked = subprocess.run(["dpkg-deb", "--fsys-tarfile", package], capture_output=True, check=True).stdout
     with tarfile.open(fileobj=io.BytesIO(unpacked)) as archive:
@@ -45,7 +45,7 @@ def layer() -> bytes:
         "etc/passwd": b"root:x:0:0::/root:/bin/sh\n",
         "etc/group": b"root:x:0:\n",
         "data/of-image": b"",
-        "scratch/of-image": b"",
+        f"scratch/{scratch_file}": b"",
     }
     files |= {f"bin/{name}": f"#!/bin/sh\n{text}\n".encode() for name, text in PROGRAMS.items()}
     libraries = re.findall(r"/\S+", subprocess.run(["ldd", DNSMASQ], capture_output=True, text=True, check=True).stdout)

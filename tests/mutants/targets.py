@@ -102,6 +102,9 @@ TARGETS = {
         "apps/moves/test_[!s]*.py apps/mounts/test_plan.py",
     ),
     "moves/layers": Target("apps/moves/layers.py", "apps/moves/test_layers.py"),
+    "services/layers": Target(
+        "services/layers/file_kinds.py services/layers/findings.py", "services/layers apps/moves/test_layers.py"
+    ),
     "moves/plan": Target(
         "apps/mounts/plan.py apps/moves/proxy_fate.py apps/moves/settings/comparison.py",
         "apps/mounts apps/moves/test_old_proxy.py apps/moves/test_docker_settings.py",

@@ -9,6 +9,9 @@ import shutil
 import time
 from pathlib import Path
 
+from picluster.services.install.layers import UNIT
+from picluster.services.layers.places import LOOKS
+from picluster.services.layers.system.watch import Look
 from tests.household.images import Registry
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
@@ -75,6 +78,7 @@ class Story:
 
     def use(self):
         self.until(lambda: self.app.ask(self.app.ready) is not None)
+        self.end_starts()
         with self.stage.world.controller.enter():
             self.app.prepare(self)
             self.app.write("spring")
@@ -87,6 +91,7 @@ class Story:
         self.settled()
         before = self.written_mb("pi2")
         assert self.verdict in " ".join(self.owner.asks(f"services rehearse {self.name}", int(self.is_privileged)).split())
+        assert self.look_at_layers() == ""
         return f"✓ {self.written_mb('pi2') - before:.0f} MB"
 
     def power_cut(self):
@@ -167,6 +172,22 @@ class Story:
         for name, text in {"compose.yml": compose.read_text().replace(old, new), **dict(files)}.items():
             (self.folder / name).write_text(text)
         return self.owner.asks("up --yes", 0)
+
+    def look_at_layers(self):
+        """Returns the notes on data outside the volumes."""
+        return self.stage.pi("pi1").run(
+            "sh", "-c", f"systemctl start {UNIT}; cat /run/picluster-notes/*.layer/note 2>&- || :"
+        )
+
+    def end_starts(self):
+        """All that the app writes from now on is judged, without the minute that the watch would wait."""
+        self.settled()
+        self.look_at_layers()
+        files = list(self.stage.pi("pi1").host_path_of(LOOKS).glob("*.json"))
+        assert files
+        for file in files:
+            look = Look(*json.loads(file.read_bytes()))
+            file.write_text(json.dumps(look._replace(start=(look.start[0], time.time()))))
 
     def settled(self):
         self.stage.settled(

@@ -15,6 +15,7 @@ from picluster.apps.compose.draft import ConversionTarget, ServiceDraft
 from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside, read_images_beside
 from picluster.apps.compose.site_ports import select_door_ports
+from picluster.apps.database_files import list_log_folders
 from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
 from picluster.apps.mounts.folder_keys import (
     AppFolders,
@@ -391,14 +392,14 @@ def _build_service_specs(
     """
     places = draft.folders.places
     for part, service in zip(draft.imported.names, draft.imported.services, strict=True):
-        mounts = (
+        mounts = [
             mount.moved_to(places[mount.volume].volume, places[mount.volume].path) if mount.volume in places else mount
             for mount in service.mounts
-        )
+        ]
         yield replace(
             service.build_spec(draft.address),
             app=draft.name,
-            mounts=tuple(mounts),
+            mounts=(*mounts, *list_log_folders(service, mounts)),
             seeds=tuple(_find_seeds(draft, service, all_folders)),
             door_ports=_find_door_ports(draft, part, service, sites) if draft.target.own_ports else (),
             priority=draft.table.read_integer("priority", 0, 100, 0) if "priority" in draft.keys else None,
@@ -484,4 +485,12 @@ def _build_app_source(
             service.name: service.log_allowance_mb for service in imported.services if service.log_allowance_mb is not None
         },
         optional_files=project.summarize_optional_files(imported),
+        disposable=_read_disposable_paths(draft),
     )
+
+
+def _read_disposable_paths(draft: _Draft) -> tuple[str, ...]:
+    if draft.keys.get("disposable", []) == []:
+        return ()
+    paths = draft.table.read_strings("disposable", '["/app/thumbnails"]', lambda path: path.startswith("/"))
+    return tuple(map(_normalize_absolute_path, paths))

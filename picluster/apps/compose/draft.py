@@ -171,6 +171,8 @@ class ServiceDraft:
     """Mounts that may be settings or data: where each is written, its source and its target."""
     written_paths: list[tuple[KeyPath, str, str]] = field(default_factory=list)
     """The same for all mounts that may be a file which it writes. A path within a named volume has no source."""
+    database_files: list[str] = field(default_factory=list)
+    """The targets of those that may be SQLite databases, and get a folder for their logs."""
     plain_command: list[str] = field(default_factory=list, repr=False)
     """The entry point and the command, before passwords are taken out of them."""
 

@@ -3,27 +3,15 @@
 from __future__ import annotations
 
 import posixpath
-import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from picluster.apps.database_files import DATABASE_NAME
 from picluster.apps.moves.projects import OldContainer
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.amounts import join_with_and
+from picluster.services.layers.file_kinds import START_S, is_database, is_dispensable
 
-CACHE = re.compile(r"/(?:dev|run|var/(?:lib/apt|lock|run))/|.*/(?:\.?caches?|__pycache__|\.npm)/", re.IGNORECASE | re.DOTALL)
-LOG_OR_TEMPORARY = re.compile(
-    r"""/var/lib/php/sessions/.* | .*/(?:logs?|te?mp|supervise)/.*
-    | .*(?:\.(?:lock|pid|pyc|swp|te?mp|log(?:[.-][0-9-]+)?(?:\.gz)?)|/\.\w+_history|-shm)""",
-    re.VERBOSE | re.IGNORECASE | re.DOTALL,
-)
-"""These two are narrow, since what they match is left behind without a word."""
-DATABASE_LOG = re.compile(r"(?:-wal|-journal|/[0-9]{6}\.log)$")
-"""SQLite's logs, and those of LevelDB and RocksDB."""
-START_S = 60.0
-"""What a container writes within this time after its start may be a part of each start."""
 MOST_PLACES_SHOWN = 3
 ADVICE = "To take that along, see `picluster docs moving-in`, Files outside the mounts"
 
@@ -57,14 +45,6 @@ class Layer:
         return describe_left_data(container, self.data) if self.data else ""
 
 
-def is_dispensable(path: str) -> bool:
-    return bool(CACHE.match(path) or (LOG_OR_TEMPORARY.fullmatch(path) and not _is_database(path)))
-
-
-def _is_database(path: str) -> bool:
-    return bool(DATABASE_NAME.fullmatch(path) or DATABASE_LOG.search(path))
-
-
 def classify_layer(container: OldContainer, files: Collection[LayerFile]) -> Layer:
     """Sort the container's files into data and what a start writes, and pass over the empty and the dispensable ones."""
     if not files:
@@ -79,7 +59,7 @@ def classify_layer(container: OldContainer, files: Collection[LayerFile]) -> Lay
         # A file of the image that only got another owner has kept its time, and so has one that was copied in.
         written_s = file.modified_s if file.modified_s >= created_s else file.changed_s
         is_from_start = any(-1.0 <= written_s - moment_s <= START_S for moment_s in (created_s, started_s))
-        if is_from_start and not _is_database(file.path):  # a start writes a database too, but an empty one
+        if is_from_start and not is_database(file.path):  # a start writes a database too, but an empty one
             start_files.append(file)
         else:
             data.append(file)

@@ -65,6 +65,9 @@ class Code(enum.Enum):
     VOLUME_LOW = "volume-low"
     VOLUME_FULL = "volume-full"
     DAMAGE_FOUND = "damage-found"
+    DATA_OUTSIDE = "data-outside"
+    LAYER_SET_ASIDE = "layer-set-aside"
+    LAYER_UNKNOWN = "layer-unknown"
     CERTIFICATE_AWAITED = "certificate-awaited"
     CERTIFICATE_UNSAVED = "certificate-unsaved"
     CERTIFICATE_MISSING = "certificate-missing"
@@ -133,6 +136,9 @@ SENTENCES = {
     Code.VOLUME_LOW: "volume {} is {} % full",
     Code.VOLUME_FULL: "volume {} is full",
     Code.DAMAGE_FOUND: "damaged data was found on {}",
+    Code.DATA_OUTSIDE: "a takeover would lose {} outside its volumes, in {}",
+    Code.LAYER_SET_ASIDE: "it has started anew without {} from outside its volumes, in {}",
+    Code.LAYER_UNKNOWN: "its files outside its volumes cannot be checked",
     Code.CERTIFICATE_AWAITED: "waiting for a certificate for {}",
     Code.CERTIFICATE_UNSAVED: "no certificate for {} can be installed: {}",
     Code.CERTIFICATE_MISSING: "no certificate for {}: {}",
@@ -154,6 +160,8 @@ BY_WALL_CLOCK = "wall-clock"
 """Marks an age that relies on a node's time of day (`picluster.core.conditions.older_copies`)."""
 LASTING_CODES = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON, Code.PORTS_LEFT)
 """The reasons that waiting does not change."""
+LAYER_CODES = (Code.DATA_OUTSIDE, Code.LAYER_SET_ASIDE, Code.LAYER_UNKNOWN)
+"""The reasons that say that a container has, or may have, data that is in no volume."""
 OWNER_ACTION_CODES = (Code.DATA_MISSING, Code.DATA_FOREIGN, Code.RESTORE_AWAITED, Code.UNTRIED)
 """The reasons that only the owner can remove, although a start is tried again and again."""
 

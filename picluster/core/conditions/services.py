@@ -51,6 +51,12 @@ CURES = {
     Code.PORTS_LEFT: ("To see which", "picluster doctor"),
     Code.NO_SHARE: ("Check that its server is on, and that /etc/fstab on that Pi has a line for it", ""),
     Code.CARD_FULL: ("Delete files on that card", ""),
+    Code.DATA_OUTSIDE: ("Mount that folder in its Compose file, or name it in disposable in [apps.{whole}]", UP_COMMAND),
+    Code.LAYER_SET_ASIDE: (
+        "To get it back, mount that folder in its Compose file and run picluster up. To see or delete it",
+        "picluster services kept {whole}",
+    ),
+    Code.LAYER_UNKNOWN: ("See the cause on its Pi", "journalctl -u picluster-layers"),
     Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
 }
 """The advice and command for each reason why a service is unwell. All other reasons point to the service's log."""
@@ -213,7 +219,7 @@ def _build_condition(
 def _choose_cure(reasons: Iterable[Reason], service: ServiceView) -> tuple[str, str]:
     """Return advice and command for the first reason that has a cure, or else those for reading the service's log."""
     advice, command = next((CURES[reason.code] for reason in reasons if reason.code in CURES), SEE_LOG_CURE)
-    return advice, command.format(part=service.name, whole=service.app_name)
+    return advice.format(whole=service.app_name), command.format(part=service.name, whole=service.app_name)
 
 
 def _check_running_service(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:

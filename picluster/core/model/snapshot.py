@@ -261,9 +261,15 @@ class ServiceView:
 
     @property
     def running_reasons(self) -> tuple[Reason, ...]:
-        """The warnings and remarks of the nodes on which the service runs, such as that its data has only one copy."""
-        running = (report for report in self.nodes if report.state is ServiceState.RUNNING)
-        return tuple(dict.fromkeys(reason for report in running for reason in report.reasons))
+        """The warnings and remarks of the nodes on which the service runs, such as that its data has only one copy. That
+        an earlier holder has set a layer aside is among them."""
+        reasons = (
+            reason
+            for report in self.nodes
+            for reason in report.reasons
+            if report.state is ServiceState.RUNNING or (reason.code is Code.LAYER_SET_ASIDE and self.runs_on)
+        )
+        return tuple(dict.fromkeys(reasons))
 
     @property
     def runs_on(self) -> tuple[str, ...]:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from picluster.core.app_marks import describe_absence
 from picluster.core.conditions.fitness import judge_fitness
-from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.reasons import LAYER_CODES, Code
 from picluster.core.conditions.successors import Succession, predict_service_succession
 from picluster.core.model.serialization import Plain
 from picluster.core.model.services import RehearsalOutcome, RunMode, ServiceState
@@ -26,8 +26,11 @@ STATES_BY_RELEVANCE = (
 
 
 def is_well(service: ServiceView) -> bool:
-    """Tell whether the service runs on all nodes on which it should, and its volumes are neither full nor damaged."""
-    needs_care = any(reason.code in (Code.VOLUME_FULL, Code.DAMAGE_FOUND) for reason in service.running_reasons)
+    """Tell whether the service runs on all nodes on which it should, its volumes are neither full nor damaged, and it has
+    no data outside them."""
+    needs_care = any(
+        reason.code in (Code.VOLUME_FULL, Code.DAMAGE_FOUND, *LAYER_CODES) for reason in service.running_reasons
+    )
     return bool(service.runs_on) and not (service.stopped or needs_care or _list_missing_instances(service))
 
 

@@ -41,6 +41,7 @@ KIND_DESCRIPTIONS = {
     "in-the-way": "what was in the way of an edit",
     "replaced": "what other data has replaced",
     "removed": "of a volume that was removed",
+    "outside-volumes": "what a container had outside its volumes",
     "before-restore": "from before a restore",
 }
 LATER_VERSION_KINDS = ("failed-update", "rolled-back")
@@ -72,7 +73,8 @@ def run(options: KeptOptions) -> int:
     code."""
     path, inventory = open_inventory(options.inventory)
     services = require_services(inventory, options.service, path) if options.service else ()
-    names = {name for service in services for volume in service.volumes for name in (service.name, volume.name, volume.was)}
+    names = {name for service in services for volume in service.volumes for name in (volume.name, volume.was)}
+    names |= {service.name for service in services}
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         pieces, warnings = _fetch_kept_data(session)
         pieces = [piece for piece in pieces if not services or piece.volume in names]
@@ -90,6 +92,11 @@ def run(options: KeptOptions) -> int:
         if piece.kind == "before-restore":
             raise PiclusterError(
                 f"that is a backup, which expires. To bring it back: picluster restore {piece.volume} --id {piece.id}"
+            )
+        if piece.kind == "outside-volumes" and options.restore:
+            raise PiclusterError(
+                f"that belongs in no volume yet. Mount its folder in the Compose file, and run picluster up while "
+                f"{piece.node} runs the app; see picluster docs outside-volumes"
             )
         if piece.kind == "removed" and options.delete:
             raise PiclusterError(

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from picluster.core.model.containers import LOCAL_DATA, Container, Mount, image_folder, is_within
+from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
 
 PINS = "/run/picluster-mounts"
@@ -34,6 +34,20 @@ class MountSource:
 
 
 @dataclass(frozen=True, slots=True)
+class DatabaseFile:
+    """A database that is mounted as a single file, within a folder that keeps its log (`picluster.apps.database_files`)."""
+
+    file: MountSource
+    folder: MountSource
+    target: str
+
+    @property
+    def log_beginning(self) -> str:
+        """The path of its log on the node, without the suffix."""
+        return f"{self.folder}/{posixpath.basename(self.target)}"
+
+
+@dataclass(frozen=True, slots=True)
 class Mounts:
     """The mounts of a container, and the folders that have to be prepared before it starts."""
 
@@ -48,6 +62,7 @@ class Mounts:
     """Read-only folders within volumes, which are created if they are missing."""
     pinned: tuple[MountSource, ...]
     """Podman would follow a link in these sources, so it gets mount points below `PINS`, which are numbered from 1."""
+    databases: tuple[DatabaseFile, ...] = ()
 
 
 def plan_container_mounts(service: Service, container: Container, declared: Sequence[str]) -> Mounts:
@@ -80,18 +95,31 @@ def plan_container_mounts(service: Service, container: Container, declared: Sequ
         local=tuple(local),
         parts=tuple(sources[mount] for mount in parts),
         pinned=pinned,
+        databases=tuple(_find_database_files({mount: sources[mount] for mount in container.mounts})),
     )
 
 
+def _find_database_files(sources: Mapping[Mount, MountSource]) -> Iterator[DatabaseFile]:
+    """Yield each mount that may be such a database. Whether it is a file, and has a log, shows on the node."""
+    for folder_mount, folder in sources.items():
+        for mount, file in sources.items() if is_within(folder.inner, DATABASE_FOLDERS) else ():
+            is_inside = posixpath.dirname(mount.target) == folder_mount.target
+            if is_inside and not mount.read_only and file.inner and file.top == folder.top:
+                yield DatabaseFile(file, folder, mount.target)
+
+
 def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str]) -> Iterator[str]:
-    """Yield the arguments that make the step `start` adopt earlier data, and fill, create and pin the mounts' folders.
-    `declared` are the paths that the image names as VOLUME; only these adopt data, and only with `like_docker`."""
+    """Yield the arguments that make the step `start` adopt earlier data, and fill, renew, create and pin the mounts'
+    folders. `declared` are the paths that the image names as VOLUME; only these adopt data, and only with `like_docker`."""
     for source, target in mounts.filled:
         if service.container and service.container.like_docker and target in declared:
             for earlier in _list_earlier_sources(service, source, target):
                 yield from ("adopt", str(source), str(earlier))
+    databases = {database.folder: database.file for database in reversed(mounts.databases)}
     for source, target in mounts.filled:
-        yield from ("fill", str(source), target)
+        yield from (
+            ("renew", str(source), target, str(databases[source])) if source in databases else ("fill", str(source), target)
+        )
     for source in mounts.parts:
         yield from ("create", str(source))
     for number, source in enumerate(mounts.pinned, 1):

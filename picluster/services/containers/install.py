@@ -201,6 +201,7 @@ def build_unit(
         *([f"ExecStartPost={format_step(UnitStep.AWAIT_READY, service.start_s, *ready_command)}"] if ready_command else []),
         *_build_health_lines(service, health if container.health == IMAGE_CHECK else container.health),
         *_build_stop_lines(service, container),
+        *(f"ExecStopPost=-{format_step(UnitStep.APPLY_LOG, str(one.file), one.log_beginning)}" for one in mounts.databases),
         f"TimeoutStartSec={format_start_timeout(service)}",
         f"TimeoutStopSec={service.stop_s}",
         f"SuccessExitStatus={SIGNAL_EXIT_CODES}",

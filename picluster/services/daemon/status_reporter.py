@@ -12,6 +12,7 @@ from picluster.core.model.executor_messages import (
     Status,
     Task,
 )
+from picluster.core.model.service_notes import layer_note_name
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.volume_notes import wear_note_name
 from picluster.services.daemon.service_monitor import STATUS_NS, UNKNOWN, ServiceMonitor
@@ -150,12 +151,14 @@ class StatusReporter:
             self._full_volume_warnings.pop(name, None)
         if report.state is ServiceState.RUNNING:
             work_done = Reason(Code.WORK_DONE) if self._monitor.restarts[name].is_resting else None
-            return [work_done, *warnings, *parse_reasons(self._world.own_note(name))]
+            return [work_done, *warnings, *parse_reasons(self._world.own_note(name)), *self._read_layer_reasons(name)]
         needed_sigkill = (
             Reason(Code.NEEDED_SIGKILL) if self._monitor.endings[name].was_killed and name not in self._kills else None
         )
         if report.state is ServiceState.STARTING and (delay := self._monitor.obstacles[name].delay):
             return [delay]
+        if report.state is ServiceState.STOPPED:  # after a takeover, only this node knows of the data that it has kept
+            return [needed_sigkill, *self._read_layer_reasons(name)]
         if report.state is not ServiceState.FAILED:
             return [needed_sigkill]
         runs_again = Reason(Code.RUNS_AGAIN) if self._monitor.restarts[name].has_run else None
@@ -164,6 +167,9 @@ class StatusReporter:
             runs_again,
             *self._full_volume_warnings.get(name, ()),
         ]
+
+    def _read_layer_reasons(self, service: str) -> tuple[Reason, ...]:
+        return parse_reasons(self._world.own_note(layer_note_name(service))) if self._tasks[service].image else ()
 
     def _get_recent_kill_cause(self, service: str) -> KillCause | None:
         """Return why the service was killed within the last 30 seconds, or None if no such kill is recorded."""

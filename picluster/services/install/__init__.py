@@ -3,10 +3,16 @@
 from picluster.provision.needs import Needs
 from picluster.services.card.install import build_card_resources
 from picluster.services.install.executor import list_executor_resources
+from picluster.services.install.layers import list_layer_units
 from picluster.services.install.logs import list_log_units
 from picluster.services.install.rehearser import list_rehearser_resources
 
 PART = Needs(
-    resources=lambda context: (*list_rehearser_resources(context), *build_card_resources(context), *list_log_units(context)),
+    resources=lambda context: (
+        *list_rehearser_resources(context),
+        *build_card_resources(context),
+        *list_log_units(context),
+        *list_layer_units(context),
+    ),
     daemons=lambda context, agent: list_executor_resources(context, (agent.software, agent.account)),
 )

@@ -35,6 +35,7 @@ from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.name_server import DNSMASQ, HOOK, has_name_server
 from picluster.services.install import node_services
 from picluster.services.install.draining import drain_path, format_drain_unit, needs_drain_unit
+from picluster.services.install.layers import list_disposable_files
 from picluster.services.install.logs import LOG_FOLDER, list_allowance_files
 from picluster.services.install.node_services import (
     NodeServices,
@@ -162,6 +163,7 @@ def list_service_resources(context: NodeContext) -> Iterator[Resource]:
     yield from services.images
     for service in runnable:
         yield from list_allowance_files(context, service)
+        yield from list_disposable_files(context, service)
         yield from (file for file in services.list_files(service) if not _is_of_another_unit(file))
 
 
@@ -277,6 +279,7 @@ def _list_expected_entries(services: NodeServices, service: Service) -> Iterator
         yield file_entry(folders_drop_in_path(service.unit))
     yield from (file_entry(path) for path, _ in list_seed_pieces(services.context, service))
     yield from (file_entry(file.path) for file in list_allowance_files(services.context, service))
+    yield from (file_entry(file.path) for file in list_disposable_files(services.context, service))
     yield from list_timer_entries(services.context, service)
     yield unit_entry(service.unit)
     if service.run is RunMode.ONCE:

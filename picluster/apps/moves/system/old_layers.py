@@ -9,12 +9,13 @@ import tarfile
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from picluster.apps.moves.layers import Layer, LayerFile, classify_layer, is_dispensable
+from picluster.apps.moves.layers import Layer, LayerFile, classify_layer
 from picluster.apps.moves.listings import encode_path_list
 from picluster.apps.moves.projects import COMPOSE_LABEL_PREFIX, KEPT_LABEL, OldContainer
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.model.containers import is_within
 from picluster.errors import PiclusterError
+from picluster.services.layers.file_kinds import is_dispensable
 
 RECORD = r"%y %s %T@ %C@ %p\0"
 LIST_LAYER = f"""[ -n "$1" ] && cd "$1" 2>/dev/null || exit 0; find . -ignore_readdir_race -printf '{RECORD}'"""

@@ -7,6 +7,7 @@ Each piece stays on the file system of the data that it was, since a move there 
     PLACE/_set-aside/DATE/VOLUME…    the files of a volume before an edit moved its data; on a disk, at its top
     FOLDER.before-edit               what was in the way of such a move
     PATH/.replaced-DATE              the folders that `services copy` has replaced; `.replaced-all-DATE`: all of the volume
+    LAYERS/SERVICE/NUMBER_DATE       what a container had written outside its volumes
 
 A volume that has left the inventory is listed too, where it has stayed.
 """
@@ -39,6 +40,7 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 
 UPDATES = "/var/lib/picluster-updates"
+LAYERS = "/var/lib/picluster-layers"
 INCOMING = ".incoming"
 REPLACED = ".replaced-"
 RESTORING = ".picluster-restoring"
@@ -143,6 +145,10 @@ def _find_kept_data(node: Node, volumes: list[Piece], roots: dict[str, Path]) ->
                     f"{path.relative_to(top)} on the disk {serial}" if serial else f"{VOLUMES_ROOT}/{path.relative_to(top)}"
                 )
                 yield path, {"volume": path.stem, "kind": "before-edit", "place": place, "folders": [""], "is_packed": True}
+    for path in node.locate(LAYERS).glob("[!.]*/[0-9]*"):
+        if not path.suffix:
+            place = f"{LAYERS}/{path.parent.name}/{path.name}"
+            yield path, {"volume": path.parent.name, "kind": "outside-volumes", "place": place, "folders": []}
     for volume in volumes:
         yield from _find_kept_folders(node, volume)
 
@@ -214,6 +220,8 @@ def _delete_piece(node: Node, path: Path, piece: Piece) -> None:
             node.commands.run("btrfs", scope, "sync", str(path.parent))
     else:
         node.commands.run("rm", "--recursive", "--force", "--one-file-system", str(path), most_s=swap.LONGEST_S)
+    if piece["kind"] == "outside-volumes":
+        node.commands.ask("systemctl", "start", "picluster-layers.service")  # so that its app no longer warns
 
 
 def _stage_piece(node: Node, path: Path, piece: Piece, request: dict[str, Any]) -> None:

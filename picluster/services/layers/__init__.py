@@ -1,0 +1,1 @@
+"""What the containers of apps write outside their volumes, into their layers, which each start discards."""
