@@ -1,11 +1,12 @@
 """The watch and what it sets aside, in a store of plain folders. A story on Pis that boot has real overlays."""
 
+import errno
 import json
 import os
 import sqlite3
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import closing, nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -97,6 +98,25 @@ def test_data_outlasts_its_container_and_is_named_until_it_may_go(pi, ending):
     write(pi.locate(f"{DISPOSABLE}/notes"), '["/www"]')
     assert pi.look() == []
     assert list(pi.locate(SET_ASIDE).iterdir()) == []
+
+
+@pytest.mark.parametrize("is_copied", [True, False])
+def test_a_layer_on_another_file_system_is_copied_or_stays_named(pi, monkeypatch, is_copied):
+    def refuse(*_):
+        raise OSError(errno.EXDEV, "another file system")
+
+    os.mkfifo(pi.layer / "www/no-regular-file")
+    pi.look()
+    monkeypatch.setattr(type(pi.layer), "rename", refuse)
+    if not is_copied:
+        failure = SimpleNamespace(returncode=1, stderr="No space left on device")
+        monkeypatch.setattr(set_aside.subprocess, "run", lambda *_, **__: failure)
+    with nullcontext() if is_copied else pytest.raises(OSError, match="No space"):
+        set_layer_aside(pi, "notes")
+    layers = KeptLayers(pi, "notes")
+    assert layers.list_open_data(None) == {"/www/diary.db": 1}
+    assert bool(layers.find_layer("/www")) is is_copied
+    assert pi.read_kept() == ["1"] * is_copied
 
 
 def test_of_many_layers_the_oldest_stays_and_the_newest_ones(pi):

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import json
 import os
 import shutil
+import subprocess
 import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -81,8 +83,7 @@ class KeptLayers:
         number = int(layers[-1].name.partition("_")[0]) + 1 if layers else 1
         layer = self._folder / f"{number}_{time.strftime('%Y-%m-%d-%H%M%S')}"
         _write_durably(layer.with_suffix(".json"), json.dumps(sizes))
-        shutil.move(container.layer, layer)
-        container.layer.mkdir()
+        _move_layer(container.layer, layer)
         sync_directory_entries(self._folder)
         for surplus in [*layers, layer][1 : 1 - MOST_LAYERS]:
             _delete_layer(surplus)
@@ -91,6 +92,7 @@ class KeptLayers:
     def find_layer(self, folder: str, changed_file: Path | None = None) -> Path | None:
         """Return the newest layer with data in this folder of the container, unless `changed_file` was changed later."""
         layers = [layer for layer in self._list_layers() if any(is_within(path, folder) for path in _read_sizes(layer))]
+        layers = [layer for layer in layers if not layer.with_suffix(".partial").exists()]
         if layers and changed_file and changed_file.lstat().st_mtime > layers[-1].with_suffix(".json").stat().st_mtime:
             return None
         return layers[-1] if layers else None
@@ -131,6 +133,24 @@ class KeptLayers:
         return sorted(layers, key=lambda layer: int(layer.name.partition("_")[0]))
 
 
+def _move_layer(source: Path, layer: Path) -> None:
+    """A layer on another file system is copied. If that fails, the part stays as the owner's to decide on."""
+    try:
+        source.rename(layer)
+        source.mkdir()
+        return
+    except OSError as error:
+        if error.errno != errno.EXDEV:
+            raise
+    _write_durably(layer.with_suffix(".partial"), "")
+    layer.mkdir()
+    # Unlike shutil, cp keeps owners, and the devices and attributes that mark deleted files.
+    for command in (("cp", "--archive", "--no-target-directory", source, layer), ("sync", "--file-system", layer)):
+        if (result := subprocess.run(command, capture_output=True, text=True, check=False)).returncode:
+            raise OSError(result.stderr.strip())
+    layer.with_suffix(".partial").unlink()
+
+
 def _read_sizes(layer: Path) -> dict[str, int]:
     return dict(json.loads(layer.with_suffix(".json").read_bytes()))
 
@@ -143,7 +163,7 @@ def _read_brought(layer: Path) -> list[str]:
 
 def _delete_layer(layer: Path) -> None:
     shutil.rmtree(layer)
-    for suffix in (".json", ".brought"):
+    for suffix in (".json", ".brought", ".partial"):
         layer.with_suffix(suffix).unlink(missing_ok=True)
 
 
