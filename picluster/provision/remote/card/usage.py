@@ -28,7 +28,7 @@ FOLDER_DEPTH = 4
 FIXED_PLACES = (
     ("kept", f"{VOLUMES_ROOT}/_set-aside"),
     ("kept", "/var/lib/picluster-updates"),
-    ("kept", "/var/lib/picluster-layers"),
+    ("kept", "/var/lib/containers/picluster-layers"),
     ("backups", "/var/lib/picluster-backup"),
     ("backup-cache", "/var/cache/picluster-backup"),
     ("packages", "/var/cache/apt"),

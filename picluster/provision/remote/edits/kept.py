@@ -40,7 +40,7 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 
 UPDATES = "/var/lib/picluster-updates"
-LAYERS = "/var/lib/picluster-layers"
+LAYERS = "/var/lib/containers/picluster-layers"
 INCOMING = ".incoming"
 REPLACED = ".replaced-"
 RESTORING = ".picluster-restoring"

@@ -134,14 +134,18 @@ class KeptLayers:
 
 
 def _move_layer(source: Path, layer: Path) -> None:
-    """A layer on another file system is copied. If that fails, the part stays as the owner's to decide on."""
     try:
         source.rename(layer)
-        source.mkdir()
-        return
     except OSError as error:
         if error.errno != errno.EXDEV:
             raise
+        _copy_layer(source, layer)
+    else:
+        source.mkdir()
+
+
+def _copy_layer(source: Path, layer: Path) -> None:
+    """If this fails, the part stays marked, and fills no volume."""
     _write_durably(layer.with_suffix(".partial"), "")
     layer.mkdir()
     # Unlike shutil, cp keeps owners, and the devices and attributes that mark deleted files.
