@@ -116,7 +116,7 @@ def test_data_in_a_layer_takes_the_tick_until_it_is_kept_or_given_up(stage):
         assert photo in album.shell("md5sum /data/sub/photo")
         album.wait_until_ps_says("it has started anew without 6 bytes from outside its volumes, in /www", has_tick=False)
         [piece] = kept(album.owner, "outside-volumes")
-        assert stage.pi(piece["node"]).run("cat", f"{piece['place']}/www/diary.db") == "diary\n"
+        assert stage.pi(piece["node"]).run("cat", f"{piece['place']}/www/diary.db") == "diary"
         album.owner.asks(f"services kept --delete {piece['id']} --yes", 0)
         album.wait_until_ps_says("runs on", has_tick=True)
 
