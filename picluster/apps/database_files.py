@@ -42,6 +42,8 @@ def find_database_files(draft: ServiceDraft, all_drafts: Collection[ServiceDraft
             continue
         if _can_get_folder(draft, target) and not _is_shared(mount, draft, all_drafts):
             draft.database_files.append(target)
+            problem = f"the folder {posixpath.dirname(target)} is kept in the volume too, for the log {target}-wal of SQLite"
+            stack.notes.add_difference(path, problem, "To do without a copy of the image's files there, mount the folder")
         else:
             problem = f"{target} {'looks like' if may_be_sqlite else 'is'} an SQLite database, whose log lies in no volume"
             stack.notes.add_unsupported(path, f"{problem}. A crash loses its latest changes", ADVICE, Weight.LOSES_DATA)

@@ -261,7 +261,10 @@ def _add_data_mount(draft: ServiceDraft, stack: Stack, path: KeyPath, fields: tu
     flag."""
     source, target, read_only = fields
     stack.data_sources.add(source)
-    if source.startswith(("../", "~")):
+    if source == ".." or source.endswith("/.."):
+        problem = f"{target} gets a private copy of {source}, which lacks the data of other apps on the Pis"
+        stack.notes.add_difference(path, problem, "To save that, use picluster backup", Weight.DOUBTFUL)
+    elif source.startswith(("../", "~")):
         stack.notes.add_difference(path, f"{source} becomes a volume of these services alone", SHARING_ADVICE)
     bare_path = re.sub(r"^[./~]+", "", source)
     origin = source if source.startswith((".", "~")) else f"./{source}"

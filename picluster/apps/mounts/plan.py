@@ -241,10 +241,26 @@ class _Planner:
                     f"Those on {old_folders.machine} are not copied again."
                 )
                 fate = replace(fate, warnings=(*warnings, warning))
+        if fate.fate is MountOutcome.OWN and not fate.warnings and self._is_only_read_from_host(volume):
+            fate = replace(fate, warnings=(self._warn_of_private_copy(source),))
         if self._choose_key(volume) not in self._plan.volumes:
             self._place_in_own_volume(volume, source)
         self._plan.data_bytes += fate.size_bytes or 0
         return fate
+
+    def _is_only_read_from_host(self, volume: Volume) -> bool:
+        """Return whether the app only reads this path outside its own folder, so that something else has to fill it."""
+        mounts = (mount for service in self._app.imported.services for mount in service.mounts)
+        is_written = any(mount.volume == volume.name and not mount.read_only for mount in mounts)
+        return not is_written and not volume.origin.startswith(("./", DOCKER_VOLUMES)) and volume.origin != "."
+
+    def _warn_of_private_copy(self, source: str) -> str:
+        if machine := self._old_folders.machine:
+            return f"Files that you add on {machine} no longer arrive. To leave it there, say --set shares={source}"
+        return (
+            "It becomes a private copy, which the app cannot write and no Pi fills. "
+            f"If each Pi mounts it from a NAS, say --set shares={source}"
+        )
 
     def _place_in_own_volume(self, volume: Volume, source: str) -> None:
         """Choose the folder's path in the app's own volume, and record it in the plan.
@@ -362,8 +378,7 @@ class _Planner:
             yield "It is copied from a file server. To leave it there, name it in --set shares too."
         uses = [use for use in self._old_folders.uses if paths_overlap(use.path, source)]
         if uses and not any(use.is_written for use in uses) and any(is_media_path(use.target) for use in uses):
-            machine = self._old_folders.machine
-            yield f"Files that you add on {machine} no longer arrive. To leave it there, say --set shares={source}"
+            yield self._warn_of_private_copy(source)
         for use in uses if any(use.is_written for use in uses) else ():
             if use.project != self._app.project and (use.is_around_projects or use.project not in self._old_folders.moving):
                 yield f"{use.container} mounts {use.path}, and will see only the old files."

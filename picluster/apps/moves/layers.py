@@ -6,12 +6,13 @@ import posixpath
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import Any
 
-from picluster.apps.moves.projects import OldContainer
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.amounts import join_with_and
-from picluster.services.layers.file_kinds import START_S, is_database, is_dispensable
+from picluster.services.layers.file_kinds import START_S, is_database, is_dispensable, is_disposable
 
+RECORD = r"%y %s %T@ %C@ %p\0"
 MOST_PLACES_SHOWN = 3
 ADVICE = "To take that along, see `picluster docs moving-in`, Files outside the mounts"
 
@@ -45,16 +46,28 @@ class Layer:
         return describe_left_data(container, self.data) if self.data else ""
 
 
-def classify_layer(container: OldContainer, files: Collection[LayerFile]) -> Layer:
-    """Sort the container's files into data and what a start writes, and pass over the empty and the dispensable ones."""
+def parse_layer_records(records: bytes) -> list[LayerFile]:
+    """Parse what `find -printf` has printed with `RECORD`. All but regular files get the size 0."""
+    files = []
+    for record in records.decode(errors="surrogateescape").split("\0")[:-1]:
+        kind, size, modified_s, changed_s, path = record.split(" ", 4)
+        files.append(LayerFile(path[1:] or "/", int(size) if kind == "f" else 0, float(modified_s), float(changed_s)))
+    return files
+
+
+def classify_layer(inspected: Mapping[str, Any], files: Collection[LayerFile], disposable: Sequence[str] = ()) -> Layer:
+    """Sort a container's files into data and what a start writes, and pass over the empty and the dispensable ones.
+
+    `inspected` is what Docker or Podman says of the container, and `disposable` are the paths that its owner has given up.
+    """
     if not files:
         return Layer()
-    created_s = datetime.fromisoformat(container.inspected["Created"]).timestamp()
-    started_s = datetime.fromisoformat(container.inspected["State"]["StartedAt"]).timestamp()
+    created_s = datetime.fromisoformat(inspected["Created"]).timestamp()
+    started_s = datetime.fromisoformat(inspected["State"]["StartedAt"]).timestamp()
     data = []
     start_files = []
     for file in files:
-        if file.size == 0 or is_dispensable(file.path):
+        if file.size == 0 or is_dispensable(file.path) or is_disposable(file.path, disposable):
             continue
         # A file of the image that only got another owner has kept its time, and so has one that was copied in.
         written_s = file.modified_s if file.modified_s >= created_s else file.changed_s

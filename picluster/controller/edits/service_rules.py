@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from picluster.controller.edits.findings import Finding, Notice, RefusalCode, RequiredNodes, RequiredStop, join_unique_names
 from picluster.controller.edits.holdings import EditSituation, FirstStart, runners
 from picluster.controller.edits.renames import list_data_mounts, map_mounted_folders
-from picluster.core.model.containers import LOCAL_DATA, image_folder
+from picluster.core.model.containers import LOCAL_DATA, image_folder, is_within
 from picluster.core.model.services import RunMode, Service
 from picluster.provision.plan import Refusal
 from picluster.sites.settings import HTTP_PORTS, Sites
@@ -102,6 +102,7 @@ def _list_node_ports(situation: EditSituation, service: Service) -> set[str]:
 def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -> Iterator[Finding]:
     """Yield a refusal if the container would find an empty folder in the place of its data, and a notice for a mount that it
     loses or that moves. A folder that goes into another volume is left to the rules for volumes."""
+    yield from _warn_of_unfilled_folders(situation, old, new)
     before = map_mounted_folders(old)
     after = map_mounted_folders(new)
     still_mounted = {place.key for service in situation.asked.services for place in map_mounted_folders(service).values()}
@@ -124,6 +125,24 @@ def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -
             yield Refusal(RefusalCode.FOLDER_CHANGED, new.name, reason, advice)
         elif not mount.read_only:
             yield Notice(f"{new.name} no longer has {mount.source} at {mount.target}. The files stay where they are")
+
+
+def _warn_of_unfilled_folders(situation: EditSituation, old: Service, new: Service) -> Iterator[Notice]:
+    """Yield a notice for each new read-only mount of a folder in a volume, if nothing puts files there."""
+    old_targets = map_mounted_folders(old)
+    services = (*situation.asked.services, old)
+    filled_paths = [mount.source for service in services for mount in list_data_mounts(service) if not mount.read_only]
+    filled_paths += [mount.source for mount in list_data_mounts(old)]
+    filled_paths += [
+        f"{volume.path}/{seed.path}" for seed in new.seeds for volume in new.volumes if volume.name == seed.volume
+    ]
+    for mount in list_data_mounts(new) if new.app else ():
+        is_in_volume = any(is_within(mount.source, volume.path) for volume in new.volumes)
+        is_filled = any(is_within(mount.source, path) or is_within(path, mount.source) for path in filled_paths)
+        if mount.target not in old_targets and is_in_volume and not is_filled:
+            yield Notice(
+                f"{mount.target} of {new.name} is a private folder that nothing fills. If it is on a NAS, name it in shares"
+            )
 
 
 def _judge_legacy_node_folders(

@@ -225,7 +225,7 @@ def test_no_seed_replaces_a_folder_under_another_app(tmp_path, mount, other_moun
     assert bool(home.service("site").seeds) is has_seed
 
 
-@pytest.mark.parametrize(("mount", "is_warned"), [("/music:ro", True), ("/music", False), ("/config:ro", False)])
-def test_a_copied_library_that_the_app_only_reads_gets_no_new_files(tmp_path, mount, is_warned):
+@pytest.mark.parametrize(("mount", "is_warned"), [("/music:ro", True), ("/music", False), ("/config:ro", True)])
+def test_a_copied_folder_that_the_app_only_reads_gets_no_new_files(tmp_path, mount, is_warned):
     home = Home(tmp_path, "", player=f"/data/small:{mount}").add("player")
     assert ("Files that you add on me@old no longer arrive" in home.plan("player")) is is_warned

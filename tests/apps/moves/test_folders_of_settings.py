@@ -108,10 +108,10 @@ def test_a_file_that_was_unpacked_there_with_an_old_time_needs_consent_too(tmp_p
     )
 
 
-def test_a_large_database_that_is_also_mounted_for_reading_gets_no_tick(tmp_path):
+def test_a_large_database_that_is_also_mounted_for_reading_keeps_its_log(tmp_path):
     old = OldMachine(tmp_path)
     mounts = ["./notes.db:/app/notes.db", "./notes.db:/viewer/notes.db:ro"]
     old.write("compose.yml", json.dumps({"services": {"web": {"image": "a", "volumes": mounts}}}))
     old.write("notes.db", "x" * (MOST_PACKED_BYTES + 1))
     old.run(mounts=[(old.folder / "notes.db", *mount.split(":")[1:]) for mount in mounts])
-    assert "Mount its folder" in old.add().splitlines()[-1]
+    assert "the folder /app is kept in the volume too" in old.add()

@@ -1,7 +1,5 @@
 """Which files outside a container's mounts count as data."""
 
-from dataclasses import replace
-
 import pytest
 
 from picluster.apps.moves.layers import Layer, LayerFile, classify_layer, describe_left_data, find_later_data
@@ -24,7 +22,7 @@ DISPENSABLE = """
 
 def classify(path, size=1, modified_s=LATER_S, changed_s=None):
     file = LayerFile(path, size, modified_s, changed_s or modified_s)
-    layer = classify_layer(replace(container("web"), inspected=TIMES), [file])
+    layer = classify_layer(TIMES, [file])
     return "data" * len(layer.data) + "start" * len(layer.start_files)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import posixpath
 import tarfile
 import time
 from collections.abc import Mapping
@@ -72,7 +73,12 @@ class DockerDelivery:
         moving_apps = [(app, project) for app, _, project in self._group.read_members()]
         for app, project in moving_apps:
             self._check_processor(app, project)
-        copy_plan = plan_export_copies(session.inventory, moving_apps, self._host)
+        installed = [
+            posixpath.join(self._home, self._folders[app.name], name)
+            for app in self._group.apps
+            for name in self._list_files(app)
+        ]
+        copy_plan = plan_export_copies(session.inventory, moving_apps, self._host, installed)
         self._copies = copy_plan.pairs
         for note in copy_plan.notes:
             show_message(note)
@@ -142,19 +148,26 @@ class DockerDelivery:
                 for warning in warn_of_indexes(app.name, container, pi_architecture, host_architecture, to_docker=True):
                     show_message(warning)
 
-    def _pack_files(self, app: AppSource) -> bytes:
-        """Return a tar archive of the files in the app's folder that define the app, or that it mounts read-only. The
-        subfolder `OUTSIDE` is left out, and a link is packed as the file that it leads to."""
+    def _list_files(self, app: AppSource) -> list[str]:
+        """Return the files in the app's folder that define the app, or that it mounts read-only, by their paths from there.
+        The subfolder `OUTSIDE` is left out."""
         session = self._group.session
         files = set(map(Path, app.sources))
         for service in services_named(session.inventory, app.name):
             for source in (session.path.absolute().parent / seed.source for seed in service.seeds if seed.read_only):
                 if not is_marked_as_data(source):
                     files |= {file for file in (source, *source.rglob("*")) if file.is_file()}
-        buffer = io.BytesIO()
         folder = Path(app.folder)
+        return [
+            file.relative_to(folder).as_posix()
+            for file in sorted({Path(os.path.normpath(file)) for file in files})
+            if file.is_relative_to(folder) and not file.is_relative_to(folder / OUTSIDE)
+        ]
+
+    def _pack_files(self, app: AppSource) -> bytes:
+        """Return a tar archive of the app's files. A link is packed as the file that it leads to."""
+        buffer = io.BytesIO()
         with tarfile.open(fileobj=buffer, mode="w", dereference=True) as archive:
-            for file in sorted({Path(os.path.normpath(file)) for file in files}):
-                if file.is_relative_to(folder) and not file.is_relative_to(folder / OUTSIDE):
-                    archive.add(file, file.relative_to(folder).as_posix())
+            for name in self._list_files(app):
+                archive.add(Path(app.folder, name), name)
         return buffer.getvalue()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import tomllib
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
@@ -97,6 +98,10 @@ class MovingGroup(ExitStack):
     def observe_after(self) -> Sequence[str]:
         """Compare the apps on their new side with `observe_before`, and return a sentence for each difference."""
         self._verdict = self._proof.observe_after()
+        if not self._to_docker:  # Docker's files may have changed until its stop
+            replaced = describe_replaced_files(self.session.path, self.session.inventory, self.read_members())
+            news = dict.fromkeys(sentence for sentence in replaced if sentence not in self._doubts)
+            self._verdict = replace(self._verdict, differences=(*self._verdict.differences, *news))
         return self._verdict.differences
 
     def describe(self, ending: Ending, outcome: str) -> list[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -24,6 +25,7 @@ def describe_replaced_files(inventory_path: Path, inventory: Inventory, members:
 
     The move copies such a folder too, but the first start puts the owner's files in its place.
     """
+    yield from _describe_older_files(inventory, members)
     [host] = {host for _, host, _ in members}
     copies = plan_copies(inventory, [(app, project) for app, _, project in members], host)
     services = (service for app, _, _ in members for service in services_named(inventory, app.name))
@@ -40,6 +42,23 @@ def describe_replaced_files(inventory_path: Path, inventory: Inventory, members:
                 f"the Pis would get your {seed.source}, which lacks files of {host.name} or has older ones: "
                 f"{example}{others}. Copy them here, unless you have removed or replaced them on purpose"
             )
+
+
+def _describe_older_files(inventory: Inventory, members: Sequence[GroupMember]) -> Iterator[str]:
+    """Yield a sentence for each single file that `up` installs, if Docker's has changed since the owner's did."""
+    services = {service.name: service for service in inventory.services}
+    for app, host, project in members:
+        for container in project.select_parts(app.parts).containers:
+            service = services[app.parts[container.part]]
+            targets = {target for target, _ in (*service.files, *service.secrets)}
+            for source in (mount.source for mount in container.mounts if mount.target in targets):
+                copies = [Path(path) for path in app.sources if Path(path).name == posixpath.basename(source)]
+                entry = list_tree(host, source).get(b"") if copies else None
+                if entry and all(_is_missing_or_older(copy, entry) for copy in copies):
+                    yield (
+                        f"the Pis would get your {copies[0]}, which is older than {source} on {host.name}. "
+                        "Copy that here, unless you have replaced it on purpose"
+                    )
 
 
 def _find_docker_path(seed: Seed, copies: Mapping[Volume, Sequence[FolderPair]]) -> str:

@@ -52,14 +52,20 @@ def plan_copies(
     return choose_copies(inventory, moving, resolve_paths(host, (project for _, project in moving)), exported)
 
 
-def plan_export_copies(inventory: Inventory, moving: MovingApps, host: DockerHost) -> ExportCopies:
-    """Return the folders that go along when these apps are exported together. Raises PiclusterError."""
+def plan_export_copies(
+    inventory: Inventory, moving: MovingApps, host: DockerHost, installed: Collection[str] = ()
+) -> ExportCopies:
+    """Return the folders that go along when these apps are exported together. Raises PiclusterError.
+
+    `installed` are the files that the export itself has brought. They do not show that the host has the folder around them.
+    """
     projects = host.read_projects()
     real_paths = resolve_paths(host, projects)
     sources = {
         real_paths[mount.source] for _, project in moving for container in project.containers for mount in container.mounts
     }
-    return choose_export_copies(inventory, moving, projects, real_paths, find_nonempty_paths(host, sources))
+    filled = find_nonempty_paths(host, sources, set(resolve_links(host, installed).values()))
+    return choose_export_copies(inventory, moving, projects, real_paths, filled)
 
 
 def resolve_paths(host: DockerHost, projects: Iterable[OldProject]) -> dict[str, str]:

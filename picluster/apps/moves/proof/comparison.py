@@ -86,7 +86,7 @@ def compare_observations(questions: Questions, before: Observation, after: Obser
         if new_view:
             findings += _compare_start_files(part, part_questions, new_view)
         if old_view and new_view:
-            findings += _compare_mounts(part, old_view, new_view)
+            findings += _compare_mounts(part, part_questions, old_view, new_view)
             findings += _compare_network(part, part_questions, old_view, new_view)
     for entrance in questions.entrances:
         findings += _compare_answers(entrance, questions, before, after)
@@ -146,7 +146,7 @@ def _compare_containers(parts: list[Part], before: Observation, after: Observati
             yield finding
 
 
-def _compare_mounts(part: Part, old: InsideView, new: InsideView) -> Iterator[Finding]:
+def _compare_mounts(part: Part, questions: PartQuestions, old: InsideView, new: InsideView) -> Iterator[Finding]:
     """Yield a finding for each mount that was observed before, which says whether the container still sees that data."""
     for path, before in old.mounts.items():
         after = new.mounts.get(path, NOT_ASKED)
@@ -156,7 +156,7 @@ def _compare_mounts(part: Part, old: InsideView, new: InsideView) -> Iterator[Fi
         if isinstance(after, Unknown):
             yield _build_unknown_finding(part.app, "mount", subject, after)
         else:
-            change = describe_mount_change(path, before, after)
+            change = describe_mount_change(path, before, after, is_exact=path in questions.replaced_mounts)
             yield Finding(part.app, "mount", subject, change and f"{part} {change}", FAILING_S)
 
 

@@ -19,15 +19,19 @@ TRANSIENT = re.compile(
 NUMBERED = re.compile(r"[A-Za-z]*[0-9][A-Za-z0-9]*")
 
 
-def describe_mount_change(path: str, before: MountView, after: MountView) -> str:
+def describe_mount_change(path: str, before: MountView, after: MountView, *, is_exact: bool = False) -> str:
     """Describe how a mount has lost data or write access in the move, or return an empty string if it has not.
 
-    The text is the rest of a sentence that begins with the container's name.
+    The text is the rest of a sentence that begins with the container's name. With `is_exact`, no program can have deleted a
+    file there, so each one counts.
     """
     if before.kind == "missing":
         return ""
     if before.kind != after.kind:
         return f"saw a {before.kind} at {path}, and now sees {'nothing' if after.kind == 'missing' else f'a {after.kind}'}"
+    if is_exact and (missing := sorted(before.files.keys() - after.files.keys())):
+        name = missing[0].encode(errors="surrogateescape").decode(errors="replace")
+        return f"misses {path}/{name}{f' and {len(missing) - 1} more' if missing[1:] else ''}"
     lasting_files = {name: file for name, file in before.files.items() if _is_lasting(f"{path}/{name}", file)}
     if lasting_files and not before.is_in_memory and (loss := _describe_loss(path, lasting_files, before, after)):
         return loss

@@ -164,7 +164,9 @@ class PartQuestions:
     ports: frozenset[tuple[int, str]] = frozenset()
     links: tuple[Endpoint, ...] = ()
     start_files: tuple[LayerFile, ...] = ()
-    """What its start has written outside its mounts under Docker."""
+    """What its start has written outside its mounts on the old side."""
+    replaced_mounts: frozenset[str] = frozenset()
+    """The mounts that a start on the Pis fills from the owner's files, after the copy was verified. Nothing writes there."""
 
 
 @dataclass(frozen=True, slots=True)

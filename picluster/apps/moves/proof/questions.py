@@ -90,7 +90,10 @@ class Move:
             links = {*self._list_named_links(part, ports, first_look), *self._list_open_links(part, first_look)}
             names = {Endpoint(link.host) for link in links if link.host != moving_part.machine.address}
             questions[part] = PartQuestions(
-                tuple(self._list_mounts(part)), frozenset(ports[part]), tuple(sorted(links | names))
+                tuple(self._list_mounts(part)),
+                frozenset(ports[part]),
+                tuple(sorted(links | names)),
+                replaced_mounts=_list_seeded_mounts(moving_part.service),
             )
             entrances += list(self._list_published_ports(part, ports[part]))[:MAX_PORTS]
         without_data = frozenset(part.app for part, moving_part in self.parts.items() if moving_part.app.without)
@@ -305,3 +308,11 @@ def _find_route(site: VisitedSite, machine: Machine) -> Route | None:
         return None
     routes = (route for route in machine.routes if route.name == site.name and site.path.startswith(route.path))
     return max(routes, key=lambda route: len(route.path), default=None)
+
+
+def _list_seeded_mounts(service: Service) -> frozenset[str]:
+    """Return the paths in the container that come from a read-only seed."""
+    tops = {volume.name: volume.path for volume in service.volumes}
+    seeded = [f"{tops[seed.volume]}/{seed.path}" for seed in service.seeds if seed.read_only]
+    mounts = service.container.mounts if service.container else ()
+    return frozenset(mount.target for mount in mounts if any(is_within(mount.source, path) for path in seeded))

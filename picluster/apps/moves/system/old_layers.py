@@ -9,7 +9,7 @@ import tarfile
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from picluster.apps.moves.layers import Layer, LayerFile, classify_layer
+from picluster.apps.moves.layers import RECORD, Layer, LayerFile, classify_layer, parse_layer_records
 from picluster.apps.moves.listings import encode_path_list
 from picluster.apps.moves.projects import COMPOSE_LABEL_PREFIX, KEPT_LABEL, OldContainer
 from picluster.apps.moves.system.docker_host import DockerHost
@@ -17,7 +17,6 @@ from picluster.core.model.containers import is_within
 from picluster.errors import PiclusterError
 from picluster.services.layers.file_kinds import is_dispensable
 
-RECORD = r"%y %s %T@ %C@ %p\0"
 LIST_LAYER = f"""[ -n "$1" ] && cd "$1" 2>/dev/null || exit 0; find . -ignore_readdir_race -printf '{RECORD}'"""
 """Prints nothing unless the layer is a folder that the login may read, as with Docker's driver overlay2."""
 LIST_PATHS = f"""cd "/proc/$1/root" 2>/dev/null || exit 0
@@ -34,10 +33,10 @@ docker create --name "$3" --network none --entrypoint true "$2" >/dev/null"""
 """The image outlasts a pruning of containers, and the container one of images. The container cannot run the app."""
 
 
-def read_layer(host: DockerHost, container: OldContainer) -> Layer:
+def read_layer(host: DockerHost, container: OldContainer, disposable: Sequence[str] = ()) -> Layer:
     """Return what a running or stopped container has written outside its mounts."""
     try:
-        return classify_layer(container, _list_files(host, container))
+        return classify_layer(container.inspected, _list_files(host, container), disposable)
     except PiclusterError as error:
         return Layer(failure=str(error))
 
@@ -83,8 +82,4 @@ def _read_headers(host: DockerHost, container: OldContainer, paths: Sequence[str
 
 
 def _read_records(host: DockerHost, script: str, argument: str, fed: bytes = b"") -> list[LayerFile]:
-    files = []
-    for record in b"".join(host.stream(script, argument, fed=fed)).decode(errors="surrogateescape").split("\0")[:-1]:
-        kind, size, modified_s, changed_s, path = record.split(" ", 4)
-        files.append(LayerFile(path[1:] or "/", int(size) if kind == "f" else 0, float(modified_s), float(changed_s)))
-    return files
+    return parse_layer_records(b"".join(host.stream(script, argument, fed=fed)))

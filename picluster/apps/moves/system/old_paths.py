@@ -12,6 +12,7 @@ RESOLVE_LINKS = r"""for path; do readlink -mz -- "$path" || printf '%s\0' "$path
 PRINT_NONEMPTY = r"""for path; do
     [ ! -e "$path" ] || [ -n "$(find -H "$path" -maxdepth 0 -type d -empty)" ] || printf '%s\0' "$path"
 done"""
+LIST_FILES = r"""find "$1" ! -type d -print0 | head -z -n "$2" """
 LIST_NAMES = r"""[ ! -d "$1" ] || find "$1" -mindepth 1 -maxdepth 1 -printf '%f\0'"""
 
 
@@ -21,9 +22,15 @@ def resolve_links(host: DockerHost, paths: Iterable[str]) -> dict[str, str]:
     return dict(zip(distinct_paths, _run_and_split(host, RESOLVE_LINKS, *distinct_paths), strict=True))
 
 
-def find_nonempty_paths(host: DockerHost, paths: Iterable[str]) -> set[str]:
-    """Return those paths that are files, or folders with something in them."""
-    return set(_run_and_split(host, PRINT_NONEMPTY, *paths))
+def find_nonempty_paths(host: DockerHost, paths: Iterable[str], ignored_files: Collection[str] = ()) -> set[str]:
+    """Return those paths that are files, or folders with something in them.
+
+    A folder around some of the `ignored_files` counts only if it has another file.
+    """
+    nonempty = set(_run_and_split(host, PRINT_NONEMPTY, *paths))
+    doubtful = {path for path in nonempty for file in ignored_files if file.startswith(f"{path}/")}
+    most = str(len(ignored_files) + 1)
+    return nonempty - {path for path in doubtful if set(_run_and_split(host, LIST_FILES, path, most)) <= set(ignored_files)}
 
 
 def list_names(host: DockerHost, folder: str) -> set[str]:

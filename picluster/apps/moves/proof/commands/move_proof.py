@@ -14,7 +14,7 @@ from typing import Self
 from picluster.apps.moves.commands.old_proxy import GroupMember, find_machine_address
 from picluster.apps.moves.layers import Layer, find_later_data
 from picluster.apps.moves.old_routes import read_old_routes
-from picluster.apps.moves.proof.commands.container_observers import Views, observe_docker, observe_pis
+from picluster.apps.moves.proof.commands.container_observers import Views, observe_docker, observe_pis, read_pi_layers
 from picluster.apps.moves.proof.comparison import Finding, compare_observations, list_doubts
 from picluster.apps.moves.proof.observation import Answer, Entrance, MountView, Observation, Part, Questions, Unknown
 from picluster.apps.moves.proof.observation_script import Search
@@ -28,6 +28,7 @@ from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.errors import PiclusterError
+from picluster.inventory.apps import apps_of
 from picluster.provision.commands.ssh_session import Session
 
 LOGIN_ADDRESS = 'set -- $SSH_CONNECTION; echo "${3:-127.0.0.1}"'
@@ -84,7 +85,7 @@ class Proof:
         move = self._read_move()
         first_look = Observation(self._observe_old(dict.fromkeys(move.parts, Search())))
         self._questions = move.choose_questions(first_look)
-        left_data = [] if self._to_docker else self._note_layers(move)
+        left_data = self._note_layers(self._read_old_layers(move))
         containers = Observation(self._observe_old(self._list_searches()))
         idle_apps = {part.app for part in move.parts} - containers.list_running_apps()
         entrances = [entrance for entrance in self._questions.entrances if entrance.app not in idle_apps]
@@ -132,20 +133,27 @@ class Proof:
                     parts[Part(app.name, name)] = MovingPart(app, services[service], container, machine)
         return Move(self._inventory, parts, self._to_docker)
 
-    def _note_layers(self, move: Move) -> list[str]:
-        """Return a sentence for each container with data outside its mounts, and add the files that its start has written
-        there to the questions."""
+    def _read_old_layers(self, move: Move) -> Mapping[Part, Layer]:
+        """Return what each container has outside its mounts on the side that it leaves. Docker's are kept for a second
+        look; on the Pis a layer ends with its container."""
+        if self._to_docker:
+            return {}
         hosts = {app.name: host for app, host, _ in self._members}
         self._layers = {
-            moving_part.container.id: (part, read_layer(hosts[part.app], moving_part.container))
-            for part, moving_part in move.parts.items()
-            if part.name not in moving_part.app.without
+            moving.container.id: (part, read_layer(hosts[part.app], moving.container, moving.app.disposable))
+            for part, moving in move.parts.items()
+            if part.name not in moving.app.without
         }
+        return dict(self._layers.values())
+
+    def _note_layers(self, layers: Mapping[Part, Layer]) -> list[str]:
+        """Return a sentence for each container with data outside its mounts, and add the files that its start has written
+        there to the questions."""
         questions = dict(self._questions.parts)
-        for part, layer in self._layers.values():
+        for part, layer in layers.items():
             questions[part] = replace(questions[part], start_files=layer.start_files)
         self._questions = replace(self._questions, parts=questions)
-        return [loss for part, layer in self._layers.values() if (loss := layer.describe_loss(str(part)))]
+        return [loss for part, layer in layers.items() if (loss := layer.describe_loss(str(part)))]
 
     def _find_later_data(self) -> Iterator[Finding]:
         """Yield a finding for each old container that has got data since `observe_before`. Raises PiclusterError."""
@@ -153,7 +161,8 @@ class Proof:
             containers = (container for project in host.read_projects() for container in project.containers)
             for container in (container for container in containers if container.id in self._layers):
                 part, before = self._layers[container.id]
-                if loss := find_later_data(before, read_layer(host, container)).describe_loss(str(part)):
+                after = read_layer(host, container, apps_of(self._inventory)[part.app].disposable)
+                if loss := find_later_data(before, after).describe_loss(str(part)):
                     yield Finding(part.app, "layer", f"the files of {part}", loss)
 
     def _list_searches(self) -> dict[Part, Search]:
@@ -219,6 +228,10 @@ class MoveProof(Proof):
 
     def __init__(self, session: Session, members: Sequence[GroupMember], *, to_docker: bool = False) -> None:
         super().__init__(session.inventory, members, partial(observe_pis, session), to_docker=to_docker)
+        self._session = session
+
+    def _read_old_layers(self, move: Move) -> Mapping[Part, Layer]:
+        return read_pi_layers(self._session, move.parts) if self._to_docker else super()._read_old_layers(move)
 
 
 def _read_machine(host: DockerHost, inventory: Inventory) -> Machine:
