@@ -51,6 +51,7 @@ COVERED = {
     "moves/test_container_layers": "apps/moves",
     "moves/test_docker_settings": "apps/moves/settings",
     "moves/test_random_mounts": "apps/moves apps/mounts",
+    "moves/test_old_side": "apps/moves",
     "moves/test_files_beside_the_volumes": "apps/moves controller/edits",
     "moves/test_interrupted_moves": "apps/moves",
     "moves/test_moving_in": "apps/moves",

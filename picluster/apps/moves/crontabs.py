@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
+from typing import NamedTuple
 
 from picluster.apps.compose.environment import has_password, has_secret, is_secret
 from picluster.apps.moves.projects import OldContainer, OldProject
@@ -22,7 +23,9 @@ from picluster.services.timers.schedule import parse_schedule
 READ_CRONTABS = r"""
 root=${1-}
 begin() { printf '\0%s\0%s\0%s\0' "$1" "$2" "${3-}"; }
-print_file() { if [ -r "$2" ]; then begin "$1" "${2#"$root"}" "${3-}"; cat "$2"; else begin unread "${2#"$root"}"; fi; }
+print_file() {
+    if [ -r "$2" ]; then begin "$1" "${2#"$root"}" "${3-}"; tr -d '\0' <"$2"; else begin unread "${2#"$root"}"; fi
+}
 begin zone "$(readlink "$root/etc/localtime" || cat "$root/etc/timezone" 2>/dev/null)"
 for file in "$root"/etc/crontab "$root"/etc/cron.d/* "$root"/etc/cron.*ly/*; do
     case ${file##*/} in *[!A-Za-z0-9_-]*) continue ;; esac
@@ -41,6 +44,7 @@ elif [ -d "$root/var/spool/cron" ]; then
 fi
 """
 """Prints the kind, name, home folder and text of each file. Cron ignores names with other characters (man 8 cron)."""
+OWN_CRONTAB = "crontab -l"
 CRONTAB_ENTRY = re.compile(r"\s*(?P<schedule>@\w+|[\d*]\S*(?:\s+\S+){4})\s+(?P<rest>\S.*)")
 TOKEN = re.compile(r"""(?P<operator>\d?[;&|<>()]+)|(?:'[^']*'|"(?:[^"\\]|\\.)*"|\\.|[^\s;&|<>()])+""")
 QUOTED = re.compile(r"""'[^']*'|\\.|"(?:[^"\\$`]|\\.)*\"""")
@@ -64,6 +68,16 @@ PASSWORD_OPTIONS = {
 ADVICE = "see picluster docs timers"
 
 
+class HostFile(NamedTuple):
+    """A part of the output of `READ_CRONTABS`."""
+
+    kind: str
+    """`system` or `user` for a crontab, `script`, `unit`, `unread` or `zone`."""
+    name: str
+    home: str
+    text: str
+
+
 @dataclass(slots=True)
 class CronOffer:
     """The timers that the crontabs of a Docker host would become."""
@@ -83,23 +97,30 @@ class _CronLine:
     home: str
 
 
+def parse_host_files(listing: str) -> list[HostFile]:
+    fields = listing.split("\0")[1:]
+    return [HostFile(*fields[index : index + 4]) for index in range(0, len(fields) - 3, 4)]
+
+
 def offer_timers(
-    listing: str, apps: Mapping[str, OldProject], projects: Sequence[OldProject], time_zone: str | None
+    files: Sequence[HostFile],
+    apps: Mapping[str, OldProject],
+    projects: Sequence[OldProject],
+    time_zone: str | None,
+    quoted_places: Collection[str] = (),
 ) -> CronOffer:
     """Convert the crontab lines that run `docker exec` in a moving container into timers, with notes for the owner.
 
-    `listing` is the output of `READ_CRONTABS`. `apps` has the containers that move, by the name of their app, and `projects`
-    all that Docker has. `time_zone` is the cluster's.
+    `apps` has the containers that move, by the name of their app, and `projects` all that Docker has. `time_zone` is the
+    cluster's. The lines at `quoted_places` are passed over.
     """
     offer = CronOffer()
-    fields = listing.split("\0")[1:]
-    files = [fields[index : index + 4] for index in range(0, len(fields) - 3, 4)]
     old_zone = next((name.rpartition("zoneinfo/")[2] for kind, name, _, _ in files if kind == "zone"), "")
     old_zone = old_zone.replace("Etc/UTC", "UTC")
     zone_keys = {"time_zone": old_zone} if TIME_ZONE.fullmatch(old_zone) and old_zone != (time_zone or "UTC") else {}
     app_names = {container.id: app for app, project in apps.items() for container in project.containers}
     timer_names: dict[str, list[str]] = {app: [] for app in apps}
-    for line in _list_docker_lines(files, offer.notes):
+    for line in (line for line in _list_docker_lines(files, offer.notes) if line.place not in quoted_places):
         try:
             container, command, keys = _convert_line(line, projects)
         except ValueError as error:
@@ -112,11 +133,11 @@ def offer_timers(
             offer.sections[app] = f"{offer.sections.get(app, '')}\n{section}"
             offer.notes.append(f"{line.place} becomes the timer {name} of {app}: {line.schedule}  {shlex.join(command)}")
     if offer.sections:
-        offer.notes.append("The crontabs stay as they are. Such a line fails there while Docker's container is stopped")
+        offer.notes.append("Such a line stays in its crontab, and fails there while Docker's container is stopped")
     return offer
 
 
-def _list_docker_lines(files: Sequence[Sequence[str]], notes: list[str]) -> Iterator[_CronLine]:
+def _list_docker_lines(files: Sequence[HostFile], notes: list[str]) -> Iterator[_CronLine]:
     """Yield the crontab lines that name Docker. Scripts that may use it, and unreadable files, get a line in `notes`."""
     for kind, name, home, text in files:
         if kind == "unread":
@@ -124,7 +145,7 @@ def _list_docker_lines(files: Sequence[Sequence[str]], notes: list[str]) -> Iter
         elif kind == "script":
             if USES_DOCKER.search(text):
                 notes.append(f"! {name} uses Docker, and is not carried over, since it is a script; {ADVICE}")
-        else:
+        elif kind != "unit":
             for line in _parse_crontab(name, text, home, has_users=kind == "system"):
                 if USES_DOCKER.search(line.command):
                     yield line

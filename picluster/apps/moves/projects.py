@@ -14,6 +14,8 @@ from picluster.services.containers.image import list_exposed_tcp_ports
 COMPOSE_LABEL_PREFIX = "com.docker.compose."
 KEPT_LABEL = "picluster.kept"
 """This marks the copy that an export has made of a container before it replaced that."""
+MOVED_NETWORK = "moved-to-picluster"
+"""No such network exists. Docker connects a stopped container to it all the same, and then refuses to start that."""
 Volumes = Mapping[str, Mapping[str, Any]]
 """The answers of `docker volume inspect`, by the names of the volumes."""
 
@@ -87,6 +89,15 @@ class OldContainer:
     """`starting`, `healthy` or `unhealthy`. It is empty without a health check, and while the container is stopped."""
     inspected: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
     """The whole answer of `docker container inspect`."""
+
+    @property
+    def is_blocked(self) -> bool:
+        return MOVED_NETWORK in ((self.inspected.get("NetworkSettings") or {}).get("Networks") or {})
+
+    @property
+    def can_be_blocked(self) -> bool:
+        """A container in another one's network takes no connection, and cannot start without that other one."""
+        return not self.is_blocked and not self.network_owner
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,7 +277,7 @@ def _read_networks(container: Mapping[str, Any]) -> Iterator[OldNetwork]:
     """Yield the Docker networks of an inspected container, with its aliases and address in each, except `host` and
     `none`."""
     for name, endpoint in ((container.get("NetworkSettings") or {}).get("Networks") or {}).items():
-        if name in ("host", "none"):
+        if name in ("host", "none", MOVED_NETWORK):
             continue
         names = [container["Name"].lstrip("/"), *(endpoint.get("Aliases") or ()), *(endpoint.get("DNSNames") or ())]
         aliases = () if name == "bridge" else tuple(alias for alias in dict.fromkeys(names) if alias != container["Id"][:12])

@@ -46,6 +46,9 @@ class Docker(Protocol):
     def stop(self) -> None:
         """Write a note of how the containers run, stop them, and keep Docker from starting them again."""
 
+    def block_starts(self) -> None:
+        """Make the starts of the owner's scripts fail. Only `Delivery.create_containers` undoes all of that."""
+
     def check_stopped(self) -> None:
         """Raise PiclusterError if any of the containers runs."""
 
@@ -239,6 +242,7 @@ class MoveIn(_Move):
         `from`."""
         try:
             self.pis.mark(AppPlace.HERE)
+            self.docker.block_starts()
             self.docker.delete_note()
             self.pis.remove_origins()
         except (PiclusterError, OSError) as error:
@@ -288,9 +292,13 @@ class Export(_Move):
         A failure or Ctrl-C undoes the export. Call this after `resume` has returned None.
         """
         self.docker.check_stopped()
-        self.delivery.create_containers()
-        self.docker.delete_note()
-        has_doubts = self._require_consent(self.proof.observe_before(), has_moved=False)
+        try:
+            self.delivery.create_containers()
+            self.docker.delete_note()
+            has_doubts = self._require_consent(self.proof.observe_before(), has_moved=False)
+        except (Exception, KeyboardInterrupt):
+            self.docker.block_starts()
+            raise
         has_switched = False
         try:
             self.pis.mark(AppPlace.LEAVING)
@@ -335,6 +343,7 @@ class Export(_Move):
                 self.proxy.retire()
         finally:
             self.pis.mark(AppPlace.HERE)
+        self.docker.block_starts()
         failures = self.pis.await_answer()
         self.delivery.take_data_back()
         _raise_on_failures("it does not answer on the Pis", failures)

@@ -77,6 +77,7 @@ def examine_nodes(
     lacks, all nodes are examined again, to ask for those addresses by ARP too.
     """
     targets = list_probe_targets(inventory)
+    gatherers = load_feature_parts("evidence", Gatherer)
     dhcp_addresses = iter([targets["floating"]])
 
     def examine_node(node: Node, shell: Shell) -> ExaminedNode:
@@ -85,9 +86,10 @@ def examine_nodes(
         # The first reached node asks the DHCP server, for all.
         facts, signs = send(shell, Examine(QUESTION, **targets, ranged=next(dhcp_addresses, ())))
         try:
-            return replace(parse_examined_node(node.name, facts, signs), asked_s=asked_s)
+            examined = replace(parse_examined_node(node.name, facts, signs), asked_s=asked_s)
         except (TypeError, ValueError) as error:
             raise ProvisionError(f"its answer cannot be read: {error}") from error
+        return replace(examined, gathered=tuple(part.look_at_node(inventory, examined, shell) for part in gatherers))
 
     with open_session(path, inventory, choose_watcher(nodes, quiet=quiet)) as session:
         outcomes = session.pool.run_on_each(nodes, examine_node, FACTS_TIMEOUT_S, "examining")

@@ -28,6 +28,7 @@ from picluster.discovery.scan.matching import classify_hosts
 from picluster.errors import ControlError
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import CONTEXT_QUERY
+from picluster.provision.nodes.shell import Shell
 
 AGENT = "picluster.service"
 COPY = f"{CONFIGURATION}/cluster.toml"
@@ -153,6 +154,8 @@ class ExaminedNode:
     """Whether a companion reads its sensors. Otherwise its vitals are the few that its facts contain."""
     gaps: tuple[str, ...] | None = None
     """What its kernel lacks to enforce a lease, tested by a separate process; None where only the agent can tell."""
+    gathered: tuple[object, ...] = ()
+    """What the controller has found there for the checks of features."""
 
     @property
     def own_view(self) -> NodeView | None:
@@ -221,8 +224,10 @@ Gathered = TypeVar("Gathered")
 class Gatherer:
     """Finds on the controller what the checks of a feature need."""
 
-    gather: Callable[[Path, Inventory, SecretsState], object | None]
+    gather: Callable[[Path, Inventory, SecretsState], object | None] = lambda *_: None
     """Gets the inventory with its path, and the state of its secrets. Returns None where the feature is not used."""
+    look_at_node: Callable[[Inventory, ExaminedNode, Shell], object | None] = lambda *_: None
+    """Runs while the controller is logged in to a node that it has examined."""
 
 
 @dataclass(frozen=True, slots=True)

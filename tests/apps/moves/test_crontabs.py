@@ -5,7 +5,7 @@ import tomllib
 
 import pytest
 
-from picluster.apps.moves.crontabs import READ_CRONTABS, offer_timers
+from picluster.apps.moves.crontabs import READ_CRONTABS, offer_timers, parse_host_files
 from picluster.apps.moves.projects import OldContainer, OldProject
 
 
@@ -20,7 +20,7 @@ CLOUD = make_project("cloud")
 
 
 def offer(listing):
-    result = offer_timers(listing, {"cloud": CLOUD}, [CLOUD, make_project("stays")], "Europe/Berlin")
+    result = offer_timers(parse_host_files(listing), {"cloud": CLOUD}, [CLOUD, make_project("stays")], "Europe/Berlin")
     text = result.sections.get("cloud")
     return tomllib.loads(text)["apps"]["cloud"]["timers"] if text else {}, "\n".join(result.notes)
 

@@ -43,6 +43,14 @@ def assert_settled(world, side):
     assert world.sides == [side]
 
 
+@pytest.mark.parametrize("circumstances", [{"doubts": ["no route"]}, {"differences": ["500"]}, {"failing_side": "docker"}])
+def test_docker_cannot_start_the_app_after_an_export_that_has_failed(circumstances):
+    world = prepare("export")
+    assert world.is_blocked
+    assert isinstance(play(world, "export", **circumstances), PiclusterError)
+    assert world.is_blocked
+
+
 def list_moments(verb, **circumstances):
     world = prepare(verb)
     play(world, verb, **circumstances)
@@ -127,6 +135,7 @@ def remove_and_add_again(world):
         world.promised = set(world.data["docker"])
         world.container = replace(world.container, is_running=True, restart="always")
         world.has_proxy = True
+        world.is_blocked = False
     world.file = "with from"
 
 

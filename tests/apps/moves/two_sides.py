@@ -41,6 +41,7 @@ class TwoSides:
     def __init__(self):
         self.container = OldContainer("id", "app-web-1", "web", "web", "1", True, False, "always", (), (), "")
         self.note = ""
+        self.is_blocked = False
         self.has_proxy = True
         self.app_mark = None
         self.runs_on_pis = False
@@ -93,6 +94,8 @@ class TwoSides:
         """The Pis start at once, and stop only if somebody waits for it."""
         self.runs_on_pis |= self.is_admitted
         self.clock += 1
+        if self.is_blocked and self.container.is_running:
+            self.broken_rules.append(f"Docker has the app, but cannot start it after {self.moments}")
         if len(self.sides) > 1:
             self.broken_rules.append(f"it runs twice after {self.moments}")
         for side in self.sides:
@@ -169,6 +172,10 @@ class TwoSides:
         self.container = replace(self.container, **changes)
 
     @step
+    def block_starts(self):
+        self.is_blocked = True
+
+    @step
     def check_stopped(self):
         if self.container.is_running:
             raise PiclusterError("something has started it")
@@ -206,6 +213,7 @@ class TwoSides:
 
     @step
     def create_containers(self):
+        self.is_blocked = False
         self.give_new_id()
 
     @step

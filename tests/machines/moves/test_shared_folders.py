@@ -32,7 +32,8 @@ mount --bind /var/usb /mnt/usb && mount --bind /var/ssd /mnt/ssd && ln -s /mnt/s
 truncate -s 900G /mnt/usb/films/all && echo old | tee music/song music/new/song /mnt/ssd/best /mnt/usb/films/title &&
 chown -R pi: . /mnt/ssd"""
 WRITE_CRONTAB = """mkdir -p -m 1730 /var/spool/cron/crontabs &&
-echo '* * * * * cd ~/viewer && docker compose exec -T web touch /www/inbox/tick' >/var/spool/cron/crontabs/pi"""
+echo '* * * * * cd ~/viewer && docker compose exec -T web touch /www/inbox/tick' >/var/spool/cron/crontabs/pi &&
+echo '@reboot cd ~/player && docker compose up -d' >>/var/spool/cron/crontabs/pi"""
 """No cron runs there, so only a timer can create that file."""
 
 
@@ -82,7 +83,12 @@ def test_each_folder_stays_one(stage):
         print(plan)
         report = type_command(stage, "up --no-rehearsal")
         assert [app for app in ("fetcher", "player", "viewer") if f"✓ {app} moved in" not in report] == []
+        assert "line 2, is commented out" in report
+        run_on_old_pi(stage, "cd player && ! docker compose up -d")
         assert list_running(stage) == ["scanner-web-1"]
+        assert "old Docker" not in type_command(stage, "doctor", code=None)
+        run_on_old_pi(stage, "docker network disconnect --force moved-to-picluster viewer-web-1")
+        assert "Docker can still start viewer-web-1" in type_command(stage, "doctor", code=None)
 
         run_on_old_pi(stage, "docker exec scanner-web-1 sh -c 'echo letter >/www/inbox/scan'")
         assert run_in_app(stage, "viewer", "cat /www/inbox/scan /www/films/title") == (OLD_PI, ["letter", "old"])
@@ -101,7 +107,8 @@ def test_each_folder_stays_one(stage):
         )
 
         run_on_old_pi(stage, "echo mine >music/song")
-        type_command(stage, f"services export fetcher player viewer --to {OLD_PI}")
+        assert "the timers of viewer: touch" in type_command(stage, f"services export fetcher player viewer --to {OLD_PI}")
+        assert "#" not in run_on_old_pi(stage, "cat /var/spool/cron/crontabs/pi")
         assert run_on_old_pi(stage, f"docker exec player-web-1 {read_all}").split() == ["mine", "new", "new"]
         assert run_on_old_pi(stage, "cat /var/ssd/best inbox/scan").split() == ["new", "letter"]
         assert run_on_old_pi(stage, "stat --format=%U music music/new /var/ssd /var/ssd/best").split() == ["pi"] * 4

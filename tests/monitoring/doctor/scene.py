@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from picluster import __version__
+from picluster.apps.evidence import OldSide
 from picluster.core.model.backup import BACKUP_RECORDS_PATH
 from picluster.core.model.inventory import Role
 from picluster.core.model.local_network import Echo, MdnsReception
@@ -175,7 +176,7 @@ def patient(name: str) -> ExaminedNode:
     )
     held = FloatingView("web", FLOATING, NAMES, holder="pi1", successors=NAMES[1:])
     snapshot = ClusterSnapshot("home", "12:00:00", nodes, (held,), QuorumView(NAMES, NAMES, 2), services=(HOME,))
-    return ExaminedNode(name, facts, signs, snapshot, NOW_S, VITALS, sensed=True)
+    return ExaminedNode(name, facts, signs, snapshot, NOW_S, VITALS, sensed=True, gathered=(OldSide(),))
 
 
 ROOT = RootCertificate("picluster home (*.home)", NOW_S + 7000 * 86_400, "AB:CD")

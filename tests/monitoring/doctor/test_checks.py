@@ -6,6 +6,8 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from picluster.apps.checks import PART as APP_CHECKS
+from picluster.apps.evidence import OldSide
 from picluster.core.model.local_network import Echo, MdnsReception
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView
@@ -96,7 +98,14 @@ def nobody_asks() -> Evidence:
     return replace(HEALTHY, patients=[replace(one, signs=replace(one.signs, dns_devices="")) for one in HEALTHY.patients])
 
 
+def with_old_side(**facts) -> Evidence:
+    return replace(HEALTHY, patients=[replace(HEALTHY.patients[0], gathered=(OldSide(**facts),)), *HEALTHY.patients[1:]])
+
+
 CASES = [
+    Case("old Docker", BAD, "web runs under Docker too", with_old_side(running=("web",)), "pi1", "docker stop web"),
+    Case("old Docker", WARNING, "can still start web", with_old_side(startable=("web",)), "pi1", "network connect"),
+    Case("old Docker", WARNING, "would start", with_old_side(lines=(("line 1 would start it", "Comment it out"),)), "pi1"),
     Case("DNS devices", Verdict.GOOD, "no device asked", nobody_asks()),
     Case("DNS by IPv6", WARNING, "your router announces itself", signs(dns_by_ipv6="IP6.DNS[1]:fe80::1")),
     Case("DNS of the nodes", WARNING, "it asks only", signs(resolver=f"nameserver {FLOATING}"), about="pi2"),
@@ -281,7 +290,7 @@ def test_a_healthy_cluster_gives_every_check_something_to_look_at_and_nothing_to
 
 def test_every_check_has_a_case_in_which_it_fires() -> None:
     assert {case.check for case in CASES if case.verdict is not UNKNOWN or case.check == "sensors"} == {
-        check.name for check in (*CHECKS, *SERVICE_CHECKS.checks)
+        check.name for check in (*CHECKS, *SERVICE_CHECKS.checks, *APP_CHECKS.checks)
     }
 
 

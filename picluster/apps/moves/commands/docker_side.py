@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
-from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.apps.moves.projects import COMPOSE_LABEL_PREFIX, MOVED_NETWORK, OldContainer, OldProject
 from picluster.apps.moves.stop_notes import find_states_before_stop, format_stop_note
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.console.dialogue import show_message
@@ -22,6 +23,16 @@ STOP_CONTAINERS = """docker update --restart=no $* || exit
 for containers; do (for container in $containers; do docker stop "$container" || exit; done) & jobs="$jobs $!"; done
 code=0; for job in $jobs; do wait "$job" || code=1; done; exit $code"""
 """Each argument has the IDs of one project. Projects stop side by side, since each container may take ten seconds."""
+BLOCK_CONTAINERS = f'for container; do docker network connect {MOVED_NETWORK} "$container" || exit; done'
+BLOCK_NETWORKS = f"""set -e
+for network in $(docker network ls --format '{{{{.Name}}}}' --filter "label={COMPOSE_LABEL_PREFIX}project=$1"); do
+    case " $2 " in *" $network "*) continue ;; esac
+    docker network rm "$network"
+    docker network create --config-only --label "{MOVED_NETWORK}=$1" "$network"
+done"""
+"""Replaces the networks of the project `$1`, except those in `$2`, by ones that no container can join. Compose then creates
+no container, and neither `down` nor a pruning deletes such a network."""
+RELEASE_NETWORKS = f'docker network ls --quiet --filter "label={MOVED_NETWORK}=$1" | xargs -r docker network rm'
 
 
 @dataclass(frozen=True)
@@ -51,8 +62,8 @@ class DockerSide:
         return [container.name for containers in projects for container in containers if container.is_running]
 
     def stop(self) -> None:
-        """Record on the host how the containers run, switch off their restart policies, stop them, and check that they have
-        stopped."""
+        """Record on the host how the containers run, stop them so that neither Docker nor a script starts them again, and
+        check that they have stopped."""
         show_message(f"stopping {join_with_and(self.parts)} on {self.host.name}")
         arguments = []
         for name, containers in self.list_containers().items():
@@ -62,7 +73,33 @@ class DockerSide:
                 arguments.append(" ".join(container.id for container in reversed(containers)))
         if arguments:
             self.host.run_script(STOP_CONTAINERS, *arguments)
+        with suppress(PiclusterError):  # `block_starts` tries again, and reports it
+            self._block_containers()
         self.check_stopped()
+
+    def block_starts(self) -> None:
+        """Make it fail to start the stopped containers, and to create new ones. If that cannot be done, say so."""
+        try:
+            self._block_containers()
+            projects = self.host.read_projects()
+            moved = {container.id for containers in self.list_containers().values() for container in containers}
+            staying = [container for project in projects for container in project.containers if container.id not in moved]
+            used_networks = " ".join({network.name for container in staying for network in container.networks})
+            for project in projects:
+                if project.name in self.parts and all(container.id in moved for container in project.containers):
+                    self.host.run_script(BLOCK_NETWORKS, project.name, used_networks)
+        except PiclusterError as error:
+            show_message(f"! Docker may still be able to start {join_with_and(self.parts)}, since a step has failed {error}")
+
+    def release_networks(self) -> None:
+        """Let Compose create containers again."""
+        for name in self.parts:
+            self.host.run_script(RELEASE_NETWORKS, name)
+
+    def _block_containers(self) -> None:
+        containers = (container for containers in self.list_containers().values() for container in containers)
+        if ids := [container.id for container in containers if container.can_be_blocked and not container.is_running]:
+            self.host.run_script(BLOCK_CONTAINERS, *ids)
 
     def check_stopped(self) -> None:
         """Raise PiclusterError if any of the apps' containers runs under Docker."""
@@ -88,6 +125,8 @@ class DockerSide:
             for container in containers:
                 state = states[container.part]
                 try:
+                    if container.is_blocked:
+                        self.host.run_script('docker network disconnect --force "$1" "$2"', MOVED_NETWORK, container.id)
                     self.host.run_script('docker update --restart="$1" "$2"', state.restart, container.id)
                     if state.is_running:
                         self.host.run_script('docker start "$1"', container.id)

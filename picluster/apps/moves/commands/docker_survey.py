@@ -17,16 +17,19 @@ from picluster.apps.links.plan import plan_links
 from picluster.apps.links.system.machine_search import search_machine
 from picluster.apps.moves.commands.compose_fetching import FileFetcher, OldFiles
 from picluster.apps.moves.commands.folder_sizes import survey_folders
+from picluster.apps.moves.commands.leftovers import describe_coming_leftovers
 from picluster.apps.moves.commands.old_proxy import find_machine_address
 from picluster.apps.moves.commands.processors import guess_architecture, warn_of_databases, warn_of_images
 from picluster.apps.moves.commands.settings_check import digest_settings, locate_settings_record
 from picluster.apps.moves.commands.survey import Proposal, Survey
-from picluster.apps.moves.crontabs import READ_CRONTABS, offer_timers
+from picluster.apps.moves.crontabs import offer_timers
+from picluster.apps.moves.leftover_lines import Harm, find_leftover_lines
 from picluster.apps.moves.old_routes import read_old_routes
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.proof.observation import Part
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_layers import read_layer
+from picluster.apps.moves.system.old_scripts import read_host_files
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.inventory.survival import PROXIES, program_of
@@ -61,7 +64,7 @@ class DockerSurvey(Survey):
         self._machine = search_machine(host, self._projects, self._machine_address)
         self._compose_warnings = _warn_of_missing_compose(host)
         self._architecture = guess_architecture(host)
-        self._crontabs = host.run_script(READ_CRONTABS)
+        self._host_files = read_host_files(host)
         self.project_names = [project.name for project in sorted(selected_projects, key=self._rank_project)]
 
     def propose(self, project_names: Sequence[str]) -> Proposal:
@@ -84,9 +87,12 @@ class DockerSurvey(Survey):
         proposal.links = plan_links(proposal.text, str(self.path), list(files_by_app), self._machine)
         proposal.text = proposal.links.text
         projects_by_app = {name: app_files.facts.project for name, app_files in files_by_app.items()}
-        timers = offer_timers(self._crontabs, projects_by_app, self._projects, self.inventory.system.time_zone)
+        leftovers = find_leftover_lines(self._host_files, projects_by_app, self._projects)
+        places = [leftover.place for leftover in leftovers if leftover.harm is not Harm.OVERWRITES]
+        timers = offer_timers(self._host_files, projects_by_app, self._projects, self.inventory.system.time_zone, places)
         proposal.text += "".join(f"\n{sections}" for sections in timers.sections.values())
-        proposal.notes[""] = [*self._compose_warnings, *self._describe_skipped_projects(), *timers.notes]
+        cron_notes = [*timers.notes, *describe_coming_leftovers(leftovers)]
+        proposal.notes[""] = [*self._compose_warnings, *self._describe_skipped_projects(), *cron_notes]
         return proposal
 
     def write_files(self, proposal: Proposal) -> None:

@@ -6,7 +6,7 @@ again.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext
 
 from picluster.agent.clients.cluster import Cluster
@@ -14,6 +14,7 @@ from picluster.apps.moves.commands.consent import AcceptDifferencesOption, Conse
 from picluster.apps.moves.commands.delivery import DockerDelivery
 from picluster.apps.moves.commands.export_preparation import choose_export_folder
 from picluster.apps.moves.commands.host_login import log_in_to_docker_host, split_host_argument
+from picluster.apps.moves.commands.leftovers import restore_commented_lines
 from picluster.apps.moves.commands.moving_group import MovingGroup
 from picluster.apps.moves.commands.old_proxy import OldProxy
 from picluster.apps.moves.projects import OldProject
@@ -139,6 +140,7 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
             *(f"{name} stops on the Pis, and starts on {host.name} in {folders[name]}." for name in names),
             "What is replaced there is kept.",
             *(f"! {warning}" for warning in describe_cut_links(inventory, names)),
+            *_describe_left_timers(inventory, names),
             *OldProxy(inventory, members).describe_return(),
         )
         if options.dry_run or not confirm("Go on?", yes=options.yes):
@@ -150,6 +152,12 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
             f"! the release on {join_with_and(outdated_nodes)} forgets this if all Pis are off. Run picluster upgrade"
         )
     return 0
+
+
+def _describe_left_timers(inventory: Inventory, apps: Sequence[str]) -> Iterator[str]:
+    for app in apps:
+        if timers := ", ".join(timer.name for timer in apps_of(inventory)[app].timers):
+            yield f"! Docker does not get the timers of {app}: {timers}. The lines that it has in crontabs work again"
 
 
 def _find_project(projects: Sequence[OldProject], app: AppSource, folder: str) -> OldProject | None:
@@ -192,6 +200,7 @@ def _run_export(group: MovingGroup, delivery: DockerDelivery, consent: Consent) 
     show_lines(
         *group.describe(ending, f"runs on {host} with its data"),
         *group.proxy.describe_export(),
+        *restore_commented_lines(group.host, group.projects),
         f"  What {host} had before ends with .{'before-DATE' if ending is Ending.RESUMED else delivery.suffix}",
         f"  The Pis keep their copy, and never start it. To take it out: picluster services remove {group.apps[0].name}",
     )

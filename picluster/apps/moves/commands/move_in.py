@@ -9,12 +9,13 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from picluster.apps.moves.commands.consent import Consent
+from picluster.apps.moves.commands.leftovers import offer_to_comment_out
 from picluster.apps.moves.commands.moving_group import MovingGroup
 from picluster.apps.moves.commands.processors import check_processors
 from picluster.apps.moves.commands.settings_check import check_settings
 from picluster.apps.moves.commands.transfer import Transfer, plan_copies
 from picluster.apps.moves.folder_matching import FolderPair
-from picluster.apps.moves.sequence import MoveIn
+from picluster.apps.moves.sequence import Ending, MoveIn
 from picluster.core.console.dialogue import confirm, show_message
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
@@ -45,7 +46,7 @@ def resume_move(group: MovingGroup, consent: Consent) -> list[str]:
     if ending is None:
         return []
     show_message(f"the interrupted move of {group.names} is finished")
-    return group.describe(ending, "moved in")
+    return _conclude(group, ending, consent)
 
 
 def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, str]) -> list[str]:
@@ -75,7 +76,13 @@ def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, st
     if not confirm(f"Move {group.names} in?", yes=consent.yes):
         return []
     session.ask_for_password(session.inventory.nodes)
-    return group.describe(MoveIn(group.pis, group.docker, group, group, consent, incoming_folders).run(), "moved in")
+    return _conclude(group, MoveIn(group.pis, group.docker, group, group, consent, incoming_folders).run(), consent)
+
+
+def _conclude(group: MovingGroup, ending: Ending, consent: Consent) -> list[str]:
+    """Deal with the old machine's lines that concern the moved apps, and return the lines of the report."""
+    parts = {app.name: (group.projects[app.name], app.parts) for app in group.apps}
+    return [*group.describe(ending, "moved in"), *offer_to_comment_out(group.host, parts, yes=consent.yes)]
 
 
 class _IncomingFolders:

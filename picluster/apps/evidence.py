@@ -1,0 +1,62 @@
+"""Looks at the Docker of a node from which apps have moved in, for `picluster doctor`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, cast
+
+from picluster.core.model.inventory import Inventory
+from picluster.errors import PiclusterError
+from picluster.inventory.apps import apps_of
+from picluster.monitoring.doctor.evidence import ExaminedNode, Gatherer
+from picluster.provision.nodes.shell import Shell
+from picluster.services.mark_storage import collect_marks
+
+if TYPE_CHECKING:  # it loads paramiko
+    from picluster.provision.ssh.shell import SshShell
+
+
+@dataclass(frozen=True, slots=True)
+class OldSide:
+    """What a node's Docker still has of the apps that the Pis run."""
+
+    running: tuple[str, ...] = ()
+    startable: tuple[str, ...] = ()
+    """The stopped containers that nothing keeps from starting."""
+    lines: tuple[tuple[str, str], ...] = ()
+    """A sentence and an advice for each line that would start an app, or overwrite its dump."""
+    failure: str = ""
+
+
+def look_at_old_side(inventory: Inventory, examined: ExaminedNode, shell: Shell) -> OldSide | None:
+    """Return None if no app has moved in, or the node has no Docker."""
+    marks = collect_marks(examined.snapshot) if examined.snapshot else {}
+    moved = [app for name, app in apps_of(inventory).items() if name in marks and marks[name].place.admits_start]
+    if not moved:
+        return None
+    from picluster.apps.moves.leftover_lines import Harm, find_leftover_lines  # noqa: PLC0415  most runs end above
+    from picluster.apps.moves.system.node_host import NodeHost  # noqa: PLC0415  as above
+    from picluster.apps.moves.system.old_scripts import read_host_files  # noqa: PLC0415  as above
+
+    host = NodeHost(examined.node, lambda: cast("SshShell", shell))
+    try:
+        if not host.run_script("[ ! -S /run/docker.sock ] || command -v docker || :"):
+            return None
+        projects = host.read_projects()
+        apps = {
+            app.name: one.select_parts(app.parts) for app in moved for one in projects if one.name in (app.name, app.project)
+        }
+        lines = find_leftover_lines(read_host_files(host), apps, projects) if apps else []
+    except PiclusterError as error:
+        return OldSide(failure=str(error))
+    containers = [container for project in apps.values() for container in project.containers]
+    return OldSide(
+        tuple(container.name for container in containers if container.is_running),
+        tuple(container.name for container in containers if container.can_be_blocked and not container.is_running),
+        tuple(
+            (one.describe(), one.advise()) for one in lines if one.is_certain and one.harm in (Harm.STARTS, Harm.OVERWRITES)
+        ),
+    )
+
+
+PART = Gatherer(look_at_node=look_at_old_side)

@@ -1,0 +1,153 @@
+"""Splits the lines of crontabs, scripts and units into commands, as far as that is possible without running a shell."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from picluster.apps.moves.crontabs import CRONTAB_ENTRY, HostFile
+
+TOKEN = re.compile(
+    r"""(?P<operator>\d?[<>]+&?|&>>?|[;&|()]+)"""
+    r"""|(?:'[^']*'|"(?:[^"\\]|\\.)*"|\\.|\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`|[^\s;&|<>()])+"""
+)
+VARIABLE = re.compile(r"\$(\w+)|\$\{(\w+)\}|^(~)(?=/|$)")
+OWN_FOLDER = re.compile(r"""\$\(dirname "?\$(?:0|\{0\})"?\)""")
+ASSIGNMENT = re.compile(r"(\w+)=(.*)")
+UNIT_COMMAND = re.compile(r"\s*Exec\w+\s*=[-+!@:\s]*(.*)")
+KEYWORDS = ("if", "then", "elif", "else", "while", "until", "do", "!", "{", "export")
+UNKNOWN = "\0"
+"""This stands for a word that only a shell can fill in."""
+
+
+@dataclass(slots=True)
+class ShellCommand:
+    """A program with its arguments. Keywords and assignments before it are left out."""
+
+    operator: str
+    """What joins it to the command before, such as `&&`."""
+    folder: str = UNKNOWN
+    texts: list[str] = field(default_factory=list)
+    """Its words as they are written."""
+    words: list[str] = field(default_factory=list)
+    """Its words as the program gets them."""
+    redirections: list[tuple[str, str]] = field(default_factory=list)
+
+    @property
+    def program(self) -> str:
+        return posixpath.basename(self.words[0]) if self.words else ""
+
+    def locate(self, path: str) -> str:
+        """Return the absolute form of a path that the command names, or `UNKNOWN`."""
+        located = posixpath.join(self.folder, path)
+        return posixpath.normpath(located) if located.startswith("/") and UNKNOWN not in located else UNKNOWN
+
+
+@dataclass(frozen=True, slots=True)
+class ShellLine:
+    file: HostFile
+    number: int
+    schedule: str
+    commands: Sequence[ShellCommand]
+    stands_alone: bool
+    """Whether the rest of the file keeps its meaning without it."""
+
+
+def list_shell_lines(file: HostFile) -> Iterator[ShellLine]:
+    """Yield the lines that run commands. A line that is continued is joined with the next ones."""
+    if file.kind in ("system", "user"):
+        yield from _list_cron_lines(file)
+    elif file.kind in ("script", "unit"):
+        folders = re.findall(r"(?m)^WorkingDirectory=-?(/[^%\n]*)$", file.text) if file.kind == "unit" else ()
+        shell = _Shell(file, folders[-1].strip() if folders else UNKNOWN)
+        number = 1
+        for text in re.findall(r"(?:.*(?:\\|&&|\|)[ \t]*\n)*.*\n?", file.text):
+            joined = text.replace("\\\n", " ").replace("\n", " ")
+            if file.kind == "unit":
+                joined = "".join(UNIT_COMMAND.findall(joined)[:1])
+            if commands := shell.split(joined):
+                is_compound = re.search(r"<<|(?<![\w/.-])(?:cd|if|then|el\w\w|fi|do|done)\b|[{}]\s|;;|^[^(]*\)", joined)
+                yield ShellLine(
+                    file, number, "", commands, file.kind == "script" and not is_compound and "\n" not in text[:-1]
+                )
+            number += text.count("\n")
+
+
+def _list_cron_lines(file: HostFile) -> Iterator[ShellLine]:
+    for number, text in enumerate(file.text.split("\n"), 1):
+        if entry := CRONTAB_ENTRY.fullmatch(text):
+            command = entry["rest"].split(maxsplit=1)[-1] if file.kind == "system" else entry["rest"]
+            before_input = re.split(r"(?<!\\)%", command)[0].replace("\\%", "%")
+            commands = _Shell(file, file.home or UNKNOWN).split(before_input)
+            yield ShellLine(file, number, " ".join(entry["schedule"].split()), commands, True)
+
+
+class _Shell:
+    """Follows the working folder and the plain variables from line to line."""
+
+    def __init__(self, file: HostFile, folder: str) -> None:
+        self._own_folder = shlex.quote(posixpath.dirname(file.name))
+        self._folder = folder
+        self._variables = {"HOME": file.home, "~": file.home} if file.home else {}
+
+    def split(self, text: str) -> list[ShellCommand]:
+        commands = []
+        for command in _group_tokens(text):
+            while command.texts and (command.texts[0] in KEYWORDS or ASSIGNMENT.fullmatch(command.texts[0])):
+                if assignment := ASSIGNMENT.fullmatch(command.texts.pop(0)):
+                    self._variables[assignment[1]] = " ".join(self._expand(assignment[2]))
+            for written in list(command.texts):
+                words = self._expand(written)
+                command.texts[len(command.words) : len(command.words) + 1] = words if len(words) != 1 else [written]
+                command.words += words
+            command.folder = self._folder
+            if command.program in ("cd", "pushd"):
+                self._folder = command.locate(command.words[-1]) if command.words[1:] else UNKNOWN
+            if command.program == "for" and command.words[1:]:
+                self._variables.pop(command.words[1], None)
+            if "-c" in command.words[:-1] and "docker" not in command.texts and "docker" in command.texts[-1]:
+                inner = self.split(command.texts[-1][1:-1])  # as in sh -c, su -c and flock -c
+                commands += inner
+                if inner:
+                    inner[0].operator = command.operator
+                    inner[-1].redirections += command.redirections
+            elif command.words:
+                commands.append(command)
+        return commands
+
+    def _expand(self, text: str) -> list[str]:
+        """Return the words that a shell makes of one. There are several if a variable without quotes has spaces."""
+        if not text.startswith("'"):
+            text = _replace_variables(OWN_FOLDER.sub(lambda _: self._own_folder, text), self._variables)
+        try:
+            return [UNKNOWN] if re.search(rf"[$`*{UNKNOWN}]|%[a-zA-Z]", text) else shlex.split(text)
+        except ValueError:
+            return [UNKNOWN]
+
+
+def _replace_variables(text: str, variables: Mapping[str, str]) -> str:
+    return VARIABLE.sub(lambda match: variables.get(match[1] or match[2] or match[3], UNKNOWN), text)
+
+
+def _group_tokens(text: str) -> list[ShellCommand]:
+    """Return the commands of a line, with only their texts, operators and redirections."""
+    commands = [ShellCommand("")]
+    redirection = ""
+    for token in TOKEN.finditer(text):
+        if token[0].startswith("#"):
+            break
+        if token["operator"] and token[0].strip(";&|()"):
+            redirection = token[0]
+        elif token["operator"]:
+            if commands[-1].texts:
+                commands.append(ShellCommand(""))
+            commands[-1].operator += token[0].strip("()")
+        elif redirection:
+            commands[-1 if commands[-1].texts or not commands[1:] else -2].redirections.append((redirection, token[0]))
+            redirection = ""
+        else:
+            commands[-1].texts.append(token[0])
+    return commands
