@@ -20,6 +20,7 @@ from picluster.apps.moves.commands.transfer import plan_export_copies
 from picluster.apps.moves.folder_matching import FolderPair, find_parts_with_data
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.requests import GetArchitecture
+from picluster.apps.moves.system.old_paths import find_nonempty_paths
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
@@ -64,21 +65,15 @@ class DockerDelivery:
         """
         session = self._group.session
         self._group.docker.release_networks()
+        installed: list[str] = []
         for app in self._group.apps:
             show_message(f"bringing the files and images of {app.name} to {self._host.name}")
-            self._host.run_script(
-                INSTALL_FILES, self._folders[app.name], self.suffix, fed=self._pack_files(app), as_login=True
-            )
+            installed += self._install_files(app)
             prepare_docker(session.path, session.inventory, app, self._host, self._group.projects[app.name], self.suffix)
             self._compose_up(app, "--no-start", "--force-recreate")
         moving_apps = [(app, project) for app, _, project in self._group.read_members()]
         for app, project in moving_apps:
             self._check_processor(app, project)
-        installed = [
-            posixpath.join(self._home, self._folders[app.name], name)
-            for app in self._group.apps
-            for name in self._list_files(app)
-        ]
         copy_plan = plan_export_copies(session.inventory, moving_apps, self._host, installed)
         self._copies = copy_plan.pairs
         for note in copy_plan.notes:
@@ -165,10 +160,20 @@ class DockerDelivery:
             if file.is_relative_to(folder) and not file.is_relative_to(folder / OUTSIDE)
         ]
 
-    def _pack_files(self, app: AppSource) -> bytes:
-        """Return a tar archive of the app's files. A link is packed as the file that it leads to."""
+    def _install_files(self, app: AppSource) -> list[str]:
+        """Bring the app's files to its folder on the host, and return their paths there.
+
+        A file that the app writes comes with the data, so one that the host has is left alone.
+        """
+        session = self._group.session
+        seeds = (seed for service in services_named(session.inventory, app.name) for seed in service.seeds)
+        written = {os.path.normpath(session.path.absolute().parent / seed.source) for seed in seeds if not seed.read_only}
+        paths = {name: posixpath.join(self._home, self._folders[app.name], name) for name in self._list_files(app)}
+        present = find_nonempty_paths(self._host, (paths[name] for name in paths if str(Path(app.folder, name)) in written))
+        paths = {name: path for name, path in paths.items() if path not in present}
         buffer = io.BytesIO()
         with tarfile.open(fileobj=buffer, mode="w", dereference=True) as archive:
-            for name in self._list_files(app):
+            for name in paths:
                 archive.add(Path(app.folder, name), name)
-        return buffer.getvalue()
+        self._host.run_script(INSTALL_FILES, self._folders[app.name], self.suffix, fed=buffer.getvalue(), as_login=True)
+        return list(paths.values())
