@@ -53,7 +53,10 @@ def test_the_message_about_a_card_waits_for_its_largest_users(node):
     pi.notifier.card = CardUsage((CardUser("container", 31_000_000_000, "hog", "/www"),))
     house.run(10)
     [text] = house.texts
-    assert "hog has written 31.0 GB outside its volumes, mostly in /www. This deletes it: picluster restart hog" in text
+    assert (
+        "hog has written 31.0 GB outside its volumes, mostly in /www. "
+        "Unless ps calls it data, this deletes it: picluster restart hog" in text
+    )
 
 
 def test_a_reading_does_not_end_because_its_node_is_down():

@@ -27,7 +27,10 @@ from tests.loops import MISSING, small_file_system
 pytestmark = [pytest.mark.needs("root"), pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")]
 MB = 1_000_000
 CAUSES = {
-    f"{STORE}/overlay/l1/diff/www/log": ("container", "mostly in /www. This deletes it: picluster restart not-a-unit"),
+    f"{STORE}/overlay/l1/diff/www/log": (
+        "container",
+        "mostly in /www. Unless ps calls it data, this deletes it: picluster restart not-a-unit",
+    ),
     f"{STORE}/overlay/l0/diff/bin/program": ("images", "picluster services remove NAME"),
     "/var/lib/picluster/blobs/0a": ("images", "Images take"),
     "/var/lib/picluster-containers/wiki/data/file": ("local-data", "/var/lib/picluster-containers/wiki"),

@@ -157,13 +157,17 @@ def test_a_log_is_not_brought_to_a_database_that_has_changed_since(pi):
         assert bool(KeptLayers(pi, "notes").find_layer("/www", database)) is is_brought
 
 
-@pytest.mark.parametrize(("is_low", "free_bytes", "kept"), [(True, 0, []), (True, 9, ["1"]), (False, 0, ["1"])])
-def test_only_data_that_fills_the_card_goes_with_its_container(pi, monkeypatch, is_low, free_bytes, kept):
-    monkeypatch.setattr(set_aside, "is_low_on_space", lambda _node: is_low)
-    monkeypatch.setattr(set_aside.shutil, "disk_usage", lambda _path: SimpleNamespace(free=free_bytes))
+def test_a_full_card_costs_the_logs_of_a_layer_and_never_its_data(pi, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    write(pi.layer / "www/access.log")
     pi.look()
-    pi.start()
-    assert pi.read_kept() == kept
+    monkeypatch.setattr(set_aside, "is_low_on_space", lambda _node: True)
+    monkeypatch.setattr(set_aside, "_write_durably", refuse)
+    set_layer_aside(pi, "notes")
+    assert [path.name for path in pi.locate(SET_ASIDE).glob("notes/*/www/*")] == ["diary.db"]
+    assert KeptLayers(pi, "notes").list_open_data(None) == {"/www/diary.db": 1}
 
 
 def test_a_look_that_fails_does_not_pass_for_an_empty_layer(pi):

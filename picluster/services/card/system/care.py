@@ -17,6 +17,7 @@ from picluster.provision.remote.card.usage import find_largest_consumers, is_low
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.services.card.places import USAGE
+from picluster.services.layers.places import MARK, SET_ASIDE
 
 COUNTING_S = 45.0
 UPLOAD_S = 86_400
@@ -58,7 +59,8 @@ def _remove_dead_containers(node: Node) -> None:
         state = node.commands.ask(
             "systemctl", "show", "--value", "--property=ActiveState", container_unit_name(container.name)
         )
-        if (state or "").strip() in ("inactive", "failed"):
+        has_data = node.locate(f"{SET_ASIDE}/{container.name}/{MARK}").exists()  # the watch of layers sets that aside
+        if (state or "").strip() in ("inactive", "failed") and not has_data:
             remove_container(node, container)
 
 

@@ -18,7 +18,7 @@ from picluster.core.system.files import sync_directory_entries
 from picluster.provision.remote.card.containers import StoredContainer
 from picluster.provision.remote.card.usage import is_low_on_space
 from picluster.provision.remote.node import Node
-from picluster.services.layers.file_kinds import is_disposable
+from picluster.services.layers.file_kinds import is_dispensable, is_disposable
 from picluster.services.layers.findings import Start
 from picluster.services.layers.places import LOOKS, MARK, SET_ASIDE
 from picluster.services.layers.system.listing import list_data, read_disposable_paths
@@ -70,19 +70,20 @@ class KeptLayers:
     def set_aside(self, container: StoredContainer) -> str:
         """Take the marked layer from a container that has ended, and return a sentence for the journal, which may be empty.
 
-        Data that fills the card is left to be deleted: that is the cure which `doctor` names.
+        This works on a full card too. There the layer's caches and logs are deleted.
         """
         start = self.read_mark(container)
         sizes = list_data(container.layer, start, read_disposable_paths(self._node, self._service)) if start else {}
         if not sizes:
             return ""
-        if is_low_on_space(self._node) and sum(sizes.values()) > shutil.disk_usage(self._folder).free:
-            return f"what {self._service} has written outside its volumes is deleted, since it fills the card"
+        if is_low_on_space(self._node):
+            _delete_dispensable_files(container.layer)
         layers = self._list_layers()
         # A Pi's clock may be behind after a boot, so a number gives the order.
         number = int(layers[-1].name.partition("_")[0]) + 1 if layers else 1
         layer = self._folder / f"{number}_{time.strftime('%Y-%m-%d-%H%M%S')}"
-        _write_durably(layer.with_suffix(".json"), json.dumps(sizes))
+        with suppress(OSError):  # `_read_sizes` does without it
+            _write_durably(layer.with_suffix(".json"), json.dumps(sizes))
         _move_layer(container.layer, layer)
         sync_directory_entries(self._folder)
         for surplus in [*layers, layer][1 : 1 - MOST_LAYERS]:
@@ -93,7 +94,7 @@ class KeptLayers:
         """Return the newest layer with data in this folder of the container, unless `changed_file` was changed later."""
         layers = [layer for layer in self._list_layers() if any(is_within(path, folder) for path in _read_sizes(layer))]
         layers = [layer for layer in layers if not layer.with_suffix(".partial").exists()]
-        if layers and changed_file and changed_file.lstat().st_mtime > layers[-1].with_suffix(".json").stat().st_mtime:
+        if layers and changed_file and changed_file.lstat().st_mtime > layers[-1].stat().st_ctime:
             return None
         return layers[-1] if layers else None
 
@@ -141,7 +142,8 @@ def _move_layer(source: Path, layer: Path) -> None:
             raise
         _copy_layer(source, layer)
     else:
-        source.mkdir()
+        with suppress(OSError):  # Podman removes a container without it too
+            source.mkdir()
 
 
 def _copy_layer(source: Path, layer: Path) -> None:
@@ -156,7 +158,16 @@ def _copy_layer(source: Path, layer: Path) -> None:
 
 
 def _read_sizes(layer: Path) -> dict[str, int]:
-    return dict(json.loads(layer.with_suffix(".json").read_bytes()))
+    with suppress(FileNotFoundError):
+        return dict(json.loads(layer.with_suffix(".json").read_bytes()))
+    return list_data(layer, Start(0.0, 0.0), ())
+
+
+def _delete_dispensable_files(layer: Path) -> None:
+    for folder, _, names in os.walk(layer):
+        for path in (Path(folder, name) for name in names):
+            if is_dispensable(f"/{path.relative_to(layer)}"):
+                path.unlink()
 
 
 def _read_brought(layer: Path) -> list[str]:
