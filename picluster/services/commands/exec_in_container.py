@@ -51,7 +51,14 @@ def run(options: ExecOptions) -> int:
         raise PiclusterError(f"-e {without_value[0]} has no value. Write -e {without_value[0]}=VALUE")
     service = choose_container(inventory, options.service, path)
     at_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not options.no_tty
-    command = [*f"{PROGRAMS}.direct_exec".split(), "--interactive", *["--tty"] * at_terminal]
+    # The program of release 0.6.0 would look for containers in the runtime folder of root's login.
+    command = [
+        "env",
+        "--unset=XDG_RUNTIME_DIR",
+        *f"{PROGRAMS}.direct_exec".split(),
+        "--interactive",
+        *["--tty"] * at_terminal,
+    ]
     command += [f"--env={pair}" for pair in options.env]
     command += [f"--user={options.user}"] if options.user else []
     command += [f"--workdir={options.workdir}"] if options.workdir else []
