@@ -89,9 +89,10 @@ class CronOffer:
 
 
 @dataclass(frozen=True, slots=True)
-class _CronLine:
+class CronLine:
     place: str
     """The file and line number, as messages name them."""
+    number: int
     schedule: str
     command: str
     home: str
@@ -137,34 +138,32 @@ def offer_timers(
     return offer
 
 
-def _list_docker_lines(files: Sequence[HostFile], notes: list[str]) -> Iterator[_CronLine]:
+def _list_docker_lines(files: Sequence[HostFile], notes: list[str]) -> Iterator[CronLine]:
     """Yield the crontab lines that name Docker. Scripts that may use it, and unreadable files, get a line in `notes`."""
-    for kind, name, home, text in files:
+    for file in files:
+        kind, name, _, text = file
         if kind == "unread":
             notes.append(f"! Without root, {name} could not be searched for docker exec; {ADVICE}")
         elif kind == "script":
             if USES_DOCKER.search(text):
                 notes.append(f"! {name} uses Docker, and is not carried over, since it is a script; {ADVICE}")
         elif kind != "unit":
-            for line in _parse_crontab(name, text, home, has_users=kind == "system"):
+            for line in parse_crontab(file):
                 if USES_DOCKER.search(line.command):
                     yield line
                 elif OWN_SCRIPT.search(line.command):
                     notes.append(f"{line.place} runs a script, which stays there. If it uses docker exec, {ADVICE}")
 
 
-def _parse_crontab(name: str, text: str, home: str, *, has_users: bool) -> Iterator[_CronLine]:
-    """Yield the scheduled commands of one crontab. With `has_users`, each line names a user, who is dropped.
-
-    Each command carries its place in the file `name`, and `home`, the home folder of the crontab's owner.
-    """
-    for number, line in enumerate(text.split("\n"), 1):
+def parse_crontab(file: HostFile) -> Iterator[CronLine]:
+    """Yield the scheduled commands. The user that each line of a system's crontab names is dropped."""
+    for number, line in enumerate(file.text.split("\n"), 1):
         if entry := CRONTAB_ENTRY.fullmatch(line):
-            command = entry["rest"].split(maxsplit=1)[-1] if has_users else entry["rest"]
-            yield _CronLine(f"{name}, line {number},", " ".join(entry["schedule"].split()), command, home)
+            command = entry["rest"].split(maxsplit=1)[-1] if file.kind == "system" else entry["rest"]
+            yield CronLine(f"{file.name}, line {number},", number, " ".join(entry["schedule"].split()), command, file.home)
 
 
-def _convert_line(line: _CronLine, projects: Sequence[OldProject]) -> tuple[OldContainer, list[str], dict[str, object]]:
+def _convert_line(line: CronLine, projects: Sequence[OldProject]) -> tuple[OldContainer, list[str], dict[str, object]]:
     """Convert a crontab line with `docker exec` into its container, its command, and the inventory keys of a timer.
 
     Raises ValueError with the reason if the line cannot become a timer.
@@ -185,9 +184,7 @@ def _convert_line(line: _CronLine, projects: Sequence[OldProject]) -> tuple[OldC
     if is_compose:
         container = _find_project(projects, folder, compose_options).container_of(name)
     else:
-        container = next(
-            (candidate for project in projects for candidate in project.containers if _has_name(candidate, name)), None
-        )
+        container = next(filter(None, (project.find_container(name) for project in projects)), None)
     if container is None:
         raise ValueError(f"Docker has no container {name}")
     if not all("=" in pair for pair in options["--env"]):
@@ -212,7 +209,7 @@ def _contains_secret(command: Sequence[str], container: OldContainer) -> bool:
     )
 
 
-def _split_command(line: _CronLine) -> tuple[str, list[str]]:
+def _split_command(line: CronLine) -> tuple[str, list[str]]:
     """Return the folder in which a crontab line runs its single command, and that command's unquoted arguments.
 
     Raises ValueError if the line needs a shell for more than a leading `cd` and a redirection into a log.
@@ -281,11 +278,6 @@ def _pop_options(arguments: list[str], short_names: Mapping[str, str]) -> dict[s
             raise ValueError(f"its option {option} has no counterpart")
         values[name].append(argument.removeprefix(option).removeprefix("=") or arguments.pop(0))
     return values
-
-
-def _has_name(container: OldContainer, name: str) -> bool:
-    """Return whether `name` is the container's name, its ID, or its short ID."""
-    return name in (container.name, container.id, container.id[:12])
 
 
 def _find_project(projects: Sequence[OldProject], folder: str, options: Mapping[str, list[str]]) -> OldProject:

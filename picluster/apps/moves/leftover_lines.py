@@ -20,16 +20,16 @@ from picluster.core.texts.amounts import join_with_and
 COMMENTED = re.compile(rf"(?m)^(?P<indent>[ \t]*)(?P<stand_in>: |false |)# {MOVED_NETWORK} (?P<apps>[\w.,-]+): ")
 OPTIONS_WITH_VALUES = (
     *("-f", "--file", "-p", "--project-name", "--project-directory", "--env-file", "--profile", "--progress", "--ansi"),
-    *("-e", "--env", "-u", "--user", "-w", "--workdir", "-itu", "-iu", "-tu", "--name"),
+    *("-e", "--env", "-u", "--user", "-w", "--workdir", "--name", "--entrypoint"),
 )
-TALKING_PROGRAMS = ("echo", "printf", "logger", "grep", "pgrep", "command", "which", "systemctl", "apt", "apt-get")
+TALKING_PROGRAMS = ("ssh", "echo", "printf", "logger", "grep", "pgrep", "command", "which", "systemctl", "apt", "apt-get")
 COPYING_PROGRAMS = ("tar", "rsync", "restic", "borg", "rclone", "cp", "zip", "kopia", "duplicity")
 
 
 class Harm(enum.Enum):
     """What a line does after a move, the worst first."""
 
-    OVERWRITES = "would write an empty file in place of a dump of {}"
+    OVERWRITES = "would write an empty file in place of a dump or other output of {}"
     STARTS = "would start {} under Docker"
     DELETES = "would delete the old containers of {}"
     USES_OLD_FILES = "would use the old files of {}, which no longer change"
@@ -110,14 +110,15 @@ def find_leftover_lines(
 def comment_out(file: HostFile, leftovers: Iterable[LeftoverLine]) -> str:
     """Return the file's text with these lines commented out.
 
-    In a script, a command takes the line's place, since a block cannot be empty. That of a dump fails, so that a script
-    which stops at errors does not go on to delete older dumps.
+    In a script, a command takes the line's place, since a block cannot be empty. That of a dump fails where the dump
+    would, so that a script which stops at errors does not go on to delete older dumps.
     """
     lines = file.text.split("\n")
     for leftover in (leftover for leftover in leftovers if leftover.line.file == file):
         text = lines[leftover.line.number - 1]
         indent = text[: len(text) - len(text.lstrip(" \t"))]
-        stand_in = ("false " if leftover.harm is Harm.OVERWRITES else ": ") * (file.kind == "script")
+        is_hidden = any(command.operator == "|" for command in leftover.line.commands) and "pipefail" not in file.text
+        stand_in = ("false " if leftover.harm is Harm.OVERWRITES and not is_hidden else ": ") * (file.kind == "script")
         lines[leftover.line.number - 1] = _format_comment(indent, stand_in, leftover.apps) + text.removeprefix(indent)
     return "\n".join(lines)
 
@@ -139,9 +140,14 @@ def _format_comment(indent: str, stand_in: str, apps: Sequence[str]) -> str:
 def _does_nothing_else(commands: Sequence[ShellCommand], calls: Sequence[_Call], moved: Collection[str]) -> bool:
     """Return whether each command concerns only moved containers, or depends on one that fails after the move."""
     has_failed = False
+    is_piped = False
     for command, call in zip(commands, calls, strict=True):
+        if call.harm is not Harm.USES_OLD_FILES and set(call.containers or ()) - set(moved):
+            return False
         is_of_moved = call.harm is not Harm.USES_OLD_FILES and call.containers and set(call.containers) <= set(moved)
-        has_failed = has_failed and command.operator in ("&&", "|")
+        # The last command of a pipe does not fail.
+        has_failed = has_failed and (command.operator == "|" or (command.operator == "&&" and not is_piped))
+        is_piped = command.operator == "|"
         if not (is_of_moved or has_failed or command.program in ("cd", "sleep")):
             return False
         has_failed = has_failed or call.harm in (Harm.STARTS, Harm.OVERWRITES)
@@ -153,7 +159,9 @@ def _read_call(commands: Sequence[ShellCommand], apps: Mapping[str, OldProject],
     command = commands[0]
     names = [posixpath.basename(word) for word in command.words]
     redirections = "".join(
-        f" {operator}{'' if '&' in operator[1:] else ' '}{path}" for operator, path in command.redirections
+        f" {operator}{'' if '&' in operator[1:] else ' '}{path}"
+        for operator, path in command.redirections
+        if ">" in operator
     )
     position = next((index for index, name in enumerate(names) if name in ("docker", "docker-compose")), None)
     if command.program in ("cd", "sleep"):
@@ -175,7 +183,9 @@ def _read_docker_call(command: ShellCommand, position: int, projects: Sequence[O
     quote = " ".join(command.texts[position:])
     if verb not in ("up", "start", "restart", "down", "rm", "prune", "stop", "pull") or "-e" in options:
         operands = operands[:1] if verb == "exec" or is_compose else options.get("--name", [])
-        quote = " ".join(["docker", *["compose"] * is_compose, verb, *operands, "…"]).replace(UNKNOWN, "…")
+        names = {name for project in projects for one in project.containers for name in (one.name, one.part)}
+        verb = verb if verb.isalpha() else ""
+        quote = " ".join(["docker", *["compose"] * is_compose, verb, *(name for name in operands if name in names), "…"])
     if is_compose:
         containers = _find_compose_containers(command, options, operands, projects)
     elif verb == "prune" or UNKNOWN in operands or (command.program == "xargs" and not operands):
@@ -197,7 +207,7 @@ def _separate_options(words: Sequence[str]) -> tuple[dict[str, list[str]], list[
         is_flag = name == "-f" and bool({"rm", "prune"} & set(operands))
         if not word.startswith("-"):
             operands.append(word)
-        elif name in OPTIONS_WITH_VALUES and not is_flag:
+        elif (name in OPTIONS_WITH_VALUES or re.fullmatch("-[itdT]+[euw]", name)) and not is_flag:
             options.setdefault(name, []).append(value if has_value else next(rest, ""))
         if operands[-2:-1] == ["exec"]:
             break

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from picluster.apps.moves.crontabs import CRONTAB_ENTRY, HostFile
+from picluster.apps.moves.crontabs import HostFile, parse_crontab
 
 TOKEN = re.compile(
     r"""(?P<operator>\d?[<>]+&?|&>>?|[;&|()]+)"""
@@ -18,6 +18,12 @@ VARIABLE = re.compile(r"\$(\w+)|\$\{(\w+)\}|^(~)(?=/|$)")
 OWN_FOLDER = re.compile(r"""\$\(dirname "?\$(?:0|\{0\})"?\)""")
 ASSIGNMENT = re.compile(r"(\w+)=(.*)")
 UNIT_COMMAND = re.compile(r"\s*Exec\w+\s*=[-+!@:\s]*(.*)")
+LOGICAL_LINE = re.compile(
+    r"""[^#\n]*(?<!<)<<-? *['"]?(\w+)\b.*\n(?:.*\n)*?\t*\1(?:\n|$)"""  # a here-document
+    r"|(?:.*(?:\\|&&|\|)[ \t]*\n)*.*\n?"
+)
+COMPOUND = re.compile(r"(?<![\w/.-])(?:cd|pushd|if|then|el\w\w|fi|do|done)\b|[{}]\s|;;|^[^(]*\)|(?:^|[;&|(])\s*\w+=|export")
+"""What other lines of a script may depend on."""
 KEYWORDS = ("if", "then", "elif", "else", "while", "until", "do", "!", "{", "export")
 UNKNOWN = "\0"
 """This stands for a word that only a shell can fill in."""
@@ -61,28 +67,29 @@ def list_shell_lines(file: HostFile) -> Iterator[ShellLine]:
     if file.kind in ("system", "user"):
         yield from _list_cron_lines(file)
     elif file.kind in ("script", "unit"):
-        folders = re.findall(r"(?m)^WorkingDirectory=-?(/[^%\n]*)$", file.text) if file.kind == "unit" else ()
-        shell = _Shell(file, folders[-1].strip() if folders else UNKNOWN)
-        number = 1
-        for text in re.findall(r"(?:.*(?:\\|&&|\|)[ \t]*\n)*.*\n?", file.text):
-            joined = text.replace("\\\n", " ").replace("\n", " ")
-            if file.kind == "unit":
-                joined = "".join(UNIT_COMMAND.findall(joined)[:1])
-            if commands := shell.split(joined):
-                is_compound = re.search(r"<<|(?<![\w/.-])(?:cd|if|then|el\w\w|fi|do|done)\b|[{}]\s|;;|^[^(]*\)", joined)
-                yield ShellLine(
-                    file, number, "", commands, file.kind == "script" and not is_compound and "\n" not in text[:-1]
-                )
-            number += text.count("\n")
+        yield from _list_script_lines(file)
+
+
+def _list_script_lines(file: HostFile) -> Iterator[ShellLine]:
+    folders = re.findall(r"(?m)^WorkingDirectory=-?(/[^%\n]*)$", file.text) if file.kind == "unit" else ()
+    shell = _Shell(file, folders[-1].strip() if folders else UNKNOWN)
+    number = 1
+    for text in (match[0] for match in LOGICAL_LINE.finditer(file.text)):
+        joined = (text.partition("\n")[0] if "<<" in text else text).replace("\\\n", " ").replace("\n", " ")
+        if file.kind == "unit":
+            joined = "".join(UNIT_COMMAND.findall(joined)[:1])
+        if commands := shell.split(joined):
+            is_simple = "\n" not in text[:-1] and not COMPOUND.search(joined) and joined.count("(") == joined.count(")")
+            yield ShellLine(file, number, "", commands, file.kind == "script" and is_simple)
+        if "popd" in joined or re.search(r"^\s*[)}]|(?<!\$)[({]\s*cd ", joined):
+            shell.forget_folder()
+        number += text.count("\n")
 
 
 def _list_cron_lines(file: HostFile) -> Iterator[ShellLine]:
-    for number, text in enumerate(file.text.split("\n"), 1):
-        if entry := CRONTAB_ENTRY.fullmatch(text):
-            command = entry["rest"].split(maxsplit=1)[-1] if file.kind == "system" else entry["rest"]
-            before_input = re.split(r"(?<!\\)%", command)[0].replace("\\%", "%")
-            commands = _Shell(file, file.home or UNKNOWN).split(before_input)
-            yield ShellLine(file, number, " ".join(entry["schedule"].split()), commands, True)
+    for line in parse_crontab(file):
+        before_input = re.split(r"(?<!\\)%", line.command)[0].replace("\\%", "%")
+        yield ShellLine(file, line.number, line.schedule, _Shell(file, file.home or UNKNOWN).split(before_input), True)
 
 
 class _Shell:
@@ -92,6 +99,10 @@ class _Shell:
         self._own_folder = shlex.quote(posixpath.dirname(file.name))
         self._folder = folder
         self._variables = {"HOME": file.home, "~": file.home} if file.home else {}
+
+    def forget_folder(self) -> None:
+        """Call this where a block ends that may have changed it."""
+        self._folder = UNKNOWN
 
     def split(self, text: str) -> list[ShellCommand]:
         commands = []

@@ -29,7 +29,12 @@ STARTS comment          (cd /home/pi/cloud && docker compose down && docker comp
 STARTS comment          sh -c 'cd /home/pi/cloud && docker compose up -d'
 STARTS comment          docker container restart -t 30 cloud-app-1 && curl https://example.org/sesame
 STARTS comment          docker rm -f cloud-app-1; PASS=sesame docker run -d -e A=sesame --name cloud-app-1 image sesame
+STARTS comment          docker compose -p cloud run --unknown-option sesame app
 STARTS quote            docker restart cloud-app-1 stays-app-1
+STARTS quote            cd cloud && docker compose up -d && cd ../stays && docker compose up -d
+OVERWRITES quote        docker exec cloud-app-1 dump | gzip >c.gz && restic backup /srv/other
+OVERWRITES comment      docker exec -ie PGPASSWORD=sesame cloud-app-1 dump <<< sesame > /backup/db.sql
+- -                     ssh nas docker restart cloud-app-1
 STARTS quote            docker start cloud-app-1; backup-all --key sesame
 STARTS maybe            for d in /home/pi/*; do cd $d && docker compose up -d; done
 STARTS maybe            docker start 'cloud
@@ -114,6 +119,28 @@ def test_a_script_with_comments_still_runs_and_comes_back_whole(tmp_path):
     assert dump.read_text() == "good"
     assert [one.line.number for one in find("script", uncomment(text, ["cloud"]))[1]] == [6, 8, 9, 12, 13]
     assert uncomment(uncomment(text, ["cloud"]), ["mail"]) == SCRIPT
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "DIR=/x; docker restart cloud-app-1\nrm -rf $DIR/*",
+        "STAMP=$(date) && docker exec cloud-app-1 dump >$STAMP",
+        "(docker restart cloud-app-1\necho a)",
+        "cat <<'END' >a\ndocker restart cloud-app-1\nEND\n",
+        "cd /home/pi/stays\n(cd /home/pi/cloud && ls)\ndocker compose up -d",
+        "pushd /home/pi/cloud\npopd\ndocker compose up -d",
+        "f() {\ncd /home/pi/cloud\n}\ndocker compose up -d",
+    ],
+)
+def test_a_line_stays_if_others_depend_on_it_or_its_project_is_in_doubt(script):
+    assert not any(one.can_be_commented for one in find("script", script)[1])
+
+
+@pytest.mark.parametrize(("options", "goes_on"), [("-e", True), ("-eo pipefail", False)])
+def test_a_script_ends_at_a_commented_dump_only_if_it_would_at_the_failed_one(options, goes_on):
+    file, found = find("script", f"set {options}\ndocker exec cloud-app-1 dump | gzip >a.gz\nexit 7")
+    assert (subprocess.run(["bash", "-c", comment_out(file, found)], check=False).returncode == 7) is goes_on
 
 
 def test_a_unit_is_only_named():

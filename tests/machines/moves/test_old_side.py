@@ -51,6 +51,7 @@ def test_the_lines_are_commented_out_and_come_back(machine):
         host.run_script('mkdir -p "${1%/*}"; cat >"$1"; chmod 700 "$1"', path, fed=text.encode())
     parts = {name: (name, names) for name, names in PARTS.items()}
     assert sorted(line.strip().partition(":")[0] for line in offer_to_comment_out(host, parts, yes=True)) == [
+        "! Make sure that this script does not go on to delete the older dumps",
         "! On old, /etc/systemd/system/shop.service, line 3, would start shop under Docker",
         "/etc/cron.d/nightly, line 1, is commented out on old",
         "/etc/rc.local, line 2, is commented out on old",
@@ -79,6 +80,11 @@ def test_no_start_works_until_the_move_is_undone_or_the_app_is_exported(machine,
         for line in lines:
             docker.run(f"(cd /home/{name}; {line}) || :")
             assert docker.run("docker ps --format '{{.Names}}'") == "mixed-stays-1", f"{name}: {line}"
+    side.release_networks()
+    docker.compose("shop", "create")
+    docker.run("docker network rm shop_default")  # as after an export that has failed early
+    side.block_starts()
+    docker.run("cd /home/shop; docker compose down; ! docker compose up -d")
     side.release_networks()
     docker.up("shop")
     assert side.list_running_containers() == ["shop-web-1", "shop-beside-1"]

@@ -19,13 +19,14 @@ from picluster.apps.moves.commands.processors import is_database_incompatible, w
 from picluster.apps.moves.commands.transfer import plan_export_copies
 from picluster.apps.moves.folder_matching import FolderPair, find_parts_with_data
 from picluster.apps.moves.projects import OldProject
-from picluster.apps.moves.requests import GetArchitecture
+from picluster.apps.moves.requests import GetArchitecture, ListFolder
 from picluster.apps.moves.system.old_paths import find_nonempty_paths
 from picluster.core.console.dialogue import show_message
-from picluster.core.model.containers import Volume
+from picluster.core.model.containers import DATABASE_FOLDERS, Volume, is_within
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, services_named
-from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.calls import send, send_quietly
+from picluster.provision.nodes.shell import Shell
 from picluster.services.install.seed_archives import is_marked_as_data
 
 CRASH_WATCH_S = 5.0
@@ -83,6 +84,7 @@ class DockerDelivery:
         """Copy the apps' data from the Pis to the host, and then swap it in for Docker's folders, all or none."""
         for volume, pairs in self._copies.items():
             show_message(f"copying the data of {volume.name} to {self._host.name}")
+            self._group.pis.work_in_volume(volume, partial(self._check_database_logs, volume=volume))
             self._group.pis.work_in_volume(volume, partial(self._exchange.stage, volume=volume, pairs=pairs))
         self._group.docker.check_stopped()
         self._exchange.commit()
@@ -111,6 +113,17 @@ class DockerDelivery:
     def take_data_back(self) -> None:
         """Undo `copy_data`: restore the folders that the Docker host had before the export."""
         self._exchange.undo()
+
+    def _check_database_logs(self, shell: Shell, volume: Volume) -> None:
+        """Raise PiclusterError if the stop has not written the log of a database that is mounted alone into its file."""
+        for service in self._group.session.inventory.services:
+            mounts = service.container.mounts if service.container else ()
+            for folder in (one for one in mounts if is_within(one.source, f"{volume.path}/{DATABASE_FOLDERS}")):
+                listing = send(shell, ListFolder(volume, folder.source.removeprefix(f"{volume.path}/"), ()))
+                for database in (one.target for one in mounts if posixpath.dirname(one.target) == folder.target):
+                    if (log := listing.get(os.fsencode(f"{posixpath.basename(database)}-wal"))) and log.size:
+                        problem = f"the latest changes of {database} are only in its log"
+                        raise PiclusterError(f"{problem}. For the cause, see picluster logs {service.name}")
 
     def _compose_up(self, app: AppSource, *options: str) -> None:
         """Run `docker compose up` with these options for the app on the host.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -24,14 +24,17 @@ for containers; do (for container in $containers; do docker stop "$container" ||
 code=0; for job in $jobs; do wait "$job" || code=1; done; exit $code"""
 """Each argument has the IDs of one project. Projects stop side by side, since each container may take ten seconds."""
 BLOCK_CONTAINERS = f'for container; do docker network connect {MOVED_NETWORK} "$container" || exit; done'
-BLOCK_NETWORKS = f"""set -e
-for network in $(docker network ls --format '{{{{.Name}}}}' --filter "label={COMPOSE_LABEL_PREFIX}project=$1"); do
-    case " $2 " in *" $network "*) continue ;; esac
-    docker network rm "$network"
-    docker network create --config-only --label "{MOVED_NETWORK}=$1" "$network"
+BLOCK_NETWORKS = f"""set -e; project=$1; shift
+list() {{ docker network ls --format '{{{{.Name}}}}' "$@"; }}
+own=$(list --filter "label={COMPOSE_LABEL_PREFIX}project=$project")
+all=$(list)
+for network; do
+    if echo "$own" | grep -qxF "$network"; then docker network rm "$network"
+    elif echo "$all" | grep -qxF "$network"; then continue; fi
+    docker network create --config-only --label "{MOVED_NETWORK}=$project" "$network"
 done"""
-"""Replaces the networks of the project `$1`, except those in `$2`, by ones that no container can join. Compose then creates
-no container, and neither `down` nor a pruning deletes such a network."""
+"""Of the networks after `$1`, this replaces those of the project `$1`, and those that are gone, by ones that no container
+can join. Compose then creates no container, and neither `down` nor a pruning deletes such a network."""
 RELEASE_NETWORKS = f'docker network ls --quiet --filter "label={MOVED_NETWORK}=$1" | xargs -r docker network rm'
 
 
@@ -83,11 +86,10 @@ class DockerSide:
             self._block_containers()
             projects = self.host.read_projects()
             moved = {container.id for containers in self.list_containers().values() for container in containers}
-            staying = [container for project in projects for container in project.containers if container.id not in moved]
-            used_networks = " ".join({network.name for container in staying for network in container.networks})
             for project in projects:
                 if project.name in self.parts and all(container.id in moved for container in project.containers):
-                    self.host.run_script(BLOCK_NETWORKS, project.name, used_networks)
+                    of_others = _list_networks(other for other in projects if other is not project)
+                    self.host.run_script(BLOCK_NETWORKS, project.name, *sorted(_list_networks([project]) - of_others))
         except PiclusterError as error:
             show_message(f"! Docker may still be able to start {join_with_and(self.parts)}, since a step has failed {error}")
 
@@ -139,6 +141,10 @@ class DockerSide:
         """Delete the notes on the host in which `stop` recorded how the containers ran."""
         for name in self.parts:
             self.host.run_script(DELETE_NOTE, name)
+
+
+def _list_networks(projects: Iterable[OldProject]) -> set[str]:
+    return {network.name for project in projects for container in project.containers for network in container.networks}
 
 
 def require_docker_project(host: DockerHost, name: str) -> OldProject:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from picluster.apps.moves.leftover_lines import LeftoverLine, comment_out, find_leftover_lines, uncomment
+from picluster.apps.moves.leftover_lines import Harm, LeftoverLine, comment_out, find_leftover_lines, uncomment
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_scripts import read_host_files, replace_text
 from picluster.core.console.dialogue import ask_yes_or_no, show_lines
@@ -45,6 +45,8 @@ def offer_to_comment_out(host: DockerHost, parts: Mapping[str, tuple[str, Collec
     for leftover in leftovers:
         if leftover in chosen:
             yield f"  {leftover.place} is commented out on {host.name}: {leftover.quote}"
+            if leftover.harm is Harm.OVERWRITES and leftover.line.file.kind == "script":
+                yield "! Make sure that this script does not go on to delete the older dumps"
         else:
             yield f"! On {host.name}, {leftover.describe()}. {leftover.advise()}"
 
@@ -52,9 +54,10 @@ def offer_to_comment_out(host: DockerHost, parts: Mapping[str, tuple[str, Collec
 def restore_commented_lines(host: DockerHost, apps: Collection[str]) -> Iterator[str]:
     """Undo `offer_to_comment_out` for exported apps, and yield lines for the report."""
     try:
-        for file in read_host_files(host):
-            if (text := uncomment(file.text, apps)) != file.text:
-                replace_text(host, file, text)
+        # A line that is back may call a script with further comments.
+        while files := [file for file in read_host_files(host) if uncomment(file.text, apps) != file.text]:
+            for file in files:
+                replace_text(host, file, uncomment(file.text, apps))
                 yield f"  The lines that the move has commented out in {file.name} are back"
     except PiclusterError as error:
         yield f"! Lines that the move has commented out may not be back {error}. They have the word moved-to-picluster"

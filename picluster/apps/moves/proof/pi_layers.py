@@ -18,8 +18,14 @@ LIST_LAYER = f"""set -eo pipefail; name=$1; shift
 list() {{ (cd "$1" && find . -ignore_readdir_race -printf '{RECORD}') | base64 -w 4000; echo -; }}
 podman container inspect --format '{{{{json .Created}}}} {{{{json .State.StartedAt}}}}' "$name"
 list "$(podman container inspect --format '{{{{.GraphDriver.Data.UpperDir}}}}' "$name")"
-for folder; do list "$folder"; base64 -w 4000 "$folder.files"; echo -; done"""
-"""After the times, it prints sections in Base64: the layer, and for each folder its files and those that the image gave."""
+for folder; do
+    list "$folder"
+    (cd "$folder" && find . ! -newer "$folder.image" -print0) | sort -z | comm -z12 - <(sort -z "$folder.files") |
+        base64 -w 4000
+    echo -
+done"""
+"""After the times, it prints sections in Base64: the layer, and for each folder its files and those that are still
+as the image gave them."""
 DATABASE_LOGS = ("-wal", "-journal")
 """The stop writes these into their database."""
 

@@ -32,8 +32,10 @@ while [ $# -gt 0 ]; do
 done
 """
 MOST_CALL_DEPTH = 3
-REPLACE_FILE = """set -e; file=$(readlink -f "$1"); new="${file%/*}/.picluster-new"
-[ "$(sha256sum <"$file")" = "$2  -" ] || { echo "$1 has changed meanwhile" >&2; exit 1; }
+CHECK_DIGEST = """{ [ "$(sha256sum)" = "$2  -" ] || { echo "$1 has changed meanwhile" >&2; exit 1; }; }"""
+REPLACE_OWN_CRONTAB = f"crontab -l | {CHECK_DIGEST} && crontab -"
+REPLACE_FILE = f"""set -e; file=$(readlink -f "$1"); new="${{file%/*}}/.picluster-new"
+{CHECK_DIGEST} <"$file"
 cp -a "$file" "$new"; cat >"$new"; sync "$new"; mv "$new" "$file"
 """
 """A new name in the folder also makes cron read the file again."""
@@ -54,11 +56,8 @@ def read_host_files(host: DockerHost) -> list[HostFile]:
 def replace_text(host: DockerHost, file: HostFile, text: str) -> None:
     """Give the file a new text, with its owner and mode. Raises PiclusterError, also if it has changed since it was read."""
     content = text.encode(errors="surrogateescape")
-    if file.name == OWN_CRONTAB:
-        host.run_script("crontab -", fed=content)
-    else:
-        digest = hashlib.sha256(file.text.encode(errors="surrogateescape")).hexdigest()
-        host.run_script(REPLACE_FILE, file.name, digest, fed=content)
+    digest = hashlib.sha256(file.text.encode(errors="surrogateescape")).hexdigest()
+    host.run_script(REPLACE_OWN_CRONTAB if file.name == OWN_CRONTAB else REPLACE_FILE, file.name, digest, fed=content)
 
 
 def _read_files(host: DockerHost, script: str, *arguments: str) -> list[HostFile]:
