@@ -34,7 +34,7 @@ def rest(cards: list[CardStorage], seconds: int) -> None:
 def main() -> None:
     with ExitStack() as stack:
         place = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        unused, *cards = (CardStorage(place / f"card-{name}", None, journal=True) for name in ("unused", *PAUSES_S))
+        unused, *cards = (CardStorage(place / f"card-{name}", None) for name in ("unused", *PAUSES_S))
         stack.callback(subprocess.check_call, ["umount", "--lazy", *(str(card.home) for card in (unused, *cards))])
         podman = stack.enter_context(own_podman(place))
         image = podman.image()

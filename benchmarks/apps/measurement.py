@@ -50,7 +50,7 @@ def settle(stage: FreshStage) -> None:
 
 def measure_rest(stage: FreshStage, periods: int) -> Wear:
     world = stage.world
-    unused_card = CardStorage(world.directory / f"unused-{time.monotonic_ns()}", None, journal=True)
+    unused_card = CardStorage(world.directory / f"unused-{time.monotonic_ns()}", None)
     settle(stage)
     rest(world, SETTLING_S)
     daemons = counters.find_daemons(stage.pi(HOLDER))

@@ -32,7 +32,7 @@ class WorldWithDocker(PreparedWorld):
         return kind(name, home, list(self.layers(name)), ControlGroup(f"{self._token}-{name}"))
 
     def _make_storage(self, home: Path) -> CardStorage:
-        return CardStorage(home, None, journal=True)
+        return CardStorage(home, None)
 
 
 class ClusterStage(FreshStage):

@@ -47,6 +47,7 @@ COVERED = {
     "cluster/test_service": "agent",
     "cluster/test_small_pis": "lab/booted",
     "cluster/test_standing": "lab/booted lab/commands",
+    "cluster/test_real_cuts": "lab/booted",
     "cluster/test_worst_days": "controller/recovery backup volumes",
     "moves/test_container_layers": "apps/moves",
     "moves/test_docker_settings": "apps/moves/settings",

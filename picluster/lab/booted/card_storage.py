@@ -6,9 +6,13 @@ when the lab ends, even if it is killed.
 
 from __future__ import annotations
 
+import fcntl
 import os
+import struct
 import subprocess
 import tempfile
+import time
+from contextlib import suppress
 from pathlib import Path
 
 from picluster.errors import LabError
@@ -22,40 +26,83 @@ FORMAT_COMMAND = (
     "-m",
     "0",
     "-O",
-    "^resize_inode,sparse_super2",
+    "has_journal,^resize_inode,sparse_super2",
     "-E",
     "nodiscard,lazy_journal_init",
 )
 """The command that formats a card. It writes few tables, since the file system never outlives the kernel that mounted
 it."""
 MOUNT_OPTIONS = "loop,noatime,noinit_itable"
+EXT4_IOC_SHUTDOWN = 0x8004587D
+WITHOUT_FLUSHING_THE_JOURNAL = 2
+RELEASE_S = 2.0
 
 
 class CardStorage:
     """The file system of one card, mounted at `home`. It must be created in the lab's own mount namespace."""
 
-    def __init__(self, home: Path, directory: Path | None, *, journal: bool = False) -> None:
+    def __init__(self, home: Path, directory: Path | None) -> None:
         """Create an empty ext4 file system in a sparse file, and mount it at `home`. Raises LabError.
 
         The file takes its space from the file system of `directory`. If that is None, the card is in memory. Only such a
-        card has write barriers, which would otherwise wait for this machine's disk. With a `journal`, one program's sync
-        makes others wait, as on a real card.
+        card has write barriers, which would otherwise wait for this machine's disk.
         """
         self.home = home
         self._filler = home / "filler"
+        self._directory = directory
+        self._file = self._create_file()
         home.mkdir()
-        options = f"{MOUNT_OPTIONS},nobarrier" if directory else MOUNT_OPTIONS
-        with tempfile.TemporaryFile(dir=directory) if directory else os.fdopen(os.memfd_create("card"), "wb") as file:
-            file.truncate(CARD_BYTES)
-            source = f"/proc/self/fd/{file.fileno()}"
-            for command in (
-                [*FORMAT_COMMAND, "-O", "has_journal" if journal else "^has_journal", source],
-                ["mount", "--no-canonicalize", "-t", "ext4", "-o", options, source, str(home)],
-            ):
-                process = subprocess.run(command, pass_fds=[file.fileno()], capture_output=True, text=True, check=False)
-                if process.returncode != 0:
-                    location = directory or "memory"
-                    raise LabError(f"cannot make a Pi's card in {location}, on a loop device: {process.stderr.strip()}")
+        os.ftruncate(self._file, CARD_BYTES)
+        self._run(*FORMAT_COMMAND, _format_path(self._file))
+        self._mount()
+
+    def write_back(self) -> None:
+        """Bring all that was written to the card's blocks. This has no effect while it has no power."""
+        subprocess.run(["sync", "--file-system", self.home], stderr=subprocess.DEVNULL, check=False)
+
+    def lose_power(self) -> None:
+        """Let no further write reach the card's blocks, not even those of its journal. Raises OSError."""
+        home = os.open(self.home, os.O_RDONLY)
+        try:
+            fcntl.ioctl(home, EXT4_IOC_SHUTDOWN, struct.pack("I", WITHOUT_FLUSHING_THE_JOURNAL))
+        finally:
+            os.close(home)
+
+    def remount(self) -> None:
+        """After `lose_power`, unmount all below `home`, and mount what the blocks have. Raises LabError.
+
+        If something still uses the old file system, such as a copy of the lab's mounts, the blocks are copied.
+        """
+        device = f"/dev/{Path('/sys/dev/block', self.device).resolve().name}"
+        attachment = os.open(device, os.O_RDONLY)  # or another lab might get the loop device meanwhile
+        try:
+            self._run("umount", "--lazy", str(self.home))
+            is_released = _await_release(device)
+        finally:
+            os.close(attachment)
+        if not is_released:
+            old_file = self._file
+            self._file = self._create_file()
+            self._run("cp", "--sparse=always", _format_path(old_file), _format_path(self._file), other_file=old_file)
+            os.close(old_file)
+        self._mount()
+
+    def _create_file(self) -> int:
+        if self._directory is None:
+            return os.memfd_create("card")
+        with tempfile.TemporaryFile(dir=self._directory) as file:
+            return os.dup(file.fileno())
+
+    def _mount(self) -> None:
+        options = f"{MOUNT_OPTIONS},nobarrier" if self._directory else MOUNT_OPTIONS
+        self._run("mount", "--no-canonicalize", "-t", "ext4", "-o", options, _format_path(self._file), str(self.home))
+
+    def _run(self, *command: str, other_file: int | None = None) -> None:
+        files = [self._file] if other_file is None else [self._file, other_file]
+        process = subprocess.run(command, pass_fds=files, capture_output=True, text=True, check=False)
+        if process.returncode != 0:
+            location = self._directory or "memory"
+            raise LabError(f"cannot make a Pi's card in {location}, on a loop device: {process.stderr.strip()}")
 
     @property
     def device(self) -> str:
@@ -81,3 +128,18 @@ class CardStorage:
     def _read_free_bytes(self) -> int:
         status = os.statvfs(self.home)
         return status.f_bavail * status.f_frsize
+
+
+def _format_path(descriptor: int) -> str:
+    return f"/proc/self/fd/{descriptor}"
+
+
+def _await_release(device: str) -> bool:
+    """Return whether the file system has let go of the block device in time (man 2 open, O_EXCL)."""
+    deadline = time.monotonic() + RELEASE_S
+    while time.monotonic() < deadline:
+        with suppress(OSError):
+            os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
+            return True
+        time.sleep(0.01)
+    return False

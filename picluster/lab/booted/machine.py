@@ -54,10 +54,16 @@ class Machine:
         self._board: SmallBoard | None = None
         self._disk_speed = UNLIMITED
         self._stall: threading.Timer | None = None
+        self._layers = layers
+        self.mount_disk()
+
+    def mount_disk(self) -> None:
+        """Mount `root`. That is needed again whenever the card was unmounted."""
+        home = self.root.parent
         directories = [self.root, home / "disk", home / "scratch"]
         for directory in directories:
             directory.mkdir(mode=0o755, exist_ok=True)
-        mount_overlay(self.root, layers, *directories[1:])
+        mount_overlay(self.root, self._layers, *directories[1:])
         for directory in (home / "containers", self.root / CONTAINERS):
             directory.mkdir(mode=0o755, exist_ok=True)
         subprocess.run(["mount", "--bind", home / "containers", self.root / CONTAINERS], check=True)

@@ -14,6 +14,7 @@ import os
 import secrets
 import signal
 import subprocess
+import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -47,6 +48,8 @@ SLOW_LINK = ("tbf", "rate", f"{SLOW_BYTES_PER_S}bps", "burst", "64kb", "latency"
 SHUTDOWN_TIMEOUT_S = 30.0
 LONGEST_STALL_S = 120.0
 """The longest allowed stall of a card. A `sync` on this machine waits for a stalled card too."""
+WRITE_BACK_S = 30.0
+"""A Pi's kernel keeps unsynced data in memory for this long. This machine may keep it longer."""
 FIRMWARE_S = 2.0
 """A Pi that reboots is off for this long. Otherwise it could be back within its lease, which no real board is."""
 POLL_INTERVAL_S = 0.01
@@ -71,6 +74,7 @@ class MachineWorld(NamespaceWorld):
         """The storage of each Pi's present card."""
         self._network_manager = network_manager
         self._pis: dict[str, Machine] = {}
+        self._has_ended = threading.Event()
         super().__init__(stack, directory)
         self._shared = directory / "shared"
         """The layer of the disks that all Pis share."""
@@ -78,6 +82,7 @@ class MachineWorld(NamespaceWorld):
         self._write_shared_layer()
         with Links(self.connect_guest(CONTROLLER, CONTROLLER_MAC, CONTROLLER_ADDRESSES)) as links:
             links.add_default_route("eth0", ROUTER)
+        threading.Thread(target=self._write_cards_back, daemon=True).start()
 
     def pi(self, name: str) -> Machine:
         """Return the machine of the named Pi, which must have had power at least once."""
@@ -95,6 +100,10 @@ class MachineWorld(NamespaceWorld):
     def cut_all(self) -> None:
         """Cut the power of all Pis at once: none of them notices that another one is gone."""
         names = list(self.powered)
+        for name in names:
+            self._switch.down(name)
+        for name in names:
+            self._end_writing(name, self._powered[name])
         for name in names:
             self._pis[name].kill(wait=False)
         for name in names:
@@ -220,6 +229,7 @@ class MachineWorld(NamespaceWorld):
 
     def close(self) -> None:
         """End all Pis, remove their control groups, and reset the queues of the loop devices."""
+        self._has_ended.set()
         super().close()
         for pi in self._pis.values():
             pi.close()
@@ -238,6 +248,7 @@ class MachineWorld(NamespaceWorld):
             self._pis[name] = self._install_machine(name)
             if self.hardware.profile:
                 self._pis[name].imitate_board(self.hardware.profile, self.directory / f"{name}.meminfo")
+        self._storage[name].write_back()  # what was put on it while it had no power
         if self._slow:
             self._set_pi_speed(name, slow=True)
         return [self._pis[name].boot(self._machines[name], self.log(name), self._kernel_arguments_of(name))]
@@ -298,22 +309,36 @@ class MachineWorld(NamespaceWorld):
 
     def _make_storage(self, home: Path) -> CardStorage:
         """Create the empty file system of a card, mounted at `home`."""
-        return CardStorage(home, root_system.cache_directory_of().parent, journal=bool(self.hardware.like))
+        return CardStorage(home, root_system.cache_directory_of().parent)
 
     def _assemble_machine(self, name: str, home: Path) -> Machine:
         """Create the Pi's machine with a new control group, and with its disk below `home` over the shared layers."""
         return Machine(name, home, list(self.layers(name)), ControlGroup(f"{self._token}-{name}"))
 
-    def _power_off(self, name: str, programs: list[subprocess.Popen[bytes]]) -> None:  # noqa: ARG002  the Pi knows its process
-        """Disconnect the Pi from the switch, kill all its processes, and remove its network namespace. Its card's speed
-        limit is lifted. `programs` is ignored, since the Pi knows its process."""
+    def _power_off(self, name: str, programs: list[subprocess.Popen[bytes]]) -> None:
+        """Disconnect the Pi from the switch, kill all its processes, and remove its network namespace. Unless the Pi has
+        shut down, what has not reached its card is lost."""
         self._switch.down(name)
-        if name in self._storage:
-            # The kernel writes out the Pi's volumes when it unmounts them, and the Pi is not gone before that.
-            self._pis[name].limit_disk(self._storage[name].device, UNLIMITED)
+        self._end_writing(name, programs)
         self._pis[name].kill()
         self._switch.unplug(name)
         self._machines.pop(name).close()
+        if name in self._storage and not self._has_ended.is_set():
+            self._storage[name].remount()
+            self._pis[name].mount_disk()
+
+    def _end_writing(self, name: str, programs: list[subprocess.Popen[bytes]]) -> None:
+        """Take the power from the Pi's card. This comes before the kill, at which the kernel would write out its volumes."""
+        if card := self._storage.get(name):
+            self._pis[name].limit_disk(card.device, UNLIMITED)  # the Pi is not gone while a write waits
+            if programs[0].poll() is not None:
+                card.write_back()  # in a container, systemd leaves that out of a shutdown
+            card.lose_power()
+
+    def _write_cards_back(self) -> None:
+        while not self._has_ended.wait(WRITE_BACK_S):
+            for card in list(self._storage.values()):
+                threading.Thread(target=card.write_back, daemon=True).start()  # a card may be stalled
 
 
 def _limit_link(interface: str, *, slow: bool) -> None:

@@ -45,11 +45,13 @@ ConditionPathExists=!/etc/ssh/ssh_host_ed25519_key
 [Service]
 Type=oneshot
 ExecStart=/usr/bin/ssh-keygen -q -t ed25519 -N "" -f /etc/ssh/ssh_host_ed25519_key
+ExecStart=/usr/bin/sync --file-system /etc/ssh
 [Install]
 WantedBy=multi-user.target
 """
 """Debian generates host keys when the package is installed; on an image they would be the same for all. Raspberry Pi OS
-makes an RSA key as well, which takes longer than anything else at its first boot."""
+makes an RSA key as well, which takes longer than anything else at its first boot. The sync stands for the reboot
+that follows there."""
 RESPONDER_UNIT = """[Unit]
 Description=the service behind the floating address
 [Service]

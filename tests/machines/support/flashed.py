@@ -78,7 +78,7 @@ class FlashedWorld(FreshWorld):
     def _assemble_machine(self, name: str, home: Path) -> Machine:
         if name not in self._images:
             return super()._assemble_machine(name, home)
-        system = home / "system"
+        system = home.with_name(f"system-of-{home.name}")
         system.mkdir()
         offset, size = images.ROOT
         options = f"ro,loop,offset={offset},sizelimit={size}"
