@@ -112,8 +112,11 @@ class Ballot:
 
         Time in which this node did not ask, or had no network, does not count: every voter would seem silent then.
         """
-        since_ns = max(self._heard_ns.get(voter, -NEVER_NS), self._asking_since_ns, self._reached_since_ns)
-        return now_ns - since_ns > limit_ns
+        return now_ns - self.silent_since_ns(voter) > limit_ns
+
+    def silent_since_ns(self, voter: str) -> int:
+        """Return the time from which the voter's silence counts."""
+        return max(self._heard_ns.get(voter, -NEVER_NS), self._asking_since_ns, self._reached_since_ns)
 
     def list_unwilling_voters(self, voters: Sequence[str]) -> list[str]:
         """Return the voters that have not said that they would grant the address."""

@@ -180,7 +180,10 @@ class Candidacy:
             voter: free_ns + self._others_first_ns
             for voter, free_ns in self._ballot.refusal_ends_ns(unwilling_voters).items()
         }
-        self.wake_ns = min([again_ns, *(until_ns for until_ns in wait_until_ns.values() if until_ns > now_ns)])
+        due_ns = list(wait_until_ns.values())
+        if self._member.configuration.tie_breaker:  # the gateway is asked as soon as it counts
+            due_ns += [self._ballot.silent_since_ns(voter) + self.claims.timing.grant_ns + 1 for voter in unwilling_voters]
+        self.wake_ns = min([again_ns, *(until_ns for until_ns in due_ns if until_ns > now_ns)])
         receivers = [voter for voter in unwilling_voters if wait_until_ns.get(voter, now_ns) <= now_ns]
         self.claims.send(now_ns, self.claims.include_gateway(receivers), ask=True)
 

@@ -41,3 +41,8 @@ def test_a_node_that_trusts_the_gateway_at_once_is_found_out():
         for violation in World(seed, gateway=True, member_kind=TrustsTheGatewayAtOnce).run().violations
     }
     assert Breach.TWO_HOLDERS in sins
+
+
+def test_the_gateway_is_asked_as_soon_as_the_silence_is_long_enough():
+    """With a long lease, the survivor's questions are far apart by then."""
+    assert not World(770_025, gateway=True, services=True).run().violations
