@@ -16,7 +16,7 @@
 #   make release-check          every test, on the last commit; it goes on where it stopped; hours; needs root
 #   make check     format, lint, types; those of the controller also for macOS and Windows
 #   make format    mend what format and lint can mend
-#   make simulate  the failover rules under seeded faults        make simulate SEEDS=2000
+#   make simulate  the failover rules under faults from new seeds    make simulate SEEDS=2000 FIRST=0
 #   make bench     who holds the address: measured beside keepalived, Pacemaker and ucarp    make bench ARGS=--quick
 #                  as root and without ARGS, also:
 #   make bench-programs         how long clients of Mosquitto, PostgreSQL and Home Assistant wait after a power cut; needs root
@@ -135,9 +135,11 @@ format: $(VENV)/dev
 	@$(BIN)/ruff format . && $(BIN)/ruff check --fix .
 
 simulate: $(VENV)/console
-	@$(BIN)/picluster simulate --seeds $(SEEDS) $(ARGS)
-	@$(BIN)/picluster simulate --services --seeds $$(( ($(SEEDS) + 4) / 5 )) $(ARGS)
-	@$(BIN)/picluster simulate --recovery --services --seeds $$(( ($(SEEDS) + 19) / 20 )) $(ARGS)
+	@first=$(if $(FIRST),$(FIRST),$$(od -An -N3 -tu4 /dev/urandom | tr -d ' ')); code=0; \
+	for kind in 1: 5:--services 10:--gateway "10:--gateway --services" 20:--recovery "20:--recovery --services"; do \
+	    options="$${kind#*:} --first $$first --seeds $$(( ($(SEEDS) + $${kind%:*} - 1) / $${kind%:*} ))"; \
+	    echo "picluster simulate $$options"; $(BIN)/picluster simulate $$options $(ARGS) || code=1; \
+	done; exit $$code
 
 bench: $(VENV)/console
 	@$(BIN)/python -m benchmarks $(ARGS); code=$$?; \

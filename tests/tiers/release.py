@@ -25,7 +25,7 @@ def stages(journal, commit, labs):
     return {
         "demo": make("demo"),
         "check": make("check"),
-        "simulate": make("simulate"),
+        "simulate": make("simulate", FIRST=seed.removeprefix("--seed=")),
         "test": make("test", *resumed),
         "bare": [".ci/bare", "nohup", "make", "demo", "test"],
         "scenarios": make("scenarios", *whole, STACKS=labs + 1),

@@ -98,7 +98,9 @@ class Controller:
                 self._confirmed_ns = self._timeline.now_ns
             return False
         # Twice the margin: once for the grant, once for the controller's own clock.
-        return self._timeline.now_ns >= self._confirmed_ns + grant_length_ns(grant_length_ns(self.longest_lease_ns))
+        own_leases_ns = [floating.timing.lease_ns for floating in self.newest.addresses if floating.timing]
+        lease_ns = max([self.longest_lease_ns, *own_leases_ns])
+        return self._timeline.now_ns >= self._confirmed_ns + grant_length_ns(grant_length_ns(lease_ns))
 
     def _draw_other_voters(self, steps: int) -> Configuration:
         """Return the newest configuration with up to `steps` random voters added or removed."""

@@ -104,3 +104,7 @@ def test_the_command_prints_a_table_and_says_that_all_is_well(capsys: pytest.Cap
 def test_the_command_prints_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["simulate", "--seed", "5", "--json"]) == 0
     assert '"violations": []' in capsys.readouterr().out
+
+
+def test_the_controller_waits_for_the_longest_lease_between_two_changes_of_the_voters() -> None:
+    assert not World(770_002, services=True).run().violations
