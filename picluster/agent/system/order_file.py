@@ -7,14 +7,13 @@ The file has the cluster's name, then the lines of `picluster.failover.system.bo
 from __future__ import annotations
 
 import logging
-import os
 import threading
 from collections.abc import Iterable
 from pathlib import Path
 
 from picluster.core.app_marks import MARK_LINE, AppMark, parse_marks
 from picluster.core.model.services import ServiceOrder
-from picluster.core.portable.descriptors import sync_directory
+from picluster.core.system.durable import write_durably
 from picluster.failover.system.boot_state import format_service_orders, parse_service_orders
 
 RETRY_S = 5.0
@@ -91,14 +90,7 @@ class OrderFile:
                 self.problem = ""
 
     def _write_entries(self, entries: frozenset[ServiceOrder | AppMark]) -> None:
-        """Replace the file with these entries. After a power cut there is the old or the new file (man 2 fsync, man 2
-        rename)."""
+        """Replace the file with these entries. Raises OSError."""
         lines = format_service_orders(entry for entry in entries if isinstance(entry, ServiceOrder))
         lines += [entry.line for entry in entries if isinstance(entry, AppMark)]
-        temporary_path = self._path.with_suffix(".new")
-        with temporary_path.open("w", encoding="utf-8") as file:
-            file.write("\n".join([self._cluster, *sorted(lines), ""]))
-            file.flush()
-            os.fsync(file.fileno())
-        temporary_path.replace(self._path)
-        sync_directory(self._path.parent)
+        write_durably(self._path, "\n".join([self._cluster, *sorted(lines), ""]).encode())

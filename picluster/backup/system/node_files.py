@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import fcntl
 import json
-import os
 import shutil
 from contextlib import suppress
 from pathlib import Path
@@ -14,6 +13,7 @@ from picluster.backup.places import CLUSTER_FILES, ENVIRONMENT
 from picluster.backup.versions import PlaceRecord, Record, read_records
 from picluster.core.model.backup import BACKUP_RECORDS_PATH, SHARED_BACKUP_RECORDS_PATH
 from picluster.core.model.serialization import to_plain
+from picluster.core.system.durable import write_durably
 from picluster.errors import BackupError
 
 
@@ -63,12 +63,7 @@ class Records:
             fcntl.flock(lock, fcntl.LOCK_EX)
             places = {f"@{place}": entry for place, entry in self.read_places().items()}
             records: dict[str, Any] = {**self.read_all(), **places, key: record}
-            temporary_path = self._path.with_suffix(".new")
-            with temporary_path.open("w", encoding="utf-8") as file:
-                json.dump({name: to_plain(entry) for name, entry in records.items()}, file)
-                file.flush()
-                os.fsync(file.fileno())
-            temporary_path.replace(self._path)
+            write_durably(self._path, json.dumps({name: to_plain(entry) for name, entry in records.items()}).encode())
             if self._path == Path(BACKUP_RECORDS_PATH):
                 _copy_for_companion(self._path, Path(SHARED_BACKUP_RECORDS_PATH))
 

@@ -109,9 +109,8 @@ def test_a_layer_on_another_file_system_is_copied_or_stays_named(pi, monkeypatch
     pi.look()
     monkeypatch.setattr(type(pi.layer), "rename", refuse)
     if not is_copied:
-        failure = SimpleNamespace(returncode=1, stderr="No space left on device")
-        monkeypatch.setattr(set_aside.subprocess, "run", lambda *_, **__: failure)
-    with nullcontext() if is_copied else pytest.raises(OSError, match="No space"):
+        monkeypatch.setenv("PATH", "/nowhere")
+    with nullcontext() if is_copied else pytest.raises(OSError, match="cp"):
         set_layer_aside(pi, "notes")
     layers = KeptLayers(pi, "notes")
     assert layers.list_open_data(None) == {"/www/diary.db": 1}
@@ -164,7 +163,7 @@ def test_a_full_card_costs_the_logs_of_a_layer_and_never_its_data(pi, monkeypatc
     write(pi.layer / "www/access.log")
     pi.look()
     monkeypatch.setattr(set_aside, "is_low_on_space", lambda _node: True)
-    monkeypatch.setattr(set_aside, "_write_durably", refuse)
+    monkeypatch.setattr(set_aside, "write_durably", refuse)
     set_layer_aside(pi, "notes")
     assert [path.name for path in pi.locate(SET_ASIDE).glob("notes/*/www/*")] == ["diary.db"]
     assert KeptLayers(pi, "notes").list_open_data(None) == {"/www/diary.db": 1}

@@ -7,16 +7,18 @@ import fcntl
 import json
 import os
 import shutil
-import subprocess
 import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from picluster.core.model.containers import is_within
+from picluster.core.system.durable import write_durably
 from picluster.core.system.files import sync_directory_entries
 from picluster.provision.remote.card.containers import StoredContainer
 from picluster.provision.remote.card.usage import is_low_on_space
+from picluster.provision.remote.commands import Commands
+from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
 from picluster.services.layers.file_kinds import is_dispensable, is_disposable
 from picluster.services.layers.findings import Start
@@ -50,7 +52,7 @@ class KeptLayers:
         if self.read_mark(container) is None:
             self._folder.parent.mkdir(mode=0o700, exist_ok=True)
             self._folder.mkdir(exist_ok=True)
-            _write_durably(self._mark, json.dumps([container.id, *start]))
+            write_durably(self._mark, json.dumps([container.id, *start]).encode())
 
     def read_mark(self, container: StoredContainer) -> Start | None:
         """Return the start of the container if its layer is marked."""
@@ -83,7 +85,7 @@ class KeptLayers:
         number = int(layers[-1].name.partition("_")[0]) + 1 if layers else 1
         layer = self._folder / f"{number}_{time.strftime('%Y-%m-%d-%H%M%S')}"
         with suppress(OSError):  # `_read_sizes` does without it
-            _write_durably(layer.with_suffix(".json"), json.dumps(sizes))
+            write_durably(layer.with_suffix(".json"), json.dumps(sizes).encode())
         _move_layer(container.layer, layer)
         sync_directory_entries(self._folder)
         for surplus in [*layers, layer][1 : 1 - MOST_LAYERS]:
@@ -100,7 +102,7 @@ class KeptLayers:
 
     def note_brought(self, layer: Path, folder: str) -> None:
         """Remember that a volume has got this folder of the layer."""
-        _write_durably(layer.with_suffix(".brought"), json.dumps([*_read_brought(layer), folder]))
+        write_durably(layer.with_suffix(".brought"), json.dumps([*_read_brought(layer), folder]).encode())
 
     def list_open_data(self, mounted: Collection[str] | None, *, is_final: bool = False) -> dict[str, int]:
         """Return the sizes of the files that the owner has neither kept nor given up.
@@ -115,7 +117,7 @@ class KeptLayers:
             sizes = _read_sizes(layer)
             remaining = {path: size for path, size in sizes.items() if not any(is_within(path, top) for top in kept_folders)}
             if is_final and remaining != sizes:
-                _write_durably(layer.with_suffix(".json"), json.dumps(remaining))
+                write_durably(layer.with_suffix(".json"), json.dumps(remaining).encode())
             remaining = {path: size for path, size in remaining.items() if not is_disposable(path, disposable)}
             if is_final and not remaining:
                 _delete_layer(layer)
@@ -148,12 +150,14 @@ def _move_layer(source: Path, layer: Path) -> None:
 
 def _copy_layer(source: Path, layer: Path) -> None:
     """If this fails, the part stays marked, and fills no volume."""
-    _write_durably(layer.with_suffix(".partial"), "")
+    write_durably(layer.with_suffix(".partial"), b"")
     layer.mkdir()
     # Unlike shutil, cp keeps owners, and the devices and attributes that mark deleted files.
-    for command in (("cp", "--archive", "--no-target-directory", source, layer), ("sync", "--file-system", layer)):
-        if (result := subprocess.run(command, capture_output=True, text=True, check=False)).returncode:
-            raise OSError(result.stderr.strip())
+    try:
+        Commands().run("cp", "--archive", "--no-target-directory", str(source), str(layer))
+        Commands().run("sync", "--file-system", str(layer))
+    except Failure as error:
+        raise OSError(error) from error
     layer.with_suffix(".partial").unlink()
 
 
@@ -180,13 +184,3 @@ def _delete_layer(layer: Path) -> None:
     shutil.rmtree(layer)
     for suffix in (".json", ".brought", ".partial"):
         layer.with_suffix(suffix).unlink(missing_ok=True)
-
-
-def _write_durably(path: Path, text: str) -> None:
-    new_path = path.with_suffix(".new")
-    with new_path.open("w", encoding="ascii") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    new_path.replace(path)
-    sync_directory_entries(path.parent)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from picluster import __version__
 from picluster.core.model.serialization import from_plain, to_plain
+from picluster.core.system.durable import write_durably
 from picluster.core.units import MEGABYTE
 from picluster.services.rehearsals.records import RECORDS, MachineState, RehearsalRecords
 from picluster.services.rehearsals.system.node_ports import list_listeners
@@ -29,13 +30,7 @@ def read_records(path: Path = Path(RECORDS)) -> RehearsalRecords:
 
 def write_records(records: RehearsalRecords, path: Path = Path(RECORDS)) -> None:
     """Replace the file of records atomically. Only root and the companion can enter its folder. Raises OSError."""
-    temporary = path.with_suffix(".new")
-    with temporary.open("w", encoding="utf-8") as file:
-        json.dump(to_plain(records), file)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.chmod(0o644)
-    temporary.replace(path)
+    write_durably(path, json.dumps(to_plain(records)).encode(), 0o644)
 
 
 def read_machine_state() -> MachineState:

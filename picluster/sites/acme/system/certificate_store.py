@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Callable, Collection
 from pathlib import Path
 
 from picluster.core.model.serialization import from_plain, to_plain
-from picluster.core.system.files import sync_directory_entries
+from picluster.core.system.durable import write_durably
 from picluster.sites.acme.rules.history import CertificateHistory
 
 SERVED_FILE = "_public.{domain}.pem"
@@ -54,10 +53,4 @@ class CertificateStore:
 
 def write_private_file_atomically(path: Path, text: str) -> None:
     """Write a file for root alone, so that after a power cut it has its old or its new content. Raises OSError."""
-    temporary_path = path.with_name(TEMPORARY_FILE)
-    with os.fdopen(os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary_path.replace(path)
-    sync_directory_entries(path.parent)
+    write_durably(path, text.encode(), temporary_name=TEMPORARY_FILE)
