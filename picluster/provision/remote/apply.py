@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from picluster.provision.remote.blobs import store_blob
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.lock import lock_node
 from picluster.provision.remote.manifest import ensure_state_directory
@@ -19,7 +20,6 @@ from picluster.provision.remote.steps.images import delete_image_blobs, load_ima
 from picluster.provision.remote.steps.restore import restore_step_path
 from picluster.provision.remote.steps.system import change_host_name, change_sysctl, run_step_command, write_stamp
 from picluster.provision.remote.steps.units import change_unit, refresh_unit, reload_systemd_if_needed
-from picluster.provision.remote.steps.wheels import store_blob
 
 STEP_FUNCTIONS: dict[str, Callable[[StepContext, dict[str, Any]], bool]] = {
     "write": write_step_file,

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from picluster.provision.remote.agent_status import ask_status
+from picluster.provision.remote.blobs import has_blob
 from picluster.provision.remote.layers import list_stored_layers
 from picluster.provision.remote.listeners import list_listeners
 from picluster.provision.remote.node import Node
@@ -64,7 +65,7 @@ def collect_facts(node: Node, question: dict[str, list[str]]) -> Fact:
         "sysctls": _collect_requested(question, "sysctls", lambda name: read_sysctl(node, name)),
         "stamps": _collect_requested(question, "stamps", lambda name: _read_stamp(node, name)),
         "blobs": [
-            *(digest for digest in question.get("blobs", ()) if node.state_path(f"blobs/{digest}").exists()),
+            *(digest for digest in question.get("blobs", ()) if has_blob(node.state_path("blobs"), digest)),
             *list_stored_layers(node),
         ],
         "links": _collect_requested(question, "links", lambda path: _read_link(node.locate(path))),

@@ -84,17 +84,19 @@ def test_packages_and_units_are_each_asked_once(node: Pretended) -> None:
 def test_settings_stamps_blobs_and_groups(node: Pretended) -> None:
     node.put("/proc/sys/net/ipv4/tcp_rmem", "1\t2\t3\n")
     node.do(Stamp("agent", "7"), Stamp("empty", ""))
-    node.put("/var/lib/picluster/blobs/abc", "")
+    whole, cut_short = (hashlib.sha256(content).hexdigest() for content in (b"wheel", b"layer"))
+    node.put(f"/var/lib/picluster/blobs/{whole}", "wheel")
+    node.put(f"/var/lib/picluster/blobs/{cut_short}", "")
     told = facts(
         node,
         sysctls=("net.ipv4.tcp_rmem", "net.none"),
         stamps=("agent", "empty", "none"),
-        blobs=("abc", "def"),
+        blobs=(whole, cut_short, "def"),
         groups=("pi", "nobody-here"),
     )
     assert told["sysctls"] == {"net.ipv4.tcp_rmem": "1 2 3"}
     assert told["stamps"] == {"agent": "7", "empty": ""}
-    assert told["blobs"] == ["abc"]
+    assert told["blobs"] == [whole]
     assert told["groups"] == {"pi": ["gpio", "pi", "video"]}
 
 

@@ -12,38 +12,14 @@ import hashlib
 import io
 import stat
 import zipfile
-from collections.abc import Iterator
 from configparser import ConfigParser
-from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
-from picluster.provision.remote.failure import Failure, build_write_failure
+from picluster.provision.remote.failure import Failure
 
 UNSIGNED = ("RECORD", "RECORD.jws", "RECORD.p7s")
 """Files without a digest in RECORD."""
 EXECUTABLE = 0o111
-
-
-def store_blob(directory: Path, digest: str, chunks: Iterator[bytes]) -> None:
-    """Store a blob under its digest. Raises Failure where the digest differs, or the disk is full.
-
-    `chunks` yields the content, and `digest` is its expected SHA-256. No partial file is left in `directory`.
-    """
-    partial_file = directory / f"{digest[:64]}.part"
-    hasher = hashlib.sha256()
-    try:
-        with partial_file.open("wb") as file:
-            for chunk in chunks:
-                hasher.update(chunk)
-                file.write(chunk)
-        if hasher.hexdigest() != digest:
-            raise Failure(f"the data sent as {digest[:12]} has another digest; run this again")
-        partial_file.replace(directory / digest)
-    except OSError as error:
-        raise build_write_failure(str(directory), error) from error
-    finally:
-        with suppress(OSError):
-            partial_file.unlink()
 
 
 class _EntryPointsParser(ConfigParser):
