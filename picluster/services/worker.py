@@ -30,8 +30,7 @@ SLOW_S = 0.5
 """The longest pause between two checks of a service that starts."""
 IDLE_S = 60.0
 LOST_S = 4.0
-"""How long a published port may lead nowhere. At a start, a port is reserved before its firewall rules are there: on a slow
-board, for seconds."""
+"""How long a published port may lead nowhere, as while a firewall is reloaded."""
 PORT_REPAIR_INTERVAL_S = 300.0
 """The shortest time between two restarts for a port that leads nowhere."""
 
@@ -108,7 +107,7 @@ def _check_if_due(
         state.due_s = _compute_next_due_s(began_s, service.check.every_s if service.check else PORTS_S)
     if is_due or state.starting_s is not None:
         with suppress(ControlError):
-            if not _repair_lost_ports(state, leads_nowhere, watch):
+            if not _repair_lost_ports(state, report, leads_nowhere, watch):
                 _check_and_report(state, report, run_check, watch, is_due=is_due)
     if state.starting_s is None:
         return state.due_s
@@ -139,17 +138,20 @@ def _check_and_report(
     watch.ask(CheckResult(service.name, reported_problem, passed=not problem))
 
 
-def _repair_lost_ports(state: _CheckState, leads_nowhere: Callable[[Port], bool], watch: AgentClient) -> bool:
+def _repair_lost_ports(
+    state: _CheckState, report: ServiceReport, leads_nowhere: Callable[[Port], bool], watch: AgentClient
+) -> bool:
     """Report and restart a service whose published port keeps leading nowhere. Return whether a port leads nowhere now.
 
     A restart makes Podman write its firewall rules again. `leads_nowhere` tells whether a TCP port has lost these rules.
-    That has to last for `LOST_S`, and restarts are at least `PORT_REPAIR_INTERVAL_S` apart. The times of the loss and of the
-    last restart are stored in `state`.
+    That has to last for `LOST_S` after Podman has started the container: before, it has reserved the port without the rules,
+    for as long as a slow board needs. Restarts are at least `PORT_REPAIR_INTERVAL_S` apart.
     """
     service = state.service
     published_ports = service.ports if service.container and not service.container.uses_host_network else ()
     lost_port = next((port for port in published_ports if port.protocol == "tcp" and leads_nowhere(port)), None)
-    state.lost_s = (state.lost_s or time.monotonic()) if lost_port else None
+    is_started = report.state is not ServiceState.STARTING or report.find_reason(Code.CHECK_PENDING, Code.PORT_PENDING)
+    state.lost_s = (state.lost_s or time.monotonic()) if lost_port and is_started else None
     if state.lost_s is not None and time.monotonic() >= state.lost_s + LOST_S:
         problem = f"its port {lost_port} leads nowhere, since Podman's firewall rules are gone"
         if (

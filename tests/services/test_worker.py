@@ -42,7 +42,8 @@ def test_one_failure_is_none_and_a_row_of_them_is():
     assert heard == ["", "", "", "", "no answer", "no answer", ""]
 
 
-def test_a_port_that_is_reserved_before_its_rules_are_there_causes_no_restart():
+def test_a_port_that_is_reserved_before_its_rules_are_there_causes_no_restart(monkeypatch):
+    monkeypatch.setattr("picluster.services.worker.LOST_S", 0)  # however slow the start is
     heard = []
     watch = agent(ServiceState.STARTING, heard)
     pauses_of(watch, 5)

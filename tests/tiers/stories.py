@@ -28,6 +28,7 @@ COVERED = {
     "apps/test_older_copy": "core/conditions services/commands",
     "apps/test_writers_in_a_pause": "services/system services/files services/timers services/card backup/system",
     "apps/test_outside_volumes": "services/layers services/systemd services/containers",
+    "apps/test_slow_starts": "services/rules services/daemon",
     "apps/test_pauses": "agent failover services/daemon services/rules volumes/daemon",
     "apps/test_rehearsed_takeovers": "services/rehearsals services/daemon core/conditions",
     "apps/test_small_edits": "controller/plan services/updates volumes/daemon",

@@ -52,6 +52,7 @@ class Code(enum.Enum):
     CHECKS_STOPPED = "checks-stopped"
     PORT_PENDING = "port-pending"
     QUEUED = "queued"
+    AWAITS_UNIT = "awaits-unit"
     AWAITS_MEMORY = "awaits-memory"
     # what to know while it runs
     WORK_DONE = "work-done"
@@ -125,6 +126,7 @@ SENTENCES = {
     Code.CHECKS_STOPPED: "its checks have stopped on this node: does the board hang?",
     Code.PORT_PENDING: "its port {} does not answer yet",
     Code.QUEUED: "other apps start first",
+    Code.AWAITS_UNIT: "its start waits for another unit, which systemctl list-jobs names",
     Code.AWAITS_MEMORY: "it waits until {} MB of memory are free",
     Code.WORK_DONE: "its work is done",
     Code.ENDS_EARLY: "it is restarted while {} starts",

@@ -205,7 +205,7 @@ def build_unit(
         f"TimeoutStartSec={format_start_timeout(service)}",
         f"TimeoutStopSec={service.stop_s}",
         f"SuccessExitStatus={SIGNAL_EXIT_CODES}",
-        *dict.fromkeys((*build_limit_settings(container.limits), *docker_settings)),
+        *dict.fromkeys((*build_limit_settings(container.limits, is_oneshot=container.oneshot), *docker_settings)),
     )
     return UnitFile(relations, settings, ("WantedBy=multi-user.target",) if runs_everywhere else ())
 

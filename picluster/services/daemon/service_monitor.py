@@ -169,6 +169,9 @@ class ServiceMonitor:
         pids = world.processes.pids(task.name)
         is_sending = self._is_sending(task, now_ns)
         view = UnitView(state, pids, is_sending, crashing=crashing, blocked=bool(obstacles.cause))
+        if state == "inactive" and task.name in self._started and world.detail(task.unit, "Job") not in (None, "", "0"):
+            view = replace(view, has_job=True)
+            obstacles.delay = obstacles.delay or Reason(Code.AWAITS_UNIT)
         if task.name in self._lifecycle.pauses and world.freezer and world.freezer.is_frozen(task.name):
             view = replace(view, frozen=True, blocks_systemd=world.freezer.blocks_systemd(task.name))
         return self._apply_restart_policy(task, now_ns, view) if task.restart else view

@@ -155,7 +155,9 @@ class StatusReporter:
         needed_sigkill = (
             Reason(Code.NEEDED_SIGKILL) if self._monitor.endings[name].was_killed and name not in self._kills else None
         )
-        if report.state is ServiceState.STARTING and (delay := self._monitor.obstacles[name].delay):
+        if (delay := self._monitor.obstacles[name].delay) and (
+            report.state is ServiceState.STARTING or (report.state is ServiceState.FAILED and delay.code is Code.AWAITS_UNIT)
+        ):
             return [delay]
         if report.state is ServiceState.STOPPED:  # after a takeover, only this node knows of the data that it has kept
             return [needed_sigkill, *self._read_layer_reasons(name)]

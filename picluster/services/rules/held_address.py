@@ -19,6 +19,9 @@ GRACE_NS = 5_000_000_000
 """A service may take this much longer than its `stop_s` to stop, before it is killed without systemd."""
 MOST_STARTS = 3
 """A service that ends at once without an error is started this often in a row before that counts as a failure."""
+LONGEST_JOB_NS = 130_000_000_000
+"""A start may wait in systemd's queue for this long. systemd itself gives up on a disk after 90 s, and on the network after
+120 s."""
 FORGET_NS = 3_600_000_000_000
 """A failure is forgotten after this long."""
 RETRY_NS = 12_000_000_000
@@ -50,7 +53,7 @@ class HeldAddress:
 
         The first attempt is made at once: a failure may be an earlier kill, and an obstacle may have just ended.
         """
-        if view.state not in ("inactive", "failed") or view.paused:
+        if view.state not in ("inactive", "failed") or view.paused or view.has_job:
             return False
         if self.asked.get(service, (None,))[0] is not Start or (view.state == "inactive" and not view.blocked):
             return True
@@ -81,14 +84,16 @@ class HeldAddress:
         if last_request is Start and view.state == "active" and now_ns >= asked_ns + LONG_RUN_NS:
             self.asked[service] = (Start, asked_ns, 0)
 
-    def has_failed_to_run(self, service: str, view: UnitView) -> bool:
-        """Tell whether the service was started but has failed, keeps crashing or keeps exiting. A blocked one has not
-        failed."""
+    def has_failed_to_run(self, service: str, view: UnitView, now_ns: int) -> bool:
+        """Tell whether the service was started but has failed, keeps crashing, keeps exiting, or has waited in systemd's
+        queue for too long. A blocked one has not failed."""
         if view.blocked:
             return False
         if view.crashing and not self.leaving:
             return True
-        last_request, _, attempts = self.asked.get(service, (None, 0, 0))
+        last_request, asked_ns, attempts = self.asked.get(service, (None, 0, 0))
+        if view.has_job:
+            return last_request is Start and now_ns >= asked_ns + LONGEST_JOB_NS
         return last_request is Start and (view.state == "failed" or (view.state == "inactive" and attempts >= MOST_STARTS))
 
 

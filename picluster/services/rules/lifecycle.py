@@ -408,7 +408,7 @@ class ServiceLifecycle:
         if is_active and held_address is not None and not held_address.leaving:
             self._failed_ns.pop(task.name, None)
             return ServiceState.RUNNING
-        if held_address is not None and held_address.has_failed_to_run(task.name, view):
+        if held_address is not None and held_address.has_failed_to_run(task.name, view, now_ns):
             self._failed_ns[task.name] = now_ns
         if now_ns < self._failed_ns.get(task.name, -FORGET_NS) + FORGET_NS:
             return ServiceState.FAILED

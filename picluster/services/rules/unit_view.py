@@ -23,6 +23,8 @@ class UnitView:
     """Whether it has ended, and is not to be started now (`picluster.services.rules.restarts`)."""
     resting: bool = False
     """Whether it has done its work, and so counts as running."""
+    has_job: bool = False
+    """Whether it is inactive, and its start waits in systemd's queue, for example for a unit that it is ordered after."""
     frozen: bool = False
     """Whether its slice is frozen. A backup freezes the unit within it, which does not count."""
     blocks_systemd: bool = False

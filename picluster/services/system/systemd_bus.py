@@ -27,6 +27,8 @@ UNIT = "org.freedesktop.systemd1.Unit"
 SERVICE = "org.freedesktop.systemd1.Service"
 UNIT_PATH = re.compile(rf"{ROOT}/unit/\w+".encode())
 STATE = "ActiveState"
+JOB = "Job"
+"""Its value is the number of the unit's job, or 0."""
 PROPERTIES = "org.freedesktop.DBus.Properties"
 METHOD_CALL = 1
 METHOD_RETURN = 2
@@ -96,7 +98,7 @@ class Systemd:
 
         The value is None until systemd has answered since the unit's state has last changed.
         """
-        self._request_property(unit, SERVICE, name)
+        self._request_property(unit, UNIT if name == JOB else SERVICE, name)
         return self._properties.get((unit, name))
 
     def forget(self, unit: str) -> None:
@@ -315,6 +317,8 @@ def _decode_variant(body: bytes) -> str:
     """Return the string or number in a body that is one D-Bus variant, as text. Raises ValueError for other types."""
     if body[:3] in (b"\x01u\0", b"\x01i\0"):
         return str(struct.unpack_from("<i", body, 4)[0])
+    if body[:6] == b"\x04(uo)\0":
+        return str(struct.unpack_from("<I", body, 8)[0])
     if body[:3] != b"\x01s\0":
         raise ValueError("no text")
     (length,) = struct.unpack_from("<I", body, 4)

@@ -285,6 +285,15 @@ def test_a_refused_start_shows_its_cause_and_is_repeated_until_that_has_ended(bo
     assert board.report() == (ServiceState.RUNNING, "")
 
 
+def test_a_start_in_the_queue_of_systemd_is_no_crash(board):
+    board.starts_end_in("inactive")
+    board.details["Job"] = "41"
+    assert board.holds(HOME, 120) == 1
+    assert board.report() == (ServiceState.STARTING, "its start waits for another unit, which systemctl list-jobs names")
+    board.holds(HOME, 15)
+    assert board.report() == (ServiceState.FAILED, "its start waits for another unit, which systemctl list-jobs names")
+
+
 def test_a_node_whose_start_was_refused_becomes_a_successor_again_by_itself(board):
     board.starts_end_in("inactive", "no majority")
     board.holds(WITH_DATA, 20)

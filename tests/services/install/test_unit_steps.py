@@ -108,10 +108,10 @@ def test_the_executor_sees_a_start_wait_for_its_volume(script):
     assert read_opening_note(script) is None
 
 
-@pytest.mark.parametrize(("handle", "cause"), [(refuse, f"{AWKWARD} ? ?"), (None, "the replicator closed the connection")])
-def test_a_refusal_is_noted_until_an_attempt_succeeds(script, handle, cause):
+def test_a_refusal_is_noted_until_an_attempt_succeeds(script):
+    cause = f"{AWKWARD} ? ?"
     before_ns = BootClock().now_ns()
-    with replicator(script, handle):
+    with replicator(script, refuse):
         assert script.run("open", "home", "web").returncode == 1
     since_ns, *refusal = read_opening_note(script)
     assert (since_ns >= before_ns, refusal) == (True, [cause, True])
@@ -120,11 +120,15 @@ def test_a_refusal_is_noted_until_an_attempt_succeeds(script, handle, cause):
     assert read_opening_note(script) is None
 
 
-def test_a_start_waits_for_a_replicator_that_is_starting(script):
+@pytest.mark.parametrize("restarts", [0, 1])
+def test_a_start_waits_for_a_replicator_that_starts_or_restarts(script, restarts):
     results = []
     start = threading.Thread(target=lambda: results.append(script.run("open", "home", "web")))
     start.start()
     until(lambda: read_opening_note(script), "the start waits")
+    for _ in range(restarts):
+        with replicator(script, None):
+            pass
     with replicator(script, dict):
         start.join()
     assert results[0].returncode == 0

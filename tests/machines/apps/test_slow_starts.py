@@ -1,0 +1,84 @@
+"""A start that is slow, or waits, is neither repeated nor taken for a crash."""
+
+import json
+import re
+import time
+from collections import Counter
+
+import pytest
+
+from picluster.lab.booted.hardware import Hardware
+from tests.machines.cluster.test_worst_days import logs_after_a_failure
+from tests.machines.support.fresh import fresh
+from tests.machines.support.image_server import serving
+from tests.machines.support.many_apps import ManyApps, registry
+
+UNIT = "container-app0-db.service"
+ORDER_AFTER_A_SLEEPER = f"""cd /run/systemd/system; mkdir {UNIT}.d
+printf '[Service]\\nType=oneshot\\nExecStart=/bin/sleep 20\\n' >sleeper.service
+printf '[Unit]\\nWants=sleeper.service\\nAfter=sleeper.service\\n' >{UNIT}.d/wait.conf
+systemctl daemon-reload"""
+
+
+def count_starts(stage):
+    """Since the last boot, by Pi and container."""
+    journals = {name: stage.pi(name).run("journalctl", "--boot", "--identifier=podman") for name in stage.names}
+    pattern = r"container start .*\bname=(app\d+-(?:web|db))[,)]"
+    return Counter((name, container) for name, text in journals.items() for container in re.findall(pattern, text))
+
+
+def judge_blackout(stage, count):
+    apps = ManyApps(stage, count)
+    with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
+        apps.install(dict.fromkeys(apps.addresses, "rehearse = false"))
+        apps.settle()
+        before = apps.answers(time.monotonic())
+        for name in stage.names:
+            stage.pi(name).run("sync")  # the apps' first files
+        stage.world.cut_all()
+        stage.world.plug_all()
+        after = apps.answers(time.monotonic())
+        print({name: round(took_s) for name, (_, took_s) in after.items()})
+        assert [born for born, _ in after.values()] == [born for born, _ in before.values()]
+        apps.settle()
+        time.sleep(20)
+        starts = count_starts(stage)
+        containers = Counter(container for _, container in starts.elements())
+        assert (len(containers), set(containers.values())) == (2 * count, {1}), starts
+
+
+@pytest.mark.rare
+@pytest.mark.alone
+@fresh(3, powered=False, prepared=True, hardware=Hardware(like="pi3"), most_s=2_400.0)
+def test_after_a_blackout_each_container_of_ten_apps_starts_once_on_a_pi_3(stage):
+    judge_blackout(stage, 10)
+
+
+@pytest.mark.rare
+@pytest.mark.alone
+@fresh(3, powered=False, prepared=True, hardware=Hardware(like="pi4"), most_s=3_600.0)
+def test_after_a_blackout_each_container_of_thirty_apps_starts_once_on_a_pi_4(stage):
+    judge_blackout(stage, 30)
+
+
+@fresh(3, powered=False, prepared=True, most_s=600.0)
+def test_a_start_may_wait_for_another_unit_and_has_its_quota_only_while_it_runs(stage):
+    apps = ManyApps(stage, 1)
+
+    def read_quota(name):
+        return stage.pi(name).run("systemctl", "show", "--value", "--property=CPUQuotaPerSecUSec", UNIT)
+
+    with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
+        apps.install({"app0": 'rehearse = false\n[apps.app0.services.db]\noptions = ["--cpus=0.5"]'})
+        apps.settle()
+        [(holder, _), _] = count_starts(stage)
+        [other] = {"pi1", "pi2"} - {holder}
+        assert read_quota(holder) == "500ms"
+        stage.pi(other).run("sh", "-c", ORDER_AFTER_A_SLEEPER)
+        with stage.begun("move", "app0", "--to", other) as command:
+            stage.until(lambda: "waits for another unit" in stage.picluster("ps", code=None).text, "ps names the wait", 60.0)
+            assert command.wait(120) == 0
+        apps.settle()
+        assert {view["well"] for view in json.loads(stage.picluster("ps", "--json", code=None).text)} == {True}
+        assert (read_quota(holder), read_quota(other)) == ("infinity", "500ms")
+        assert set(count_starts(stage).values()) == {1}
