@@ -34,6 +34,9 @@ class WorldWithDocker(PreparedWorld):
     def _make_storage(self, home: Path) -> CardStorage:
         return CardStorage(home, None)
 
+    def _write_cards_back(self) -> None:
+        """The measurement does that itself, at times that suit its periods."""
+
 
 class ClusterStage(FreshStage):
     @property
