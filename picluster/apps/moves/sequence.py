@@ -47,7 +47,10 @@ class Docker(Protocol):
         """Write a note of how the containers run, stop them, and keep Docker from starting them again."""
 
     def block_starts(self) -> None:
-        """Make the starts of the owner's scripts fail. Only `Delivery.create_containers` undoes all of that."""
+        """Make the starts of the owner's scripts fail, and keep them from creating containers."""
+
+    def release_networks(self) -> None:
+        """Let Compose create containers again. Those can be started."""
 
     def check_stopped(self) -> None:
         """Raise PiclusterError if any of the containers runs."""
@@ -293,6 +296,7 @@ class Export(_Move):
         """
         self.docker.check_stopped()
         try:
+            self.docker.release_networks()
             self.delivery.create_containers()
             self.docker.delete_note()
             has_doubts = self._require_consent(self.proof.observe_before(), has_moved=False)

@@ -212,8 +212,11 @@ class TwoSides:
         self.data["pis"] = self.data["docker"]
 
     @step
-    def create_containers(self):
+    def release_networks(self):
         self.is_blocked = False
+
+    @step
+    def create_containers(self):
         self.give_new_id()
 
     @step

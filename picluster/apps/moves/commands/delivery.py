@@ -65,7 +65,6 @@ class DockerDelivery:
         This also checks that the data suits the host's processor, and plans the folders for `copy_data`.
         """
         session = self._group.session
-        self._group.docker.release_networks()
         installed: list[str] = []
         for app in self._group.apps:
             show_message(f"bringing the files and images of {app.name} to {self._host.name}")

@@ -92,7 +92,10 @@ class MovingGroup(ExitStack):
             ]
             self._doubts = [*self._doubts, *stopped_app_doubts, *list_lost_settings(self.session.path, list(self.projects))]
         else:
-            self._doubts = [*self._doubts, *describe_replaced_files(self.session.path, self.session.inventory, members)]
+            self._doubts = [
+                *self._doubts,
+                *dict.fromkeys(describe_replaced_files(self.session.path, self.session.inventory, members)),
+            ]
         return self._doubts
 
     def observe_after(self) -> Sequence[str]:

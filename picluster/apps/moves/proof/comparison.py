@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from picluster.apps.moves.layers import describe_left_data
-from picluster.apps.moves.proof.mount_comparison import describe_mount_change
+from picluster.apps.moves.proof.mount_comparison import describe_mount_change, describe_other_content
 from picluster.apps.moves.proof.observation import (
     ANY_PATH,
     SILENCE,
@@ -156,7 +156,9 @@ def _compare_mounts(part: Part, questions: PartQuestions, old: InsideView, new: 
         if isinstance(after, Unknown):
             yield _build_unknown_finding(part.app, "mount", subject, after)
         else:
-            change = describe_mount_change(path, before, after, is_exact=path in questions.replaced_mounts)
+            is_exact = path in (*questions.replaced_mounts, *questions.fixed_mounts)
+            change = describe_mount_change(path, before, after, is_exact=is_exact)
+            change = change or describe_other_content(path, old.digests, new.digests)
             yield Finding(part.app, "mount", subject, change and f"{part} {change}", FAILING_S)
 
 

@@ -6,9 +6,10 @@ The transfer has compared each file while nothing ran. What is left to prove is 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from picluster.apps.moves.proof.observation import FileView, MountView
+from picluster.core.model.containers import is_within
 
 TRANSIENT = re.compile(
     r"(?:^|[/._-])(?:pid|lock|lck|sock|te?mp|swp|logs?|cache|run|sess|sessions?|transcodes?)(?:$|[/._-])"
@@ -30,14 +31,24 @@ def describe_mount_change(path: str, before: MountView, after: MountView, *, is_
     if before.kind != after.kind:
         return f"saw a {before.kind} at {path}, and now sees {'nothing' if after.kind == 'missing' else f'a {after.kind}'}"
     if is_exact and (missing := sorted(before.files.keys() - after.files.keys())):
-        name = missing[0].encode(errors="surrogateescape").decode(errors="replace")
-        return f"misses {path}/{name}{f' and {len(missing) - 1} more' if missing[1:] else ''}"
+        return f"misses {path}/{_name_first(missing)}"
     lasting_files = {name: file for name, file in before.files.items() if _is_lasting(f"{path}/{name}", file)}
     if lasting_files and not before.is_in_memory and (loss := _describe_loss(path, lasting_files, before, after)):
         return loss
     if after.is_read_only and not before.is_read_only and any(not file.is_inherited for file in before.files.values()):
         return f"wrote to {path}, and now may only read there"
     return ""
+
+
+def describe_other_content(path: str, before: Mapping[str, str], after: Mapping[str, str]) -> str:
+    """Name the files in a mount whose digests have changed, in the form of `describe_mount_change`."""
+    changed = sorted(file for file, digest in before.items() if is_within(file, path) and after.get(file, digest) != digest)
+    return f"sees another version of {_name_first(changed)}" if changed else ""
+
+
+def _name_first(paths: Sequence[str]) -> str:
+    name = paths[0].encode(errors="surrogateescape").decode(errors="replace")
+    return f"{name} and {len(paths) - 1} more" if paths[1:] else name
 
 
 def _is_lasting(path: str, file: FileView) -> bool:

@@ -71,6 +71,8 @@ class InsideView:
     """The IP addresses and ports to which the container's programs have opened connections."""
     file_sizes: Mapping[str, int] = field(default_factory=dict)
     """The sizes of the single files that were looked for, and are there."""
+    digests: Mapping[str, str] = field(default_factory=dict)
+    """The digests of small files in the mounts that nothing writes, by their paths in the container."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,6 +169,8 @@ class PartQuestions:
     """What its start has written outside its mounts on the old side."""
     replaced_mounts: frozenset[str] = frozenset()
     """The mounts that a start on the Pis fills from the owner's files, after the copy was verified. Nothing writes there."""
+    fixed_mounts: tuple[str, ...] = ()
+    """In an export, the mounts that nothing writes. Docker keeps its own version of those, which may differ."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,6 +105,13 @@ list_sizes() (
     cd "$root" && printf '.%s\0' "$@" | xargs -0 stat --printf 'size %s %n\0'
 )
 
+# PATH: Only small files near the top are read, which is where settings are.
+list_digests() (
+    locate "$1" && cd "$root" || return
+    timeout 10 find ".${place#"$root"}" -xdev -maxdepth 4 -type f -size -257k -print0 | sort -z | head -z -n 500 |
+        timeout 20 xargs -0 -r md5sum -z | sed -z 's/^/digest /'
+)
+
 # HOST PORT: docker-proxy accepts a connection and closes it if no program listens.
 try_link() {
     [ "$2" != 0 ] || { timeout 8 getent -s 'files dns' hosts -- "$1" >/dev/null; return; }
@@ -153,6 +160,8 @@ class Search:
     links: tuple[Endpoint, ...] = ()
     files: tuple[str, ...] = ()
     """The files outside the mounts whose sizes are wanted."""
+    digested: tuple[str, ...] = ()
+    """The mounts in which the content of files is compared."""
 
 
 class LookInside(UploadRequest[dict[str, InsideView | Unknown | None]]):
@@ -183,6 +192,7 @@ def build_observation_script(engine: str, searches: Mapping[str, Search]) -> byt
     for container, search in searches.items():
         lines += [f"if {shlex.join(['enter', engine, container])}; then", "list_sockets"]
         lines += [shlex.join(["list_mount", path, *files]) for path, files in search.mounts.items()]
+        lines += [shlex.join(["list_digests", path]) for path in search.digested]
         if search.files:
             lines.append(shlex.join(["list_sizes", *search.files]))
         if search.links:
@@ -258,6 +268,7 @@ def _read_container(section: Sequence[str], search: Search) -> InsideView | Unkn
         },
         frozenset(remote for protocol, port, remote in sockets if protocol == "tcp" and (port, protocol) not in listening),
         {path: int(size) for size, path in (text.split(" .", 1) for text in records["size"])},
+        {path: digest for digest, _, path in (text.partition("  .") for text in records["digest"])},
     )
 
 

@@ -94,6 +94,7 @@ class Move:
                 frozenset(ports[part]),
                 tuple(sorted(links | names)),
                 replaced_mounts=_list_seeded_mounts(moving_part.service),
+                fixed_mounts=_list_fixed_mounts(moving_part.service, self.inventory) if self.to_docker else (),
             )
             entrances += list(self._list_published_ports(part, ports[part]))[:MAX_PORTS]
         without_data = frozenset(part.app for part, moving_part in self.parts.items() if moving_part.app.without)
@@ -316,3 +317,15 @@ def _list_seeded_mounts(service: Service) -> frozenset[str]:
     seeded = [f"{tops[seed.volume]}/{seed.path}" for seed in service.seeds if seed.read_only]
     mounts = service.container.mounts if service.container else ()
     return frozenset(mount.target for mount in mounts if any(is_within(mount.source, path) for path in seeded))
+
+
+def _list_fixed_mounts(service: Service, inventory: Inventory) -> tuple[str, ...]:
+    """Return the paths in the container of its installed files, and of its mounts of volumes that no container writes."""
+    all_mounts = (mount for other in inventory.services if other.container for mount in other.container.mounts)
+    written = [mount.source for mount in all_mounts if not mount.read_only]
+    mounts = service.container.mounts if service.container else ()
+    in_volumes = (mount for mount in mounts if any(is_within(mount.source, volume.path) for volume in service.volumes))
+    fixed = (
+        one for one in in_volumes if not any(is_within(one.source, path) or is_within(path, one.source) for path in written)
+    )
+    return (*(target for target, _ in service.files), *(mount.target for mount in fixed))

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from picluster.apps.moves.proof.comparison import Finding, compare_observations, list_doubts
-from picluster.apps.moves.proof.mount_comparison import describe_mount_change
+from picluster.apps.moves.proof.mount_comparison import describe_mount_change, describe_other_content
 from picluster.apps.moves.proof.observation import (
     ANY_PATH,
     SILENCE,
@@ -243,3 +243,10 @@ def test_a_proxys_refusal_proves_its_guard_and_not_the_route():
     refused = Observation(answers={guarded: Answer(True, 401)})
     findings = compare_observations(Questions(entrances=(guarded,)), refused, refused)
     assert Verdict(findings=tuple(findings)).describe("news") == "outage not measured; 1 guard is as before"
+
+
+def test_a_file_that_nothing_writes_has_to_keep_its_content():
+    before = {"/www/index": "1", "/www/same": "2", "/www/not-read-again": "3", "/www2/other": "4"}
+    after = {"/www/index": "5", "/www/same": "2", "/www2/other": "6"}
+    assert describe_other_content("/www", before, after) == "sees another version of /www/index"
+    assert describe_other_content("/www", before, before) == ""

@@ -176,9 +176,11 @@ class Proof:
             if earlier_view := self._before.find_inside_view(part):
                 files = {path: list(view.files) for path, view in earlier_view.mounts.items() if isinstance(view, MountView)}
                 links = tuple(link for link, is_reached in earlier_view.links.items() if is_reached is True)
-                searches[part] = Search(files, links, start_paths)
+                searches[part] = Search(files, links, start_paths, questions.fixed_mounts)
             else:
-                searches[part] = Search(dict.fromkeys(questions.mounts, ()), questions.links, start_paths)
+                searches[part] = Search(
+                    dict.fromkeys(questions.mounts, ()), questions.links, start_paths, questions.fixed_mounts
+                )
         return searches
 
     def _list_hosts_with_unchanged_proxy(self) -> set[str]:
