@@ -37,6 +37,9 @@ class ProjectFiles(Protocol):
     def is_file(self, path: str) -> bool | None:
         """Return True for a file, False for a folder, and None if nothing has that name."""
 
+    def is_only_fetched(self, path: str) -> bool:
+        """Return whether a file outside the project's folder has come from another machine, and is not at that path here."""
+
     def is_private(self, path: str) -> bool:
         """Return whether only its owner may read this file."""
 
@@ -329,7 +332,8 @@ class Stack:
         file gets no copy, but the copy's path is still returned.
         """
         relative_path = posixpath.normpath(posixpath.join(self.target.folder, path))
-        if not relative_path.startswith(("../", "/")) and not path.startswith(("/", "~")):
+        is_elsewhere = relative_path.startswith(("../", "/")) or path.startswith(("/", "~"))
+        if not is_elsewhere and not self.files.is_only_fetched(path):
             self.file_texts[relative_path] = self.files.read_text(path) or ""
             return relative_path
         inner_path = "/".join(part for part in path.split("/") if part not in ("", ".", "..", "~"))

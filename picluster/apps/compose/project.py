@@ -123,6 +123,9 @@ class ProjectFolder:
         if content.strip():
             self.filled_names.add(posixpath.normpath(path))
 
+    def is_only_fetched(self, path: str) -> bool:
+        return self.resolve_path(path).is_relative_to(self.path / OUTSIDE) and not (self.path / path).exists()
+
     def resolve_path(self, path: str) -> Path:
         """Return where a path that the Compose file names is on this machine.
 

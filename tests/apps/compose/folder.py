@@ -30,6 +30,9 @@ class Folder:
     def is_file(self, path):
         return True if path in self.files else False if f"{path}/" in self.files else None
 
+    def is_only_fetched(self, _path):
+        return False
+
     def is_private(self, path):
         return path.endswith(".key")
 

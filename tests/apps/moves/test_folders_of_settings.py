@@ -115,3 +115,12 @@ def test_a_large_database_that_is_also_mounted_for_reading_keeps_its_log(tmp_pat
     old.write("notes.db", "x" * (MOST_PACKED_BYTES + 1))
     old.run(mounts=[(old.folder / "notes.db", *mount.split(":")[1:]) for mount in mounts])
     assert "the folder /app is kept in the volume too" in old.add()
+
+
+def test_a_file_from_a_folder_beside_the_project_reaches_the_pis(tmp_path):
+    old = OldMachine(tmp_path)
+    old.write("compose.yml", json.dumps({"services": {"web": {"image": "a", "volumes": ["../beside/a.yml:/a.yml:ro"]}}}))
+    old.write("../beside/a.yml", "of Docker")
+    old.run(mounts=[(old.folder.parent / "beside/a.yml", "/a.yml", "ro")])
+    old.add()
+    assert list(old.app.files.values()) == ["of Docker"]
