@@ -15,9 +15,9 @@ def write_durably(path: Path, content: bytes, mode: int = 0o600, *, temporary_na
     """
     temporary = path.with_name(temporary_name or f"{path.name}.new")
     with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode), "wb") as file:
-        temporary.chmod(mode)
         file.write(content)
         file.flush()
+        temporary.chmod(mode)  # regardless of the umask
         os.fsync(file.fileno())
     temporary.replace(path)
     sync_directory(path.parent)
