@@ -37,7 +37,7 @@ def test_every_file_of_picluster_on_a_node_is_listed(path):
 
 
 def test_every_folder_with_data_is_said_to_stay_unless_reset_deletes_it():
-    folders = {path for path in PATHS if re.fullmatch(r"/var/\w+/picluster-[a-z]+", path)}
+    folders = {path for path in PATHS if re.fullmatch(r"/var/\w+(/containers)?/picluster-[a-z]+", path)}
     assert set(paths_in("guides/uninstall.md")) - {"/var/cache/picluster"} == folders - {*WHOLLY_OURS}
 
 
