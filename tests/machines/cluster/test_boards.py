@@ -17,6 +17,7 @@ def the_holders_power_is_cut_and_returns(stage: MachineStage) -> None:
     pi = stage.pi(held)
     boot = pi.run("cat", BOOT_ID)
     pi.run("touch", "/var/lib/mine")
+    pi.run("sync", "--file-system", "/var/lib/mine")
     stage.play("power cut of the holder", lambda: stage.world.cut(held), moves=True)
     stage.play("it boots again", lambda: stage.world.plug(held), moves=False)
     stage.wait_for(held)
