@@ -7,5 +7,6 @@
     routes      reads the routes of a proxy, which may become sites
     recipes     the ready-made services of `picluster services add`
 
-Nodes load only the list of keys in `inventory`.
+`evidence` and `checks` let `picluster doctor` look at the Docker of a node from which apps have moved in. The daemons
+load only the list of keys in `inventory`.
 """

@@ -96,7 +96,7 @@ class OldContainer:
 
     @property
     def can_be_blocked(self) -> bool:
-        """A container in another one's network takes no connection, and cannot start without that other one."""
+        """A container in another one's network takes no connection. It is blocked only if that other one is."""
         return not self.is_blocked and not self.network_owner
 
 
