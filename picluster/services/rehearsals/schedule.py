@@ -48,33 +48,63 @@ def can_take_over_app(parts: Sequence[ServiceView], node: str) -> bool:
     return all(judge_fitness(part, node) is ServiceFitness.READY for part in parts)
 
 
-def choose_next_rehearsal(snapshot: ClusterSnapshot, node: str, paused: Collection[str] = ()) -> str:
+def choose_next_rehearsal(
+    snapshot: ClusterSnapshot, node: str, paused: Collection[str] = (), interrupted: Collection[str] = ()
+) -> str:
     """Return the app that this node should rehearse now, or an empty string if none is due or the node is busy.
 
-    Rehearsals that somebody may wait for come first. The apps in `paused` are skipped.
+    Rehearsals that somebody may wait for come first. The apps in `paused` are skipped. So are those whose last rehearsal
+    was `interrupted`, unless the owner asks for one, or the app has a new version.
     """
-    node_view = next((view for view in snapshot.nodes if view.name == node), None)
-    local_reports = (report for view in snapshot.services for report in view.nodes if report.node == node)
-    if (
-        node_view is None
-        or node_view.maintenance_s is not None
-        or node_view.state not in (NodeState.HOLDER, NodeState.READY, NodeState.DEGRADED)
-    ):
-        return ""
-    if any(report.state in CHANGING and report.for_s < BOOTED_S for report in local_reports):
+    if _explain_busy_node(snapshot, node):
         return ""
     urgencies = {
-        name: _rate_urgency(parts, node) for name, parts in group_rehearsed_services(snapshot).items() if name not in paused
+        name: _rate_urgency(parts, node)
+        for name, parts in group_rehearsed_services(snapshot).items()
+        if name not in paused
+        if name not in interrupted or (last := find_node_rehearsal(parts[0], node)) is None or last.is_asked
     }
-    min_urgency = 1 if (node_view.uptime_s or 0) >= BOOTED_S else 2
+    uptime_s = next(view.uptime_s or 0 for view in snapshot.nodes if view.name == node)
+    min_urgency = 1 if uptime_s >= BOOTED_S else 2
     return max((name for name in urgencies if urgencies[name] >= min_urgency), key=urgencies.__getitem__, default="")
 
 
+def explain_delay(snapshot: ClusterSnapshot, parts: Sequence[ServiceView], node: str) -> str:
+    """Return why the node does not begin the app's rehearsal, or an empty string if nothing is known to hold it up."""
+    return _explain_busy_node(snapshot, node) or _explain_unready_app(parts)
+
+
+def _explain_busy_node(snapshot: ClusterSnapshot, node: str) -> str:
+    node_view = next((view for view in snapshot.nodes if view.name == node), None)
+    if node_view is None or node_view.state not in (NodeState.HOLDER, NodeState.READY, NodeState.DEGRADED):
+        return f"{node} is {node_view.state.value if node_view else 'unknown'}"
+    if node_view.maintenance_s is not None:
+        return f"{node} is in maintenance"
+    for view in snapshot.services:
+        if (report := view.report_of(node)) and report.state in CHANGING and report.for_s < BOOTED_S:
+            return f"{view.name} is {report.state.value} on {node}"
+    return ""
+
+
+def _explain_unready_app(parts: Sequence[ServiceView]) -> str:
+    """The app has to run on one node."""
+    holder = find_app_holder(parts)
+    if _is_starting(parts, holder):
+        return f"it is starting on {holder}"
+    return "" if _is_copied_since_start(parts) else "its data has not been copied since its start"
+
+
 def has_pending_verdict(parts: Sequence[ServiceView]) -> bool:
-    """Return whether the verdict of a rehearsal is still to come for any node that could take the app over."""
+    return any(list_nodes_without_verdict(parts))
+
+
+def list_nodes_without_verdict(parts: Sequence[ServiceView]) -> Iterator[str]:
+    """Yield the nodes that could take the app over, and for which the verdict of a rehearsal is still to come."""
     nodes = [report.node for report in parts[0].nodes if find_app_holder(parts) and can_take_over_app(parts, report.node)]
-    verdicts = filter(None, (judge_takeover_rehearsal(parts[0], node) for node in nodes))
-    return any(verdict.proof is Proof.PENDING or (verdict.rehearsal and verdict.rehearsal.is_asked) for verdict in verdicts)
+    for node in nodes:
+        verdict = judge_takeover_rehearsal(parts[0], node)
+        if verdict and (verdict.proof is Proof.PENDING or (verdict.rehearsal and verdict.rehearsal.is_asked)):
+            yield node
 
 
 def list_apps_left_to_others(snapshot: ClusterSnapshot, node: str) -> Iterator[str]:
@@ -103,7 +133,7 @@ def _rate_urgency(parts: Sequence[ServiceView], node: str) -> int:
         return 0
     if holder == node:
         return _rate_control_urgency(parts, last)
-    if not can_take_over_app(parts, node) or not _is_copied_since_start(parts) or _is_starting(parts, holder):
+    if not can_take_over_app(parts, node) or _explain_unready_app(parts):
         return 0
     if (
         last is None

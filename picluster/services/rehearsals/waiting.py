@@ -5,14 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from picluster.agent.clients.agents import Agents
-from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.reasons import Code, describe_reasons
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.services import advise_on_failed_rehearsal
 from picluster.core.conditions.successors import Succession, predict_service_succession
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_takeover
-from picluster.services.rehearsals.schedule import find_app_holder, group_rehearsed_services, has_pending_verdict
+from picluster.services.rehearsals.schedule import (
+    explain_delay,
+    find_app_holder,
+    group_rehearsed_services,
+    has_pending_verdict,
+    list_nodes_without_verdict,
+)
 
 STALLED_S = 90.0
 """The wait ends when no node has worked on any rehearsal for this long."""
@@ -38,8 +44,16 @@ def wait_for_rehearsals(agents: Agents, names: Collection[str], report: Callable
         if apps_by_node and wait.waited_s < LONGEST_S:
             wait.extend()
         steps = [f"{node} rehearses {name}" for node, name in apps_by_node.items()]
-        report(join_with_and(steps) or f"waiting for the rehearsal of {join_with_and(pending_apps)}")
+        waiting = f"waiting for the rehearsal of {join_with_and(pending_apps)}"
+        report(join_with_and(steps) or f"{waiting}: {_explain_wait(snapshot, parts_by_app[pending_apps[0]])}")
     return snapshot
+
+
+def _explain_wait(snapshot: ClusterSnapshot, parts: Sequence[ServiceView]) -> str:
+    for node in list_nodes_without_verdict(parts):
+        return explain_delay(snapshot, parts, node) or f"{node} has not begun it"
+    main_part = next(part for part in parts if not part.is_side_part)
+    return describe_reasons(predict_service_succession(snapshot, main_part).reasons)
 
 
 def list_takeovers(snapshot: ClusterSnapshot) -> Iterator[tuple[str, ServiceView, Succession]]:

@@ -72,12 +72,14 @@ class RehearsalWorker:
         if records != self._records or now_s - self._reported_s > min(REPORT_S, uptime_s):
             self._report_records(records, now_s, wall_s)
         is_report_visible = now_s > self._reported_s + CACHE_S
-        paused = [record.rehearsal.subject for record in records.records if record.is_paused(wall_s)]
+        resting = [record for record in records.records if record.is_paused(wall_s)]
+        paused = [record.rehearsal.subject for record in resting if record.hitch_s]
+        interrupted = [record.rehearsal.subject for record in resting if not record.hitch_s]
         if (
             is_report_visible
             and not current_app
             and now_s >= self._next_request_s
-            and (current_app := choose_next_rehearsal(snapshot, self._node, paused))
+            and (current_app := choose_next_rehearsal(snapshot, self._node, paused, interrupted))
         ):
             self._next_request_s = now_s + min(PAUSE_S, 2 ** min(self._fruitless_requests, 10))
             self._fruitless_requests += 1

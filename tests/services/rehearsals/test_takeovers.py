@@ -18,6 +18,7 @@ from picluster.services.commands.rehearse_takeovers import run_takeover_rehearsa
 from picluster.services.commands.service_lines import describe_service_states
 from picluster.services.rehearsals.records import MachineState, redact_line
 from picluster.services.rehearsals.schedule import DAY_S, WEEK_S
+from picluster.services.rehearsals.waiting import wait_for_rehearsals
 from tests.core.conditions.snapshots import NAMES
 from tests.services.rehearsals.home import CRASHES, FAILS, IS_FULL, IS_SKIPPED, PASSES, Home
 from tests.support.tables import cases
@@ -117,6 +118,30 @@ def test_a_real_takeover_that_works_refutes_a_failure(home):
     home.run(300)
     home.holder = "pi1"
     assert (home.run(300), home.skip(WEEK_S)) == ("not-tried", "not-tried")
+
+
+@pytest.mark.parametrize(("event", "again"), [("nothing", 0), ("request", 1), ("update", 1)])
+def test_after_a_power_cut_in_a_rehearsal_the_pi_rests_unless_somebody_waits(home, event, again):
+    home.run(60)
+    pi = home.pis["pi2"]
+    pi.records = pi.records.replace_record(replace(pi.records.find_record("wiki"), begun_s=home.now_s), ["wiki"])
+    pi.boot()
+    home.run(20)
+    if event == "request":
+        home.ask()
+    home.version = "two" if event == "update" else home.version
+    assert (home.run(60), pi.rehearsed) == ("tried", 1 + again)
+
+
+def test_a_wait_names_what_it_waits_for(home):
+    class Asked(Agents):
+        def fetch_snapshot(self, _node=None):
+            return home.snapshot()
+
+    said = []
+    home.copy_age_s = 1_000
+    wait_for_rehearsals(Asked(None, home.run, lambda: home.now_s), ["wiki"], said.append)
+    assert set(said) == {"waiting for the rehearsal of wiki: its data has not been copied since its start"}
 
 
 def test_a_rehearser_that_leaves_no_record_is_started_ever_more_rarely(home):
