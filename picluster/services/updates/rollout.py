@@ -340,6 +340,9 @@ class Rollout:
         That is the holder of a group that runs once, and otherwise all nodes, the holder last. A move or a start is waited
         for.
         """
+        if not nodes:
+            return [], None
+        show_stage = self.cluster.make_stage_reporter(nodes[0])
         for _ in self.cluster.make_wait(MOVING_S):
             snapshot = self.fetch_snapshot(nodes)
             views = (
@@ -353,6 +356,7 @@ class Rollout:
             is_settled = states and all(state is ServiceState.RUNNING or state.is_trouble for state in states)
             if group.run is RunMode.EVERYWHERE or is_settled or (snapshot and not views):
                 break
+            show_stage(f"waiting until {group.name} has started" if snapshot else "waiting until an agent answers")
         if group.run is RunMode.ONCE:
             return [name for name in nodes if holder in (name, None)], snapshot
         return sorted(nodes, key=lambda name: name == holder), snapshot
