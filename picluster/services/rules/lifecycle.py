@@ -51,6 +51,8 @@ STRAY_NS = 1_000_000_000
 condition runs as a process of the service, too."""
 SIGKILL_TIMEOUT_NS = 900_000_000
 """A process that still exists this long after SIGKILL is blocked in the kernel, such as by a disk that hangs."""
+CARD_PAUSE_NS = 25_000_000_000
+"""A worn card may pause for so long. While the lease lasts, a killed process gets this time to finish its write."""
 STATES = {
     "active": ServiceState.RUNNING,
     "reloading": ServiceState.RUNNING,
@@ -528,12 +530,12 @@ class ServiceLifecycle:
         yield from stop_in_reverse_order(held_address, running, now_ns)
         # systemd kills a service that exceeds its `stop_s`. A process that survives this is blocked by a disk that hangs,
         # and would keep the address here.
-        overdue_tasks = [
-            task
-            for task in running
-            if held_address.measure_stop_ns(task.name, now_ns) > task.stop_s * 1_000_000_000 + GRACE_NS
-        ]
-        yield from self._kill_or_reset(overdue_tasks, KillCause.SLOW_STOP, now_ns, now_ns, views)
+        for task in running:
+            overdue_ns = held_address.measure_stop_ns(task.name, now_ns) - task.stop_s * 1_000_000_000 - GRACE_NS
+            if overdue_ns > 0:
+                yield from self._kill_or_reset(
+                    [task], KillCause.SLOW_STOP, now_ns - overdue_ns + CARD_PAUSE_NS, now_ns, views
+                )
 
     def _end_services_without_lease(
         self, now_ns: int, guarded: Sequence[Task], views: Mapping[str, UnitView]

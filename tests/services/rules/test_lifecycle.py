@@ -298,8 +298,10 @@ def test_what_outlives_its_time_to_stop_does_not_keep_the_address_for_ever():
     assert set(seen) == {Stop(HOME)}, "it has its time"
     effects = [effect for step in range(1, 30) for effect in tenancies.tick(last_ns + step * BUSY_POLL_NS, BOTH, dying)]
     assert Kill(HOME) in effects
-    assert Reset("home survived SIGKILL") in effects
-    assert effects.index(Kill(HOME)) < effects.index(Reset("home survived SIGKILL"))
+    reset = Reset("home survived SIGKILL")
+    effects += [effect for step in range(2, 23) for effect in tenancies.tick(last_ns + step * S, BOTH, dying)]
+    assert reset not in effects, "its card may only pause"
+    assert reset in [effect for step in range(23, 30) for effect in tenancies.tick(last_ns + step * S, BOTH, dying)]
 
 
 def test_an_address_is_left_only_when_the_last_changes_have_been_sent():
