@@ -89,8 +89,8 @@ class ControlServer:
                 agent.services.give_order(service, stopped=isinstance(request, requests.StopService), lasting=lasting)
             case requests.MarkApps(apps, place, number, host):
                 agent.services.apply_app_marks([AppMark(app, AppPlace(place), host, int(number)) for app in apps])
-            case requests.RestartService(service):
-                agent.services.restart(service)
+            case requests.RestartService(service, reason):
+                agent.services.restart(service, reason)
             case requests.Maintenance(switch, nodes):
                 agent.services.set_maintenance(now_ns, nodes, on=switch == "on")
             case requests.SensorReadings(vitals):

@@ -90,9 +90,10 @@ class MarkApps(Request, do="mark-apps"):
 
 
 class RestartService(Request, do="restart-service"):
-    """Restart a service on this node."""
+    """Restart a service on this node. A `reason` says why picluster does that by itself, and makes it an event."""
 
     service: str
+    reason: str = ""
 
 
 class Rehearse(Request, do="rehearse"):

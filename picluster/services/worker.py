@@ -161,7 +161,7 @@ def _repair_lost_ports(
         watch.ask(CheckResult(service.name, problem, passed=False))
         if may_restart:
             state.mended_s = time.monotonic()
-            watch.ask(RestartService(service.name))
+            watch.ask(RestartService(service.name, problem))
     return lost_port is not None
 
 

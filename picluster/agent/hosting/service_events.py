@@ -19,6 +19,8 @@ class ServiceEvents:
         self._paused = paused
         self._killed: list[str] = []
         """Services whose stop needed SIGKILL, until that has become an event."""
+        self._restart_reasons: dict[str, str] = {}
+        """Why picluster has restarted each service by itself, until that has become an event."""
         self._was_healthy: dict[str, bool | None] = {}
         """Whether each service was healthy here when it was last recorded; None if it did not run, and should not."""
         self._was_maintained = False
@@ -31,6 +33,17 @@ class ServiceEvents:
             for report in reports
             if report.find_reason(Code.NEEDED_SIGKILL) and report.service not in already_killed
         ]
+
+    def record_restart(self, service: str, reason: str) -> None:
+        self._restart_reasons[service] = reason
+
+    def report_restarts(self, addresses: Mapping[str, str]) -> Iterator[Event]:
+        """Yield an event for each restart that picluster has decided on, also of a service that had not answered yet."""
+        while self._restart_reasons:
+            name, reason = self._restart_reasons.popitem()
+            self._was_healthy[name] = None
+            text = f"{name} is restarted on {self._node}: {reason}"
+            yield Event(EventKind.SERVICE_DOWN, Severity.BAD, text, addresses.get(name, ""), reason="restart", service=name)
 
     def record_health(self, report: ServiceReport) -> bool:
         """Remember the service's health, and return whether it has just come up, failed, or stopped after running well."""

@@ -406,7 +406,7 @@ class LocalServices:
         if new_orders := self._orders.receive_peer_orders(sender, summary.orders):
             self._apply_orders([order.service for order in new_orders])
 
-    def restart(self, service: str) -> None:
+    def restart(self, service: str, reason: str = "") -> None:
         """Ask the executor to restart the service on this node. Raises ValueError if that is not allowed or possible."""
         if service not in {service.name for service in self._get_local_services()}:
             raise ValueError(f"no service {service!r} may run here")
@@ -417,6 +417,9 @@ class LocalServices:
         if not self._ask_to_restart(service):
             raise ValueError(f"{service} cannot be restarted: no executor answers on this node")
         self._restarted.add(service)
+        if reason:
+            self._events.record_restart(service, reason)
+            self.has_news = True
         if moves := self._get_app_moves(service):
             moves.clear_failure()
 
@@ -617,6 +620,7 @@ class LocalServices:
         yield from self._events.report_maintenance(maintained=self.maintained)
         addresses = {service.name: service.address or "" for service in self._get_local_services()}
         yield from self._events.report_removals(addresses)
+        yield from self._events.report_restarts(addresses)
         yield from self._events.report_pauses(addresses, why_late)
         yield from self._events.report_slow_stops(addresses, self._get_local_services(), self._moves_by_part)
         self._taken_ns = {address: self._taken_ns.get(address, now_ns) for address in self._held_addresses}

@@ -33,6 +33,11 @@ def test_a_service_is_stopped_started_and_restarted(hosting):
     assert Restart("home") in hosting.bench.executor.asked
 
 
+def test_a_restart_of_our_own_is_an_event_also_before_the_first_answer(hosting):
+    after(hosting, do="restart-service", service="home", reason="its port leads nowhere")
+    assert "home is restarted on pi1: its port leads nowhere" in [one.event.text for one in hosting.bench.agent.events]
+
+
 def test_maintenance_begins_and_ends_for_the_named_nodes(hosting):
     for switch, expected in (("on", ["pi1"]), ("off", [])):
         nodes = after(hosting, do="maintenance", switch=switch, nodes="pi1").nodes

@@ -46,6 +46,14 @@ def judge_blackout(stage, count):
         containers = Counter(container for _, container in starts.elements())
         assert (len(containers), set(containers.values())) == (2 * count, {1}), starts
 
+        # The stops of so many apps at once are slow too.
+        [(holder, _)] = Counter(name for name, _ in starts).most_common(1)
+        stage.picluster("standby", holder, most_s=600.0)
+        apps.answers(time.monotonic())
+        events = stage.picluster("events", "--since", "1h", most_s=120.0).text
+        assert re.findall(r".*(?:killed|is restarted|has failed|is unwell).*", events) == []
+        assert set(count_starts(stage).values()) == {1}
+
 
 @pytest.mark.rare
 @pytest.mark.alone
