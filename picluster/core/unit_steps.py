@@ -40,6 +40,7 @@ class UnitStep(StrEnum):
     MAKE_ROOM = "make-room"
     APPLY_LOG = "apply-log"
     WATCH_LAYERS = "watch-layers"
+    REQUIRE_VERIFICATION = "require-verification"
     TRIM_LOGS = "trim-logs"
     AWAIT_READY = "await-ready"
     WATCH_HEALTH = "watch-health"

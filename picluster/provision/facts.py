@@ -43,6 +43,8 @@ class FactsQuery:
     """Modules of the kernel; the answer names those that it lacks."""
     disks: tuple[str, ...] = ()
     """Serial numbers; the answer has all disks, and the content of these."""
+    environments: tuple[str, ...] = ()
+    """Virtual environments of which is asked whether they are damaged."""
     ports: tuple[str, ...] = ()
     """Numbers of TCP ports, or `all`; the answer has the programs that listen there."""
 
@@ -172,6 +174,8 @@ class Facts:
     software: str = ""
     """The version of picluster that is installed for the agent, running or not: `0.2.0+src0a1b2c3d4e5f`."""
     files: dict[str, FileFact] = field(default_factory=dict)
+    damaged: frozenset[str] = frozenset()
+    """The files, environments and links to images whose content the card has lost or spoiled."""
     devices: frozenset[str] = frozenset()
     sizes: dict[str, int] = field(default_factory=dict)
     """Bytes of existing files, by path."""
@@ -258,6 +262,7 @@ def read_facts(answer: Mapping[str, object]) -> Facts:
         agent=None if agent is None else _read_agent_fact(reader.require_object("agent", agent)),
         software=reader.read_text("software"),
         files={path: _read_file_fact(entry) for path, entry in reader.read_objects_by_name("files").items()},
+        damaged=frozenset(reader.read_texts("damaged")),
         devices=frozenset(reader.read_texts("devices")),
         sizes=reader.read_integers_by_name("sizes"),
         space=reader.read_integers_by_name("space"),

@@ -282,7 +282,9 @@ class Software:
         # The path with the digest cannot be asked for yet, since the wheels depend on the node's answer.
         blobs = tuple(wheel.digest for wheel in self.wheels)
         program = f"{self.link}/bin/{self.program}"
-        return FactsQuery(secrets=(program,), links=(self.link,), stamps=(ENVIRONMENTS,), blobs=blobs)
+        return FactsQuery(
+            secrets=(program,), links=(self.link,), stamps=(ENVIRONMENTS,), blobs=blobs, environments=(self.link,)
+        )
 
     @property
     def mark(self) -> str:
@@ -293,14 +295,14 @@ class Software:
         """Yield a change that builds the virtual environment and links to it, unless it is already active and complete. A
         downgrade is marked as one."""
         active_path = facts.links.get(self.link)
-        is_complete = f"{self.link}/bin/{self.program}" in facts.files
+        is_complete = f"{self.link}/bin/{self.program}" in facts.files and self.link not in facts.damaged
         if active_path == self.path and is_complete:
             return
         installed_version = facts.software or (facts.agent.version if facts.agent else "")
         if active_path is None:
             reason = "missing"
         elif active_path == self.path:
-            reason = "is incomplete"
+            reason = "is damaged" if self.link in facts.damaged else "is incomplete"
         else:
             reason = self._describe_version_change(installed_version)
         is_downgrade = wheels.is_older(self.version, installed_version)

@@ -228,6 +228,13 @@ class RemoveImages(Step):
 
 
 @dataclass(frozen=True)
+class DiscardDamage(Step):
+    """Remove the images and records that the node has reported as damaged (`picluster.provision.remote.card.mending`)."""
+
+    do = "discard_damage"
+
+
+@dataclass(frozen=True)
 class FormatDisk(Step):
     """Make the file system for volumes on a disk, unless it is there. The node refuses if the disk is in use, or if its
     content is not the one that the user has seen."""

@@ -35,6 +35,8 @@ COVERED = {
     "apps/test_updates_of_an_app": "services/updates apps/compose backup",
     "apps/test_versions_of_an_app": "services/updates services/commands agent/hosting",
     "apps/test_zoo": "apps/compose services/containers services/sections services/rehearsals",
+    "cards/test_cuts_in_commands": "provision/remote services/updates",
+    "cards/test_damaged_cards": "services/card provision/remote/card",
     "cluster/test_boards": "agent failover core/system",
     "cluster/test_control_groups": "lab/booted",
     "cluster/test_doctor": "monitoring/doctor",

@@ -20,6 +20,7 @@ class Code(enum.Enum):
     PORTS_LEFT = "ports-left"
     LOW_MEMORY = "low-memory"
     CARD_FULL = "card-full"
+    CARD_DAMAGED = "card-damaged"
     NO_EXECUTOR = "no-executor"
     OUTDATED = "outdated"
     UNTRIED = "untried"
@@ -97,6 +98,7 @@ SENTENCES = {
     Code.PORTS_LEFT: "its ports are left to another program",
     Code.LOW_MEMORY: "needs {} MB of memory, and this board has {}",
     Code.CARD_FULL: "its card is full",
+    Code.CARD_DAMAGED: "{} is damaged on its card, which picluster up mends",
     Code.NO_EXECUTOR: "no executor answers on this node",
     Code.OUTDATED: "has missed an update",
     Code.UNTRIED: "its version there was not tried on its data",
@@ -160,7 +162,7 @@ SENTENCES = {
 sentences, and decide by some of them."""
 BY_WALL_CLOCK = "wall-clock"
 """Marks an age that relies on a node's time of day (`picluster.core.conditions.older_copies`)."""
-LASTING_CODES = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON, Code.PORTS_LEFT)
+LASTING_CODES = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON, Code.PORTS_LEFT, Code.CARD_DAMAGED)
 """The reasons that waiting does not change."""
 LAYER_CODES = (Code.DATA_OUTSIDE, Code.LAYER_SET_ASIDE, Code.LAYER_UNKNOWN)
 """The reasons that say that a container has, or may have, data that is in no volume."""

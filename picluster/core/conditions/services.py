@@ -51,6 +51,7 @@ CURES = {
     Code.PORTS_LEFT: ("To see which", "picluster doctor"),
     Code.NO_SHARE: ("Check that its server is on, and that /etc/fstab on that Pi has a line for it", ""),
     Code.CARD_FULL: ("Delete files on that card", ""),
+    Code.CARD_DAMAGED: ("", ""),
     Code.DATA_OUTSIDE: ("Mount that folder in its Compose file, or name it in disposable in [apps.{whole}]", UP_COMMAND),
     Code.LAYER_SET_ASIDE: (
         "To get it back, mount that folder in its Compose file and run picluster up. To see or delete it",

@@ -9,6 +9,8 @@ from picluster.core.unit_steps import UnitStep, format_step
 
 NOTE_BYTES = 2_000
 """The most bytes that are read of a note."""
+DAMAGE_NOTE = "card.damage"
+"""The name of the note on what the card has lost or spoiled. A reason's second value is the one service it is about."""
 
 
 def note_path(service: str) -> str:

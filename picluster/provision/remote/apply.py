@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from picluster.provision.remote.blobs import store_blob
+from picluster.provision.remote.card.expected_files import expect_written_files, forget_files
+from picluster.provision.remote.card.mending import discard_damage
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.lock import lock_node
 from picluster.provision.remote.manifest import ensure_state_directory
@@ -35,6 +38,7 @@ STEP_FUNCTIONS: dict[str, Callable[[StepContext, dict[str, Any]], bool]] = {
     "environment": make_environment,
     "image": load_image,
     "remove_images": remove_images,
+    "discard_damage": discard_damage,
     "format_disk": format_disk,
     "run": run_step_command,
     "stamp": write_stamp,
@@ -72,6 +76,7 @@ def _receive_blobs(node: Node, channel: ControllerChannel) -> None:
 def execute_steps(context: StepContext, channel: ControllerChannel, steps: Sequence[dict[str, Any]]) -> None:
     """Execute the steps in order and report each, then delete image blobs and reload systemd if needed. Raises Failure if a
     step fails, and `ControllerGone` if the controller disconnects."""
+    forget_files(context.node, [step["path"] for step in steps if _leaves_no_content(step)])
     for index, step in enumerate(steps):
         if channel.is_disconnected():
             raise ControllerGone
@@ -81,3 +86,10 @@ def execute_steps(context: StepContext, channel: ControllerChannel, steps: Seque
         channel.report_done(STEP_FUNCTIONS[step["do"]](context, step))
     delete_image_blobs(context, steps)
     reload_systemd_if_needed(context)
+    expect_written_files(context.node, context.manifest)
+
+
+def _leaves_no_content(step: dict[str, Any]) -> bool:
+    if step.get("do") == "write":
+        return not base64.b64decode(step["content"]).strip(b"\0")
+    return step.get("do") in ("remove", "restore")

@@ -20,6 +20,7 @@ from typing import Any
 
 from picluster.provision.remote.agent_status import ask_status
 from picluster.provision.remote.blobs import has_blob
+from picluster.provision.remote.card.damage import is_environment_whole, read_damage
 from picluster.provision.remote.layers import list_stored_layers
 from picluster.provision.remote.listeners import list_listeners
 from picluster.provision.remote.node import Node
@@ -47,6 +48,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
 def collect_facts(node: Node, question: dict[str, list[str]]) -> Fact:
     """Return the facts that a node always reports, and those that `question` asks for, as the JSON form of `Facts`."""
     packages = DpkgRecords(node)
+    agent = _summarise_agent(ask_status(node))
     return {
         **_read_system_facts(node, packages),
         **_read_board_facts(node),
@@ -54,7 +56,8 @@ def collect_facts(node: Node, question: dict[str, list[str]]) -> Fact:
         **_read_root_file_system_facts(node),
         **_read_settings(node),
         "interfaces": _list_interfaces(node),
-        "agent": _summarise_agent(ask_status(node)),
+        "agent": agent,
+        "damaged": _list_damaged_paths(node, question.get("environments", ()), has_agent=agent is not None),
         "software": _read_installed_version(node),
         "files": _inspect_files(node, question),
         "devices": [path for path in question.get("devices", ()) if node.locate(path).exists()],
@@ -74,6 +77,14 @@ def collect_facts(node: Node, question: dict[str, list[str]]) -> Fact:
         "disks": inspect_disks(node, question["disks"]) if question.get("disks") else [],
         "listeners": list_listeners(node, question["ports"]) if question.get("ports") else [],
     }
+
+
+def _list_damaged_paths(node: Node, environments: Iterable[str], *, has_agent: bool) -> list[str]:
+    """Return the paths in the node's report, and the damaged environments. These are read only if there is a doubt."""
+    report = read_damage(node)
+    is_sound = has_agent and report.get("paths") == []
+    unverified = () if is_sound else (path for path in environments if node.locate(path).exists())
+    return [*report.get("paths", ()), *(path for path in unverified if not is_environment_whole(node.locate(path)))]
 
 
 def _collect_requested(question: dict[str, list[str]], kind: str, read_fact: Callable[[str], object]) -> Fact:

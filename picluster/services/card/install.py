@@ -3,20 +3,55 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 from picluster.agent.install.companion import PART, UNITS
+from picluster.core.texts.amounts import join_with_and
 from picluster.core.unit_steps import UnitStep, format_step
+from picluster.provision import steps
+from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
+from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile, build_managed_file
-from picluster.provision.restarts import Service
+from picluster.provision.restarts import Effect, Service
 from picluster.services.card.places import DROP_IN, UNIT
 
 TRIGGER = UNIT.replace(".service", ".path")
 DROP_IN_TEXT = f"[Service]\nExecStopPost=-{format_step(UnitStep.MAKE_ROOM)} %n\n"
+VERIFIER = "picluster-verify.service"
+VERIFIER_TIMER = "picluster-verify.timer"
+
+
+@dataclass(frozen=True, slots=True)
+class DamagedCard:
+    """What has to go from a card that is damaged, before anything is written to it again."""
+
+    part: str
+    mark: str = ""
+
+    @property
+    def question(self) -> FactsQuery:
+        """A node always reports its damage."""
+        return FactsQuery()
+
+    def plan_changes(self, facts: Facts) -> Iterator[Change]:
+        if facts.damaged:
+            reason = (
+                f"has lost or spoiled {join_with_and(sorted(facts.damaged)[:3])}{' and more' * (len(facts.damaged) > 3)}"
+            )
+            meaning = "the card may be failing; see picluster docs damaged-card"
+            yield Change(self.part, "card", reason, (steps.DiscardDamage(),), meaning=meaning)
+
+
+def list_verification(context: NodeContext, damage: DamagedCard) -> Iterator[Effect]:
+    """Yield the new look at a card that was mended, after which the node can be a successor again."""
+    if context.inventory.services:
+        restart = steps.ChangeUnit(VERIFIER, state="restarted")
+        yield Effect(damage.part, "card", "is verified again", "verification", (damage,), (restart,))
 
 
 def build_card_resources(context: NodeContext) -> Iterator[Resource]:
-    """Yield the systemd units and the drop-in that free space on a full card, if the inventory has services.
+    """Yield the systemd units and the drop-in that verify the card and free space on it, if the inventory has services.
 
     They stay when the last service leaves: its container still has to stop, and its data may fill the card.
     """
@@ -24,3 +59,7 @@ def build_card_resources(context: NodeContext) -> Iterator[Resource]:
         return
     unit, trigger = (TextFile(PART, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (UNIT, TRIGGER))
     yield from (unit, trigger, build_managed_file(PART, DROP_IN, DROP_IN_TEXT), Service(PART, TRIGGER, (trigger,)))
+    unit, timer = (
+        TextFile(PART, f"{UNITS}/{name}", context.material.units[name].encode()) for name in (VERIFIER, VERIFIER_TIMER)
+    )
+    yield from (unit, timer, Service(PART, VERIFIER_TIMER, (timer,)))

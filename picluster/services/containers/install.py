@@ -75,11 +75,13 @@ class ContainerImage:
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         """Yield the change that loads the image on the node, unless the node has exactly this version."""
         file = facts.files.get(image_marker_path(self.service))
-        if file is not None and file.digest == self.image.digest:
+        is_damaged = f"{IMAGES}/{self.service}" in facts.damaged
+        if file is not None and file.digest == self.image.digest and not is_damaged:
             return
         image = self.image
         size_mb = sum(part.size for part in image.parts if part.digest not in facts.blobs) // 1_000_000
-        reason = f"{'missing' if file is None else 'another version'}, {size_mb} MB"
+        state = "missing" if file is None else "another version"
+        reason = f"{'damaged' if is_damaged else state}, {size_mb} MB"
         step = steps.LoadImage(self.service, image.reference, image.number, image.manifest, image.parts)
         yield Change(self.part, image.reference, reason, (step,))
 

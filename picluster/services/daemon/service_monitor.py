@@ -11,7 +11,7 @@ from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.executor_messages import (
     Task,
 )
-from picluster.core.model.service_notes import end_note_name, parse_noted_exit_code, start_note_name
+from picluster.core.model.service_notes import DAMAGE_NOTE, end_note_name, parse_noted_exit_code, start_note_name
 from picluster.core.model.volume_notes import closing_note_name, fault_note_name, opening_note_name
 from picluster.services.daemon.share_watch import ShareWatch
 from picluster.services.daemon.world import ExecutorDependencies
@@ -274,10 +274,17 @@ class ServiceMonitor:
         is_running = state in ("active", "reloading", "deactivating")  # the stop of a container may free the card
         if task.once and not is_running and (task.image or has_failed) and world.is_card_full():
             yield FULL_CARD
+        if not is_running:
+            yield from self.list_card_damage(task.name)
         for volume in task.volumes:
             yield from parse_reasons(world.volume_note(fault_note_name(volume)) or "")
         for note in map(world.volume_note, task.volumes):  # last, since a planned move can bring a copy up to date
             yield from (Reason(Code.COPY_UNCHECKED),) if note is None else parse_reasons(note)
+
+    def list_card_damage(self, service: str) -> list[Reason]:
+        """Return what the card has lost or spoiled of the things that the service needs."""
+        reasons = parse_reasons(self._world.own_note(DAMAGE_NOTE))
+        return [reason for reason in reasons if reason.code is Code.CARD_DAMAGED and reason.value(1) in ("", service)]
 
     def _is_sending(self, task: Task, now_ns: int) -> bool:
         """Tell whether the replicator still sends the last changes of one of the service's volumes to other nodes."""

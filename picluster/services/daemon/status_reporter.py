@@ -151,7 +151,8 @@ class StatusReporter:
             self._full_volume_warnings.pop(name, None)
         if report.state is ServiceState.RUNNING:
             work_done = Reason(Code.WORK_DONE) if self._monitor.restarts[name].is_resting else None
-            return [work_done, *warnings, *parse_reasons(self._world.own_note(name)), *self._read_layer_reasons(name)]
+            own_reasons = (*parse_reasons(self._world.own_note(name)), *self._read_layer_reasons(name))
+            return [work_done, *warnings, *own_reasons, *self._monitor.list_card_damage(name)[:1]]
         needed_sigkill = (
             Reason(Code.NEEDED_SIGKILL) if self._monitor.endings[name].was_killed and name not in self._kills else None
         )

@@ -21,6 +21,7 @@ from picluster.provision.node_context import NodeContext, NodeImage, list_planne
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.settings import Packages
 from picluster.provision.versions import stamp_name
+from picluster.services.card.install import DamagedCard, list_verification
 from picluster.services.containers import docker_defaults
 from picluster.services.containers.container_mounts import plan_container_mounts
 from picluster.services.containers.install import (
@@ -144,6 +145,7 @@ def list_service_resources(context: NodeContext) -> Iterator[Resource]:
     package_names = list_service_packages(context)
     if any(name not in context.facts.packages for name in package_names):
         yield Packages(PART, package_names)
+    yield DamagedCard(PART)
     services = NodeServices(context)
     runnable = services.runnable
     yield from (
@@ -197,6 +199,7 @@ def list_service_handlers(context: NodeContext) -> Iterator[Resource]:
     for service in services.runnable:
         yield from list_timer_resources(context, service)
     yield from plan_old_image_removal(PART, services.images, context.facts)
+    yield from list_verification(context, DamagedCard(PART))
 
 
 def list_service_notes(context: NodeContext) -> Iterator[str]:

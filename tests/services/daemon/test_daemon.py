@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.conditions.notes import encode_reasons
+from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.executor_messages import Drain, Drained, Guard, Hold, Leave, Restart, Status, Task
 from picluster.core.model.service_notes import start_note_name
 from picluster.core.model.services import ServiceState
@@ -219,6 +220,16 @@ def test_systemd_is_rarely_asked_about_a_service_that_runs_elsewhere(board):
     board.hears(Hold("web", board.now_ns + 60 * S, (HOME,)))
     board.systemd.states[HOME.unit] = "inactive"
     assert queries_in_ten_turns() == 10, "its start may wait for another unit"
+
+
+@pytest.mark.parametrize(("service", "is_affected"), [("", True), ("home", True), ("other", False)])
+def test_damage_on_the_card_keeps_a_service_away_and_lets_it_run_on(board, service, is_affected):
+    reason = make_reason(Code.CARD_DAMAGED, "its image", service)
+    board.details["own note"] = encode_reasons(reason)
+    board.hears(Guard((HOME,)))
+    assert board.report() == ((ServiceState.MISSING, str(reason)) if is_affected else (ServiceState.STOPPED, ""))
+    assert board.holds(HOME, 2) == 1, "if no other node takes the address"
+    assert board.report()[0] is ServiceState.RUNNING
 
 
 def test_a_service_has_its_own_note_while_it_runs(board):

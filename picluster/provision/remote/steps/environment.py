@@ -18,6 +18,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
+from picluster.provision.remote.card.damage import is_environment_whole
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.manifest import sync_folder
@@ -49,7 +50,7 @@ def make_environment(context: StepContext, step: dict[str, Any]) -> bool:
     path = str(step["path"])
     program = str(step["program"])
     environment = context.node.locate(path)
-    if environment.is_dir() and _test_program(context, environment, program) is None:
+    if is_environment_whole(environment) and _test_program(context, environment, program) is None:
         return False
     build_directory = locate_build_directory(environment)
     try:
@@ -58,7 +59,7 @@ def make_environment(context: StepContext, step: dict[str, Any]) -> bool:
         shutil.rmtree(build_directory, ignore_errors=True)
         _build_environment(context, build_directory, path, step["wheels"], program)
         if environment.exists():
-            shutil.rmtree(environment)  # it was made for a Python that is no longer installed
+            shutil.rmtree(environment)  # it is damaged, or was made for a Python that is no longer installed
         build_directory.replace(environment)
         sync_folder(environment.parent)
     except OSError as error:

@@ -42,7 +42,7 @@ def load_image(context: StepContext, step: dict[str, Any]) -> bool:
     image_id = str(step["number"])
     try:
         links = [ensure_state_directory(node, LINKS) / str(step["service"])]
-        _discard_unfinished_load(context)
+        discard_unfinished_load(context)
         if not _has_image(context, image_id):
             blobs = _find_received_blobs(context, [str(part["digest"]) for part in step["parts"]])
             context.manifest.add({"kind": "image", "name": image_id})
@@ -73,7 +73,7 @@ def _remove_links_to(context: StepContext, image_id: str) -> list[Path]:
     return links
 
 
-def _discard_unfinished_load(context: StepContext) -> None:
+def discard_unfinished_load(context: StepContext) -> None:
     """Remove the image and the layers that an interrupted load has left. Layers that another image uses stay."""
     node = context.node
     if not (note := read_loading_note(node)):

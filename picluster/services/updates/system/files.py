@@ -24,6 +24,7 @@ from picluster.core.model.serialization import Plain
 from picluster.core.model.services import Service
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory, load_installed
+from picluster.provision.remote.card.expected_files import forget_files
 from picluster.provision.remote.edits.places import INVENTORY
 from picluster.provision.remote.manifest import ensure_state_directory, sync_folder
 from picluster.provision.remote.node import Node
@@ -360,6 +361,8 @@ class UpdateFiles:
     def _install_item(self, work: StepContext, item: Item) -> None:
         """Write one file, image link or stamp. A stamp without a value is deleted, and a file without content is
         restored."""
+        if isinstance(item, FileItem) and not (item.content or b"").strip(b"\0"):
+            forget_files(self._node, [item.path])
         match item:
             case ImageItem(service, target) if target:
                 put_link(self._images / service, target)

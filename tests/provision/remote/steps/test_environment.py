@@ -9,10 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from picluster.provision.remote.card.damage import is_environment_whole
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import STATE
 from picluster.provision.remote.steps.environment import locate_build_directory
 from picluster.provision.steps import Blob, MakeEnvironment, Remove
+from tests.machines.cards.damage import DAMAGES
 from tests.provision.remote.stage import Pretended, make_wheel
 
 PROGRAM = """
@@ -136,3 +138,16 @@ def test_a_wheel_that_was_damaged_on_the_disk_is_asked_for_again(node: Pretended
         node.do(step)
     with pytest.raises(Failure, match="is not on the node"):
         node.do(step)
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_damage_to_any_of_its_files_is_found_and_mended(node: Pretended, damage) -> None:
+    step = MakeEnvironment(PLACE, wheels(node), "App")
+    node.do(step)
+    place = node.at(PLACE)
+    assert is_environment_whole(place)
+    for name in ("pyvenv.cfg", f"{SITE}/app.py", f"{SITE}/native/part.so", f"{SITE}/app-1.0.dist-info/RECORD", "bin/App"):
+        content = (place / name).read_bytes()
+        damage(place / name)
+        assert node.do(step) == [True]
+        assert (place / name).read_bytes() == content
