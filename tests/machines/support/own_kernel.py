@@ -9,6 +9,7 @@ which ends with its first process, and none of its programs has rights here.
 
 import json
 import os
+import shlex
 import shutil
 import signal
 import socket
@@ -104,6 +105,14 @@ def complete(stage, volume):
     stage.until(lambda: len(json.loads(records.read_text())[volume][-1]) == 2, "both nodes have all data", 240.0)
 
 
+STATE_OF_A_BOARD = """
+journalctl --no-hostname --lines=120; cat /proc/drbd; systemctl list-jobs; grep -s . /run/picluster-volumes/*.note
+for task in $(grep -l '^State:.D' /proc/[0-9]*/task/*/status); do cat ${task%/*}/comm ${task%/*}/stack; done
+for verb in ps volumes; do timeout 20 /opt/picluster/bin/picluster $verb; done
+"""
+"""Tells a service that was never started from one that waits for its volume, and from a write that hangs in the kernel."""
+
+
 @contextmanager
 def reporting_journals(*boards):
     """Add what the boards have logged to a failure. The logs of the play end where a board takes the place of its Pi."""
@@ -113,7 +122,7 @@ def reporting_journals(*boards):
         for board in boards:
             journal = ""
             with suppress(subprocess.TimeoutExpired):
-                journal = board.run("sh", "-c", "'journalctl --no-hostname --lines=120; cat /proc/drbd'", code=None)
+                journal = board.run("sh", "-c", shlex.quote(STATE_OF_A_BOARD), code=None)
             failure.add_note(f"── {board.name}, with its own kernel\n{board.console(15)}\n{journal}")
         raise
 
