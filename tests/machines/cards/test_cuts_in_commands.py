@@ -156,6 +156,7 @@ def edit(house):
 
 
 def update_with_a_cut_when_the_image_is_there(house):
+    house.owner.asks("services rehearse notes", 0)  # The end of a rehearsal that is still due would flush the card.
     [successor] = {*HOSTS} - {house.holder()}
     links = house.stage.pi(successor).root / "var/lib/picluster/images"
     before = {link.readlink() for link in links.iterdir()}
