@@ -8,9 +8,9 @@ import urllib.request
 from contextlib import contextmanager
 
 from tests.docker_judge import images as probes
-from tests.machines.apps.test_data_of_an_app import begin
-from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
+from tests.machines.cluster.test_worst_days import PIS, Owner, logs_after_a_failure
 from tests.machines.support.copies import run_in_newest_copy
+from tests.machines.support.fresh import new, put_cards_in
 from tests.machines.support.image_server import PORT, Images, serving
 
 ADDRESS = "10.77.0.61"
@@ -67,7 +67,10 @@ class House:
     def __init__(self, stage):
         self.stage = stage
         self.world = stage.world
-        self.owner, self.inventory, base = begin(stage)
+        new(stage, names=PIS)
+        put_cards_in(stage, *PIS)
+        self.owner = Owner(stage)
+        self.inventory = stage.desk / "home.toml"
         self.images = Images()
         self.version = 0
         self.greeting = "hello"
@@ -75,7 +78,7 @@ class House:
         self.compose = stage.desk / "notes/compose.yml"
         self.compose.parent.mkdir()
         (stage.desk / "notes/motto.conf").write_text("onward")
-        self.inventory.write_text(base + INVENTORY)
+        self.inventory.write_text(self.inventory.read_text() + INVENTORY)
         self.publish(1)
 
     def publish(self, version, verb="works"):
