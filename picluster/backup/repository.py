@@ -153,7 +153,7 @@ def _parse_error_lines(error_output: str) -> list[str]:
             error = message.get("error") or message
             text = f"{message.get('item', '')} {error.get('message') or json.dumps(error)}"
         except (ValueError, AttributeError):
-            text = line
+            text = re.sub(r"^subprocess \S+:", "subprocess ssh:", line)  # restic names the program in front of ssh
         lines += [line.strip() for line in text.splitlines() if line.strip()]
     return lines
 

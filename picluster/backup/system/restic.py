@@ -9,6 +9,7 @@ import re
 import shlex
 import signal
 import stat
+import sys
 import tarfile
 import tempfile
 import threading
@@ -21,7 +22,7 @@ from typing import IO, Any
 
 from picluster.backup.places import CACHE, PASSWORD
 from picluster.backup.repository import ANSWER_S, SFTP, Repository, explain_restic_error
-from picluster.backup.system import sparse_files
+from picluster.backup.system import durable_sftp, sparse_files
 from picluster.backup.system.repository_space import SpaceGuard, delete_partial_packs, measure_local_room
 from picluster.core.portable.processes import Process, capture, start, wait_for_exit
 from picluster.errors import BackupError, FilesVanishedError, IncompleteVersionError, NoRepositoryError, RepositoryBusyError
@@ -259,12 +260,9 @@ class Restic:
         guard = SpaceGuard(repository) if arguments[0] == "backup" and not most_s else None
         if guard:
             guard.raise_if_full()
-        options = [
-            *repository.options,
-            self._choose_cache_option(),
-            *(["--no-lock"] if arguments[0] in READ_ONLY_COMMANDS else ()),
-        ]
-        command = ["restic", "--json", *options, *arguments]
+        only_reads = arguments[0] in READ_ONLY_COMMANDS
+        options = [*repository.options, "--no-lock"] if only_reads else [*map(_sync_uploads, repository.options)]
+        command = ["restic", "--json", *options, self._choose_cache_option(), *arguments]
         if bind_mounts:
             pairs = [path for target, source in bind_mounts.items() for path in (source, target)]
             command = ["unshare", "--mount", "--", "sh", "-c", BIND_MOUNT_SCRIPT, "sh", *pairs, "--", *command]
@@ -330,6 +328,13 @@ class Restic:
                     self._emit(f"trying again: {line.strip()}")
                 if "<config" in line and time.monotonic() >= first_retry_s + self._answer_s:
                     process.kill()
+
+
+def _sync_uploads(option: str) -> str:
+    """Put `durable_sftp` in front of the command with which restic reaches an SFTP server, if the option has it."""
+    name, _, command = option.partition("=")
+    relay = shlex.join((sys.executable, "-I", "-S", durable_sftp.__file__))
+    return f"{name}={relay} {command}" if name == "sftp.command" else option
 
 
 def _stop_process(process: Process) -> None:
