@@ -107,5 +107,9 @@ def _entry(told: os.stat_result, path: Path, *, whole: bool = False) -> Entry:
 
 
 def _digest(path: Path) -> str:
+    """Of a volume that may grow to the size of the card, only the length counts. Reading its holes takes minutes."""
+    told = path.stat()
+    if told.st_size > 512 * told.st_blocks + 10**9:
+        return f"{told.st_size} bytes"
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
