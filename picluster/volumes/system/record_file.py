@@ -29,14 +29,17 @@ class RecordFile:
     def __init__(self, path: Path) -> None:
         """Load the records, and reserve space for later writes.
 
-        Raises OSError or ValueError if the file exists and cannot be read: it must not look like a new one. Raises
-        VolumeError if a later version wrote it.
+        A file that the card has emptied or filled with zeros is begun anew, as on a new card. The spare one is no
+        substitute, since an outdated record would count. Raises OSError or ValueError if the file cannot be read otherwise,
+        and VolumeError if a later version wrote it.
         """
         self._path = path
         self._spare = path.with_suffix(".new")
         self._lock = threading.Lock()
         self._records: dict[str, Record] = {}
         with suppress(FileNotFoundError):
+            if not path.read_bytes().strip(b"\0"):
+                path.unlink()
             stored_records = json.loads(path.read_text(encoding="utf-8"))
             if format_problem := describe_newer_format(stored_records):
                 raise VolumeError(f"{path}: {format_problem}. Run picluster upgrade on your own machine")

@@ -69,3 +69,14 @@ def test_a_node_with_a_full_card_opens_its_copy_for_the_first_time(tmp_path, las
     assert second.open(2).file.read_bytes() == DATA
     second.write(os.urandom(20_000_000))
     assert second.files.snapshot(second.volume, 2) == "2-1"
+
+
+@pytest.mark.parametrize("content", [b"", bytes(40_000)])
+def test_a_voter_whose_card_has_lost_the_records_has_none(tmp_path, content):
+    path = tmp_path / "records.json"
+    records = RecordFile(path)
+    records.write("diary", RECORD)
+    records.write("album", RECORD)
+    path.write_bytes(content)
+    assert RecordFile(path).read("diary") == Record()
+    assert path.read_text().strip() == "{}"

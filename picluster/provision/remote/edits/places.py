@@ -31,7 +31,9 @@ def read_json_note(node: Node, path: str) -> dict[str, Any]:
     except FileNotFoundError:
         return {}
     except (OSError, TypeError, ValueError) as error:
-        raise Failure(f"{path} cannot be read ({error}). Check the card: dmesg") from error
+        raise Failure(
+            f"{path} cannot be read ({error}). Check the card: dmesg. If it has lost the file, delete that"
+        ) from error
 
 
 def write_json_note(node: Node, path: str, value: object) -> None:
