@@ -31,6 +31,9 @@ class Agents:
             self._now = snapshot
             yield
 
+    def make_stage_reporter(self, _node):
+        return lambda _text: None
+
     def fetch_snapshot(self, _node):
         return self._now
 
