@@ -4,8 +4,7 @@ restic uploads under a temporary name and renames, but does not sync over SFTP. 
 the files of a backup that had succeeded, and those into which `prune` has moved older versions. So a rename becomes: sync
 the file, rename it, sync its folder. All else passes unchanged, and so does everything for a server that cannot sync.
 
-It runs as a script with the command of ssh as its arguments, and needs only the standard library. The packets are those of
-SFTP 3 (draft-ietf-secsh-filexfer-02) and OpenSSH's file PROTOCOL.
+Its arguments are the command of ssh. The packets are those of SFTP 3 (draft-ietf-secsh-filexfer-02) and OpenSSH's PROTOCOL.
 """
 
 from __future__ import annotations
@@ -14,12 +13,14 @@ import os
 import posixpath
 import queue
 import struct
-import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import IO
+
+from picluster.core.portable.processes import start
 
 VERSION = b"\x02"
 OPEN = b"\x03"
@@ -34,6 +35,8 @@ FOR_READING = struct.pack(">II", 1, 0)
 OK = bytes(4)
 FAILURE = struct.pack(">I", 4)
 """The status for a full or broken disk. A server that does not allow a request, or cannot do it, answers with another."""
+EXPLAINING_S = 0.5
+"""restic stops reading the errors of ssh as soon as this program ends."""
 OWN_ID = b"\xff" * 4
 """The ID of this program's own requests. restic counts its requests from zero."""
 
@@ -131,7 +134,7 @@ class _Relay:
 
 def main(command: list[str]) -> int:
     """Relay until ssh ends, and return its exit code."""
-    ssh = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    ssh = start(command, fed=True, errors=False)
     assert ssh.stdin is not None
     assert ssh.stdout is not None
     relay = _Relay(ssh.stdin, sys.stdout.buffer)
@@ -140,7 +143,9 @@ def main(command: list[str]) -> int:
         relay.pass_answers(ssh.stdout)
     except BrokenPipeError:  # restic has ended
         ssh.terminate()
-    return ssh.wait()
+    if code := ssh.wait():
+        time.sleep(EXPLAINING_S)
+    return code
 
 
 if __name__ == "__main__":

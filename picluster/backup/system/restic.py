@@ -333,7 +333,7 @@ class Restic:
 def _sync_uploads(option: str) -> str:
     """Put `durable_sftp` in front of the command with which restic reaches an SFTP server, if the option has it."""
     name, _, command = option.partition("=")
-    relay = shlex.join((sys.executable, "-I", "-S", durable_sftp.__file__))
+    relay = shlex.join((sys.executable, "-P", "-B", "-m", durable_sftp.__name__))
     return f"{name}={relay} {command}" if name == "sftp.command" else option
 
 
