@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -43,7 +45,7 @@ def mount_file_system(place: Path, volume: Volume, serial: str) -> None:
     check_no_mirror(volume, place)
     try:
         top.mkdir(parents=True, exist_ok=True)
-        if not serial and not file.exists():
+        if not serial and _is_lost(file):
             _create_image(place, volume, file)
     except OSError as error:
         raise VolumeError(f"{error.filename or file} cannot be written: {error.strerror}") from error
@@ -71,13 +73,26 @@ def grow_file_system(place: Path, volume: Volume) -> None:
     apply_size(volume, file)
 
 
+def _is_lost(file: Path) -> bool:
+    """Return whether the file is missing, empty or all zeros. One with anything else in it may still be rescued."""
+    try:
+        with file.open("rb", buffering=0) as image:
+            while True:
+                image.seek(image.tell(), os.SEEK_DATA)
+                if image.read(1 << 17).strip(b"\0"):
+                    return False
+    except OSError as error:
+        return error.errno in (errno.ENOENT, errno.ENXIO)  # the second one says that no data follows
+
+
 def _create_image(place: Path, volume: Volume, file: Path) -> None:
     """Create the volume's file on the card, with reserved space and an empty btrfs file system.
 
     `place` is the folder of `file`, and is synced so that the file survives a power cut.
     """
     temporary = file.with_suffix(".new")
-    temporary.unlink(missing_ok=True)
+    for leftover in (temporary, file):
+        leftover.unlink(missing_ok=True)
     mixed_option = ["--mixed"] if volume.size_mb < MIXED_MB and not volume.grows else []
     try:
         reserve(temporary, volume.reserved_mb * 1_000_000)
