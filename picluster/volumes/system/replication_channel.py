@@ -60,7 +60,7 @@ def call(
     """
     try:
         context = _load_client_context(key, key.read_bytes())
-        with socket.create_connection(place, CONNECT_S) as tcp_socket, context.wrap_socket(tcp_socket) as channel:
+        with _connect(place, min(answer_s, REQUEST_S)) as tcp_socket, context.wrap_socket(tcp_socket) as channel:
             channel.settimeout(answer_s)
             _set_tcp_options(channel)
             channel.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNSENT_MS)
@@ -164,6 +164,13 @@ class ReplicationServer:
             for _ in pieces:
                 pass  # closing before everything was read would reset the connection, and lose the answer
             channel.sendall(json.dumps(answer).encode() + b"\n")
+
+
+def _connect(place: tuple[str, int], handshake_s: float) -> socket.socket:
+    """A node whose kernel has answered is alive, so its busy replicator gets more time for the handshake of TLS."""
+    tcp_socket = socket.create_connection(place, CONNECT_S)
+    tcp_socket.settimeout(max(CONNECT_S, handshake_s))
+    return tcp_socket
 
 
 def _set_tcp_options(channel: socket.socket) -> None:

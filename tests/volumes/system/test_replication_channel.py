@@ -2,10 +2,12 @@
 
 import contextlib
 import socket
+import time
 
 import pytest
 
 from picluster.errors import VolumeError
+from picluster.volumes.system import replication_channel
 from picluster.volumes.system.certificate import make_certificate
 from picluster.volumes.system.replication_channel import ReplicationServer, call
 
@@ -34,6 +36,14 @@ def test_every_request_is_answered_whether_its_data_is_read_or_not(key):
         for number in range(30):
             assert call(place, key, {"read": False}, [b"x" * 1_000] * number) == {"size": None}
         assert call(place, key, {"read": True}, [b"x" * 300_000] * 20) == {"size": 6_000_000}
+
+
+def test_a_node_that_is_slow_to_shake_hands_is_not_taken_for_dead(key, monkeypatch):
+    serve = ReplicationServer._serve_connection
+    monkeypatch.setattr(replication_channel, "CONNECT_S", 0.1)
+    monkeypatch.setattr(ReplicationServer, "_serve_connection", lambda *arguments: time.sleep(0.3) or serve(*arguments))
+    with serving(key, lambda request, _pieces: request) as place:
+        assert call(place, key, {"do": "read"}) == {"do": "read"}
 
 
 def test_a_kernel_without_ipv6_is_served_too(key, monkeypatch):
