@@ -12,10 +12,10 @@ WITH_DOCKER = System((*PACKAGES, "docker-cli", "docker-compose", "docker.io", "i
 
 
 class DockerPi(Machine):
-    def __init__(self, name, home, layers, group):
+    def mount_disk(self):
         """Docker's storage is mounted from the card, since an overlay cannot write to another overlay."""
-        super().__init__(name, home, layers, group)
-        folders = (home / "docker", self.root / "var/lib/docker")
+        super().mount_disk()
+        folders = (self.root.parent / "docker", self.root / "var/lib/docker")
         for folder in folders:
             folder.mkdir(mode=0o710, exist_ok=True)
         subprocess.run(["mount", "--bind", *folders], check=True)
