@@ -135,7 +135,7 @@ class CutHouse(House):
         self.check_images()
 
     def repeat(self, line, code=0):
-        if self.get("running"):
+        if self.get("running") and not line.startswith("node add"):  # the new node is missed until it is added
             self.settle()
         self.owner.asks(line, code)
 
@@ -217,8 +217,8 @@ def new_node(house):
     address = house.world.address("pi4")
     house.world.flash("pi4", replace(card_of(house.stage, "pi3"), host_key=None))
     house.boot(["pi4"])
-    (house.stage.desk / ".ssh").mkdir(exist_ok=True)
-    (house.stage.desk / ".ssh/known_hosts").write_text(f"{address} ssh-ed25519 {house.stage.host_key('pi4')}\n")
+    with (house.stage.desk / "home.secrets/known_hosts").open("a") as known_hosts:
+        print("pi4 ssh-ed25519", house.stage.host_key("pi4"), file=known_hosts)
     house.play(f"node add pi4 --address {address} --voter --yes", house.draw_moment("applying", 25))
 
 
@@ -328,7 +328,7 @@ def test_cuts_in_a_move_and_an_export(stage):
         house.owner.asks("services add --from me@oldpi:diary --yes", 0)
         move_with_cuts(house, docker, UP, house.draw_moment("copying the last changes", 12), "pis", ["spring"])
         house.owner.asks("exec diary sh -c 'echo summer >>/pages/index.html; sync /pages/index.html'", 0)
-        stage.settled("diary")
+        stage.settled("diary-web")
         move_with_cuts(
             house,
             docker,
