@@ -30,6 +30,7 @@ class UnitStep(StrEnum):
     PLANT_SEED = "plant-seed"
     MAKE_FOLDERS = "make-folders"
     PREPARE_FIREWALL = "prepare-firewall"
+    PREPARE_DECOY = "prepare-decoy"
     RESERVE_PORTS = "reserve-ports"
     AWAIT_PORT = "await-port"
     NETWORK_HOOK = "network-hook"
@@ -45,6 +46,7 @@ class UnitStep(StrEnum):
     AWAIT_READY = "await-ready"
     WATCH_HEALTH = "watch-health"
     DRAIN = "drain"
+    AWAIT_GUARDS = "await-guards"
     AWAIT_HANDOVER = "await-handover"
     ALLOW_VPN_NETWORKS = "allow-vpn-networks"
 

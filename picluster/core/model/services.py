@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from picluster.core.app_marks import AppMark
 from picluster.core.conditions.notes import ReportWithNote
@@ -72,6 +72,8 @@ class Service:
     """Ports to which HAProxy sends requests; these end before the service stops."""
     answers_at: str = ""
     """The IP address at which it answers for all sites of the house: only the front door has one."""
+    guarded_ports: tuple[int, ...] = field(default=(), kw_only=True)
+    """The ports at `answers_at` at which a site admits only certain addresses."""
     sites: tuple[str, ...] = ()
     """Where the front door answers for it: `http://photos.home/`, `database.home:5432`."""
     after: tuple[str, ...] = ()
@@ -149,6 +151,12 @@ class Service:
             if not declared_ports and self.check and self.check.kind is CheckKind.TCP
             else declared_ports
         )
+
+    @property
+    def open_tcp_ports(self) -> tuple[int, ...]:
+        """The TCP ports that the inventory names, without those that only the front door may reach."""
+        closed_ports = self.container.door_ports if self.container else ()
+        return tuple(port.number for port in self.ports if port.protocol == "tcp" and port.number not in closed_ports)
 
     @property
     def answer_timeout_s(self) -> int:

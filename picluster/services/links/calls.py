@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.core.texts.amounts import join_with_and
 from picluster.services.links.peers import (
     MovedPort,
     can_translate,
@@ -59,7 +60,9 @@ def _find_links(inventory: Inventory, caller: Service, moved_ports: Sequence[Mov
         for port in moved_ports:
             is_called = number in port.numbers and addresses.get(host, host) in list_old_addresses(caller, port)
             if is_called and port.service.app != caller.app:
-                yield Link(caller, port.service, host, number, port.protocol, can_translate(owner))
+                yield Link(
+                    caller, port.service, host, number, port.protocol, can_translate(owner) and port.is_open_to(caller)
+                )
 
 
 def list_called_apps(inventory: Inventory, app: str) -> list[str]:
@@ -119,3 +122,24 @@ def describe_links(inventory: Inventory, app: str) -> list[str]:
     """Return a sentence for each link from or to this app that works. The inventory warns of the others."""
     links = (link for link in list_links(inventory) if link.works and app in (link.caller.app, link.callee.app))
     return list(dict.fromkeys(f"{link.caller.app} reaches {link.callee.app} at {link.target}, on any Pi." for link in links))
+
+
+def list_distant_partners(inventory: Inventory, app: str) -> list[Service]:
+    """Return the containers at other floating addresses that call this app, or that it calls. Those with a port that the
+    house does not reach, such as a database, come first."""
+    links = [link for link in list_links(inventory) if link.caller.address != link.callee.address]
+    links.sort(key=lambda link: bool(link.callee.open_tcp_ports))
+    ends = ((link.caller, link.callee) for link in links if app in (link.caller.app, link.callee.app))
+    return list(dict.fromkeys(callee if caller.app == app else caller for caller, callee in ends))
+
+
+def warn_of_open_links(inventory: Inventory, app: str) -> list[str]:
+    """Return the lines which say that calls leave the Pi, which they did not under Docker, and how to prevent that."""
+    partners = list_distant_partners(inventory, app)
+    if not partners:
+        return []
+    names = join_with_and(list(dict.fromkeys(partner.app for partner in partners)))
+    return [
+        f"! What {app} exchanges with {names} crosses your network unencrypted while they run on different Pis.",
+        f'  With one address they stay together: write address = "{partners[0].address}" in [apps.{app}]',
+    ]

@@ -20,6 +20,7 @@ from picluster.services.containers.name_server import HOST, has_name_server
 from picluster.services.links.peers import (
     MovedPort,
     can_translate,
+    find_calling_address,
     find_held_address,
     get_network,
     list_moved_ports,
@@ -51,9 +52,8 @@ class LinkFile(TextFile):
 
 
 def list_link_resources(context: NodeContext, services: Sequence[Service]) -> Iterator[Resource]:
-    """Yield the script and the file for links between apps, and the step that applies changes, if a service is of an
-    app."""
-    if not any(service.app for service in services):
+    """Yield the script and the file for links between apps, and the step that applies changes, if there is a container."""
+    if not any(service.container for service in services):
         return
     text = format_links(context.inventory, services)
     links = LinkFile(PART, LINKS, text.encode(), is_needed=bool(text))
@@ -73,8 +73,9 @@ def format_links(inventory: Inventory, services: Sequence[Service]) -> str:
     once."""
     moved_ports = list_moved_ports(inventory)
     services_by_line: dict[str, list[str]] = {}
-    for service in filter(can_translate, services):
-        for line in (*_format_peers(inventory, service), *_format_ports(service, moved_ports)):
+    for service in services:
+        links = (*_format_peers(inventory, service), *_format_ports(service, moved_ports)) if can_translate(service) else ()
+        for line in (*links, *_format_caller(inventory, service)):
             services_by_line.setdefault(line, []).append(service.name)
     return "".join(f",{','.join(names)}, {line}\n" for line, names in services_by_line.items())
 
@@ -93,12 +94,20 @@ def _format_peers(inventory: Inventory, service: Service) -> Iterator[str]:
                 yield f"port {peer.address} {peer.tunnel_end} {port.protocol} dport {port.number}"
 
 
+def _format_caller(inventory: Inventory, service: Service) -> Iterator[str]:
+    """Yield the line that gives the service its floating address in calls to the sites, if a guard looks at that."""
+    for door in (other for other in inventory.services if other.guarded_ports and ":" not in other.answers_at):
+        if address := find_calling_address(inventory, service):
+            nodes = (str(node.address) for node in inventory.nodes if node.address and node.address.version == 4)
+            yield f"caller {address} {','.join((door.answers_at, *nodes))} {','.join(map(str, door.guarded_ports))}"
+
+
 def _format_ports(service: Service, moved_ports: Sequence[MovedPort]) -> Iterator[str]:
     """Yield the lines of the links file that redirect the service's calls from old Docker addresses to the new ones.
 
     An app that has not moved yet still answers at its old address. Those that wait too will move with it.
     """
     for port in moved_ports:
-        if service.is_held or not port.service.is_held:
+        if (service.is_held or not port.service.is_held) and port.is_open_to(service):
             old_addresses = ",".join(list_old_addresses(service, port))
             yield f"port {old_addresses} {port.new_address} {port.protocol} dport {port.format_numbers()}"

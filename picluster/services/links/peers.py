@@ -42,6 +42,10 @@ class MovedPort:
         """The range of the port numbers."""
         return range(self.number, self.number + self.count)
 
+    def is_open_to(self, caller: Service) -> bool:
+        """Tell whether the caller reaches the ports wherever it runs. Those at the gateway are only for the same node."""
+        return self.new_address != GATEWAY or caller.address == self.service.address
+
     def format_numbers(self) -> str:
         """Return the ports as `80`, or as `8000-8010` if there are several."""
         return str(self.number) if self.count == 1 else f"{self.number}-{self.numbers[-1]}"
@@ -68,6 +72,15 @@ def find_held_address(inventory: Inventory, service: Service) -> str:
     """Return the floating IPv4 address that is on the service's node whenever it runs, or an empty string."""
     floating = inventory.configuration.find_address(service.address or "")
     return str(floating.address) if floating and floating.address.version == 4 and service.run is RunMode.ONCE else ""
+
+
+def find_calling_address(inventory: Inventory, service: Service) -> str:
+    """Return the floating address from which the container calls the sites, so that a guard knows it on every node.
+
+    There is none for a container that shares the sites' address: it runs beside the front door, which sees its own address.
+    """
+    address = find_held_address(inventory, service) if service.container and get_network(service).is_default_bridge else ""
+    return "" if any(other.answers_at == address for other in inventory.services) else address
 
 
 def list_peers(inventory: Inventory, service: Service) -> list[Peer]:
@@ -118,7 +131,8 @@ def list_moved_ports(inventory: Inventory) -> list[MovedPort]:
         new_address = old_address and find_held_address(inventory, service)
         if new_address and new_address != old_address:
             for ports in dict.fromkeys(_list_published_ports(service)):
-                moved_ports.append(MovedPort(service, old_address, new_address, ports.number, ports.protocol, ports.count))
+                place = ports.at or new_address
+                moved_ports.append(MovedPort(service, old_address, place, ports.number, ports.protocol, ports.count))
     return moved_ports
 
 
@@ -129,7 +143,7 @@ def _list_published_ports(service: Service) -> Iterator[PortRange]:
     yield from (
         PortRange(port.number, port.inside, 1, port.protocol) for port in service.ports if port.number not in door_ports
     )
-    yield from (ports for ports in network.unmanaged_ports if ports.can_be_redirected)
+    yield from (ports for ports in network.unmanaged_ports if ports.can_be_redirected or ports.at == GATEWAY)
     yield from (PortRange(number, number) for number in network.links.old_ports)
 
 
