@@ -26,11 +26,16 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     if not apps_of(inventory) or root.findings.mistakes:
         return inventory
     from picluster.apps.compose.inventory_text import format_app_sections  # noqa: PLC0415  as above
+    from picluster.services.containers.name_server import GATEWAY  # noqa: PLC0415  as above
     from picluster.services.links.calls import list_links  # noqa: PLC0415  as above
+    from picluster.services.links.peers import get_network  # noqa: PLC0415  as above
 
     for link in (link for link in list_links(inventory) if not link.works):
         problem = f"{link.caller.name} cannot reach {link.target}, since links need IPv4 and the usual network of containers"
         fix = f"Publish that port of {link.callee.app}, and call it at its floating address"
+        if any(ports.at == GATEWAY for ports in get_network(link.callee).unmanaged_ports):
+            problem = f"{link.caller.name} cannot reach {link.target}, which is open only to containers on the same Pi"
+            fix = f'Write address = "{link.callee.address}" in [apps.{link.caller.app}]'
         root.findings.warn(("apps", link.caller.app, "compose"), problem, fix)
     settings = (
         replace(setting, sections=format_app_sections(setting)) if isinstance(setting, AppSource) else setting

@@ -16,6 +16,7 @@ from picluster.inventory.failover import SHORTEST_LEASE_MS
 from picluster.inventory.section import Section
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
+from picluster.services.containers.addresses import explain_unusable_address
 from picluster.services.containers.option_checks import find_option_problems
 from picluster.services.dhcp import add_dhcp_settings
 from picluster.services.name_records import add_node_records
@@ -32,19 +33,19 @@ SHORTEST_ONCE_LEASE_MS = 3_000
 SSH_PORT = 22
 
 
-def warn_of_services(
-    _root: Table, sections: Mapping[str, Table], services: Sequence[Service], _inventory: Inventory
-) -> None:
+def warn_of_services(_root: Table, sections: Mapping[str, Table], services: Sequence[Service], inventory: Inventory) -> None:
     """Record warnings in `sections` about settings that are accepted, although they have no effect or cannot work. These are
     a container on port 22, doubtful options of Podman, doubtful entries of `after`, and useless copies of a volume."""
     by_name = {service.name: service for service in services}
     for service in services:
         section = sections[service.name]
         if service.container and any((port.number, port.protocol) == (SSH_PORT, "tcp") for port in service.ports):
-            problem = "port 22 is that of the node's SSH server, which picluster needs"
-            section.warn("ports", problem, 'Choose another, such as "2222:22"')
+            text = "port 22 is that of the node's SSH server, which picluster needs"
+            section.warn("ports", text, 'Choose another, such as "2222:22"')
         for doubt in find_option_problems(service.container) if service.container else ():
             section.warn(*doubt)
+        if problem := explain_unusable_address(inventory, service):
+            section.warn("address", *problem)
         _warn_of_order(section, service, [by_name[name] for name in service.after if name in by_name])
         _warn_of_useless_copies(section, service, services)
 

@@ -17,6 +17,8 @@ OTHERWISE = {
     "tmpfs_of_another_user": ("1000:1000", Difference.TMPFS_OWNER),
     "waits_for_the_interval": ("no", Difference.EARLY_CHECKS),
 }
+UNREACHED = {("device", "broadcast"): Difference.NO_BROADCASTS, ("device", "IPv6"): Difference.NO_IPV6}
+"""The callers and ways that get through only under Docker (`tests.machines.reach`)."""
 UNSEEN = {Difference.JOBS_RUN_AGAIN, Difference.SHARES}
 """Docker has no takeover, and its machine no file server."""
 

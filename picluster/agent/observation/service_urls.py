@@ -18,7 +18,8 @@ def build_service_url(service: Service, host: str) -> str:
     """
     if site := next((site for site in service.sites if site.startswith(("http://", "https://"))), ""):
         return site
-    if not host or service.answers_at:
+    is_published = service.container is not None and not service.container.uses_host_network
+    if not host or service.answers_at or (is_published and ":" in host):  # Podman publishes by IPv4 only
         return ""
     url_host = f"[{host}]" if ":" in host else host
     ports = [port for port in service.ports if port.protocol == "tcp"]

@@ -7,21 +7,23 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.apps.commands.app_plan import AppFacts, check_answers, find_new_warnings, plan_app
+from picluster.apps.commands.app_plan import AppFacts, PlannedApp, check_answers, find_new_warnings, plan_app
 from picluster.apps.commands.import_services import build_conversion_report, describe_conversion_notes
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.project import ComposeProject, find_compose_file
 from picluster.apps.mounts.fates import MountOutcome, describe_mounts
 from picluster.apps.recipes.commands.keep_choice import describe_keep, find_ssd_nodes
 from picluster.apps.routes.fates import describe_route_fates, qualify_verdict
-from picluster.core.console.dialogue import show_lines
+from picluster.core.console.dialogue import confirm, show_lines
 from picluster.core.model.readable_sizes import format_size
+from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import replace_file
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.files import read_document
 from picluster.inventory.survival import can_survive_node_failure, describe_survival
+from picluster.services.links.calls import list_distant_partners
 
 
 def add_app(
@@ -40,6 +42,8 @@ def add_app(
         AppFacts() if "keep" in preset_answers else AppFacts(ssd_nodes=find_ssd_nodes(load(document.text, str(path)), path))
     )
     planned = plan_app(project, document.text, path, preset_answers, facts, asks=asks)
+    if asks and has_keyboard() and "address" not in preset_answers and (address := _offer_shared_address(planned)):
+        planned = plan_app(project, document.text, path, {**preset_answers, "address": address}, facts, asks=asks)
     name = planned.name
     after = planned.after
     services = services_named(planned.after, planned.name)
@@ -81,6 +85,15 @@ def add_app(
         qualify_verdict(describe_survival(after, name, services), planned.sites.fates),
     )
     return 0
+
+
+def _offer_shared_address(planned: PlannedApp) -> str:
+    """Return the address of the app whose calls would cross the network, if the owner wants the new app there."""
+    for partner in list_distant_partners(planned.after, planned.name)[:1]:
+        risk = f"What {planned.name} exchanges with {partner.app} would cross your network unencrypted"
+        if confirm(f"{risk}. Give it the address of {partner.app}, so that they stay on one Pi?", yes=False):
+            return partner.address or ""
+    return ""
 
 
 def _describe_next_steps(path: Path, name: str, data_bytes: int | None, *, has_volume: bool) -> Iterator[str]:

@@ -42,10 +42,11 @@ from picluster.inventory.survival import PROXIES, is_reached, program_of
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.writer import write_section
 from picluster.provision.secrets import locate_secrets
+from picluster.services.containers.addresses import explain_unusable_address
 from picluster.services.containers.image import Reference, read_exposed_ports
 from picluster.services.containers.inventory import expand_image_reference
 from picluster.services.install.seed_archives import is_marked_as_data
-from picluster.services.links.calls import describe_links
+from picluster.services.links.calls import describe_links, warn_of_open_links
 from picluster.services.system.image_registry import ImageRegistry, layer_directory
 from picluster.services.system.registry_logins import Logins
 from picluster.volumes.inventory import EVERY_WRITE
@@ -159,20 +160,29 @@ def plan_app(
     plan = SitePlan(path, new_text, routes, facts.machine_address, dict(facts.site_secrets))
     fetch_ports = partial(_fetch_exposed_ports, imported, facts, path)
     sites = AppSites(name, imported, presets, asks and has_keyboard(), fetch_ports, plan, facts.project)
-    without_sites = load(new_text, str(path))
+    without_sites = _load_with_usable_address(new_text, path, name)
     sites.add_to_plan(is_reached=is_reached(without_sites, services_named(without_sites, name)))
     notes = [*tool_notes, *sites.list_warnings(is_proxy_known=bool(facts.origin))]
     notes += () if facts.origin else _describe_local_data(inventory, imported, replaced, shares, places)
     notes += warn_of_much_data(data_bytes or 0)
     notes += warn_of_late_saving(name, project, imported, ProjectFolder(path.parent), facts.read_file)
     after = load(plan.text, str(path))
-    notes += () if facts.origin else describe_links(after, name)
+    notes += (*(() if facts.origin else describe_links(after, name)), *warn_of_open_links(after, name))
     seed_notes = _list_seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*imported.changed, *seed_notes))
     is_keep_chosen = "keep" not in presets and not _find_earlier_keep(replaced)
     return PlannedApp(
         name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders, is_keep_chosen
     )
+
+
+def _load_with_usable_address(text: str, path: Path, app: str) -> Inventory:
+    """Load the inventory with the new app. Raises PiclusterError if clients would not reach the app at its address."""
+    inventory = load(text, str(path))
+    for service in services_named(inventory, app):
+        if problem := explain_unusable_address(inventory, service):
+            raise PiclusterError(". ".join(problem))
+    return inventory
 
 
 def _build_volume_keys(keep: str, preset_size: str, data_bytes: int, imported: ConvertedProject) -> dict[str, str]:

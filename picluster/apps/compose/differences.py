@@ -45,6 +45,11 @@ class Difference(Enum):
         "nodes run Podman, and have no socket of Docker",
         "Use sites instead of Traefik, and picluster watch instead of Portainer",
     )
+    NO_BROADCASTS = (
+        "a published UDP port gets no broadcasts, by which devices find a server",
+        "Enter its address in the devices, or write network_mode: host",
+    )
+    NO_IPV6 = ("a published port answers by IPv4 only", "For IPv6, use a site or network_mode: host")
     SHARES = ("a volume on a file server is a share, which each Pi mounts itself", "Write it into /etc/fstab there")
 
     @property

@@ -83,6 +83,8 @@ class ConversionTarget:
     """The service of the file that has the app's own name."""
     own_ports: bool = False
     """Whether ports can be open at the floating address alone."""
+    home: IPv4Network | None = None
+    """The network of the home's devices, if it is known."""
     shares: Collection[str] = ()
     """Folders that each node mounts."""
     container_address: Callable[[str], str] | None = None
@@ -144,6 +146,8 @@ class ServiceDraft:
     name: str
     container: Container = field(default_factory=lambda: Container(""))
     ports: list[Port] = field(default_factory=list)
+    private_ports: set[int] = field(default_factory=set)
+    """The numbers of those of its `ports` that were closed to the house, and are needed only by a site."""
     has_ports_at_address: bool = False
     published: dict[tuple[int, str], int] = field(default_factory=dict)
     """Ports of the node, by port in the container and protocol."""

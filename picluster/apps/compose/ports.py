@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
+from ipaddress import IPv4Address, IPv4Network
 
+from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.section import Section
 from picluster.core.model.containers import (
@@ -11,11 +14,24 @@ from picluster.core.model.containers import (
     PortRange,
 )
 from picluster.inventory.toml.positions import KeyPath
+from picluster.services.containers.name_server import GATEWAY
 from picluster.services.containers.option_reader import parse_port_numbers
 
 LOOPBACK = {"127.0.0.1": "127.0.0.1", "localhost": "127.0.0.1", "[::1]": "::1", "::1": "::1"}
 """The addresses, by their spellings in Compose files."""
 WILDCARD_ADDRESSES = ("", "0.0.0.0", "[::]", "::", "*")  # noqa: S104  addresses to read, not to listen on
+PRIVATE_NETWORKS = tuple(map(IPv4Network, ("10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16")))
+"""Beside the home's own network, these have Docker's bridges and VPNs."""
+DISCOVERY_PORTS = {
+    137: "Samba",
+    1900: "SSDP",
+    5353: "mDNS",
+    7359: "Jellyfin",
+    10001: "UniFi",
+    32410: "Plex",
+    21027: "Syncthing",
+}
+"""UDP ports at which programs listen for broadcasts."""
 SSH = 22
 MOST_SINGLE_PORTS = 32
 """The most ports of a range that are written one by one. More stay one `PortRange`."""
@@ -43,8 +59,7 @@ def _add_port(stack: Stack, draft: ServiceDraft, path: KeyPath, fields: tuple[st
     """Check one published port or range, add it to the draft, and note how it differs from Docker.
 
     `fields` are the host's address, the published port, the port in the container, and the protocol. An invalid port, or the
-    node's SSH port, is only recorded as a mistake. Outside the host's network, long ranges, protocols other than TCP and
-    UDP, and loopback ports that no site needs become unmanaged ports.
+    node's SSH port, is only recorded as a mistake.
     """
     host, published, inside, protocol = fields
     protocol = protocol.lower()
@@ -76,22 +91,41 @@ def _add_port(stack: Stack, draft: ServiceDraft, path: KeyPath, fields: tuple[st
         stack.notes.add_difference(path, "Compose would choose one of these ports", f"It is {node_ports[0]} now")
         node_ports = node_ports[:1]
     draft.published.update({(port, protocol): number for number, port in zip(node_ports, container_ports, strict=True)})
-    is_for_site = (stack.target.name, node_ports[0]) in stack.target.site_ports or node_ports[0] in stack.list_site_ports(
-        draft.name
-    )
-    if host in LOOPBACK and len(node_ports) == 1 and protocol == "tcp" and is_for_site:
-        host = ""
-    if host in LOOPBACK or len(container_ports) > MOST_SINGLE_PORTS or protocol not in ("tcp", "udp"):
-        if host in LOOPBACK:
-            site = f'Add a site with service = "{stack.target.name}" and port = {node_ports[0]}, or remove {host} from it'
-            fix = site if stack.target.is_app else f"For a site, or for other machines, remove {host} from it"
-            stack.notes.add_difference(
-                path, "it is open only to programs on the Pi itself, and not at the floating address", fix
-            )
-        ports = PortRange(node_ports[0], container_ports[0], len(container_ports), protocol, LOOPBACK.get(host, ""))
+    ports = PortRange(node_ports[0], container_ports[0], len(container_ports), protocol)
+    _publish(stack, draft, path, host, ports)
+
+
+def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports: PortRange) -> None:
+    """Add the ports to the draft, no more open than the host's address has made them under Docker."""
+    target = stack.target
+    is_private = target.own_ports and _is_beside_the_home(host, target.home)
+    has_site = (target.name, ports.number) in target.site_ports or ports.number in stack.list_site_ports(draft.name)
+    if (host in LOOPBACK or is_private) and (ports.count, ports.protocol) == (1, "tcp") and has_site:
+        draft.ports.append(Port(ports.number, ports.inside))
+        draft.private_ports.add(ports.number)
+        return
+    if host in LOOPBACK or is_private:
+        site = f'Add a site with service = "{target.name}" and port = {ports.number}, or remove {host} from it'
+        fix = site if target.is_app else f"For a site, or for other machines, remove {host} from it"
+        callers = "containers on the same Pi" if is_private else "programs on the Pi itself"
+        stack.notes.add_difference(path, f"it is open only to {callers}, and not at the floating address", fix)
+        ports = replace(ports, at=LOOPBACK.get(host, GATEWAY))
+    elif ports.protocol == "udp" and ports.number in DISCOVERY_PORTS and target.is_app:
+        stack.notes.add_documented_difference(path, Difference.NO_BROADCASTS)
+    elif ":" in host and target.is_app:
+        stack.notes.add_documented_difference(path, Difference.NO_IPV6)
+    if ports.at or ports.count > MOST_SINGLE_PORTS or ports.protocol not in ("tcp", "udp"):
         draft.network = replace(draft.network, unmanaged_ports=(*draft.network.unmanaged_ports, ports))
         return
     if host not in WILDCARD_ADDRESSES:
-        place = "its floating address" if stack.target.own_ports else "all addresses of the node"
+        place = "its floating address" if target.own_ports else "all addresses of the node"
         stack.notes.add_difference(path, f"it was open at {host} only", f"It is open at {place} now")
-    draft.ports += [Port(number, port, protocol) for number, port in zip(node_ports, container_ports, strict=True)]
+    draft.ports += [Port(ports.number + offset, ports.inside + offset, ports.protocol) for offset in range(ports.count)]
+
+
+def _is_beside_the_home(host: str, home: IPv4Network | None) -> bool:
+    """Tell whether the address is a private one at which the home's devices did not reach the machine."""
+    with suppress(ValueError):
+        address = IPv4Address(host)
+        return home is not None and address not in home and any(address in network for network in PRIVATE_NETWORKS)
+    return False

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from ipaddress import IPv4Network
 
 from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.ports import SSH
@@ -37,6 +39,16 @@ def read_labelled_containers(
     if not stack.target.is_app:
         _publish_route_ports(containers, services, stack)
     return tuple(containers)
+
+
+def find_home_network(section: object, floating_address: str) -> IPv4Network | None:
+    """Return the subnet that the section `[network]` names, or else the /16 of the app's address. None if it is invalid."""
+    subnet = section.get("subnet") if isinstance(section, dict) else None
+    with suppress(ValueError):
+        return IPv4Network(
+            subnet if isinstance(subnet, str) and ":" not in subnet else f"{floating_address}/16", strict=False
+        )
+    return None
 
 
 def select_door_ports(draft: ServiceDraft, site_ports: Sequence[int]) -> Iterator[int]:

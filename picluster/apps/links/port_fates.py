@@ -29,7 +29,7 @@ def find_new_port_number(container: PlacedContainer, port: Port) -> int:
     ]
     numbers = [number for number in numbers if number not in service.container.door_ports]
     for ports in service.container.network.unmanaged_ports:
-        if not ports.is_loopback and ports.protocol == port.protocol and 0 <= port.inside - ports.inside < ports.count:
+        if not ports.at and ports.protocol == port.protocol and 0 <= port.inside - ports.inside < ports.count:
             numbers.append(ports.number + port.inside - ports.inside)
     if port.number in numbers:
         return port.number
@@ -44,7 +44,12 @@ def list_port_fates(container: PlacedContainer, old_address: str, sites_address:
     """
     apps = (container.app,)
     for port, count in _join_ranges(container):
-        old_endpoint = _format_ports(port.at if is_loopback(port) else old_address, port.number, count, port.protocol)
+        old_endpoint = _format_ports(
+            port.at if is_loopback(port) or _stays_private(container, port) else old_address,
+            port.number,
+            count,
+            port.protocol,
+        )
         number = find_new_port_number(container, port)
         new_endpoint = _format_ports(container.new_address, number, count, port.protocol)
         if container.is_proxy and sites_address and str(port) in WEB_PORTS:
@@ -77,7 +82,7 @@ def list_port_fates(container: PlacedContainer, old_address: str, sites_address:
                 LinkOutcome.MOVES,
                 f"{old_endpoint} becomes {new_endpoint}, for {container.name}",
             )
-        elif is_loopback(port):
+        elif is_loopback(port) or _stays_private(container, port):
             yield LinkFate(
                 apps,
                 old_endpoint,
@@ -88,6 +93,16 @@ def list_port_fates(container: PlacedContainer, old_address: str, sites_address:
         else:
             text = f"{old_endpoint} is closed, since {container.name} does not publish it on the Pis"
             yield LinkFate(apps, old_endpoint, "", LinkOutcome.BREAKS, text, f"{old_endpoint} is closed")
+
+
+def _stays_private(container: PlacedContainer, port: Port) -> bool:
+    """Tell whether a port that Docker has bound to one address is open to containers or to the front door only."""
+    new = container.service.container if container.service else None
+    if new is None or not port.at:
+        return False
+    return port.number in new.door_ports or any(
+        ports.at and ports.number == port.number for ports in new.network.unmanaged_ports
+    )
 
 
 def _join_ranges(container: PlacedContainer) -> list[tuple[Port, int]]:

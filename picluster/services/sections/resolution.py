@@ -44,14 +44,20 @@ def resolve_service(spec: ServiceSpec, volumes: Mapping[str, Volume], held_addre
 
     `held_address` is the IPv4 address that moves with the service, if any. Mounts of unknown volumes are left out.
     """
-    door_ports = [Port(_choose_door_port(spec.name, inside), inside, at=held_address) for inside in spec.door_ports]
-    ports = (*(replace(port, at=held_address) if spec.has_ports_at_address else port for port in spec.ports), *door_ports)
+    # An app names a port that it publishes to close that to all but the front door.
+    closed = [port.number for port in spec.ports if spec.app and port.protocol == "tcp" and port.number in spec.door_ports]
+    unpublished = (inside for inside in spec.door_ports if inside not in closed)
+    door_ports = [Port(_choose_door_port(spec.name, inside), inside, at=held_address) for inside in unpublished]
+    published = (
+        replace(port, at=held_address) if spec.has_ports_at_address or port.number in closed else port for port in spec.ports
+    )
+    ports = (*published, *door_ports)
     implied_devices = _find_mounted_devices(spec)
     container = spec.container and replace(
         spec.container,
         image=expand_image_reference(spec.container.image),
         mounts=tuple(_resolve_mounts(spec, volumes)),
-        door_ports=tuple(port.number for port in door_ports),
+        door_ports=(*(port.number for port in door_ports), *closed),
         implied_devices=implied_devices,
         like_docker=bool(spec.app),
     )

@@ -123,7 +123,9 @@ def test_the_manual_and_the_comparison_with_docker_have_the_same_differences():
         (Path(__file__).parents[3] / "docs/guides/compose.md").read_text(encoding="utf-8").replace("`", "").split()
     )
     assert [one.name for one in Difference if f"- {one.description}.".lower() not in manual.lower()] == []
-    assert {why for _, why in expected.OTHERWISE.values()} | expected.UNSEEN == {*Difference}
+    assert {why for _, why in expected.OTHERWISE.values()} | {*expected.UNREACHED.values()} | expected.UNSEEN == {
+        *Difference
+    }
     of_docker = json.loads(docker.ANSWERS.read_text())
     assert [name for name, (answer, _) in expected.OTHERWISE.items() if of_docker[name] == answer] == []
 
@@ -140,6 +142,7 @@ def test_add_says_the_differences_that_the_files_of_the_comparison_show(tmp_path
     assert {one for one in Difference if one.description not in said} == general | {
         Difference.SHARES,
         Difference.EARLY_CHECKS,
+        *expected.UNREACHED.values(),
     }
 
 

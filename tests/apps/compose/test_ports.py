@@ -19,7 +19,7 @@ def app(keys):
     "port, ports, published, note",
     {
         "the lowest and the highest": ("'1:65535'", ["1:65535"], [], ""),
-        "twice": ("'80:80', '[::]:80:80'", ["80"], [], ""),
+        "twice": ("'80:80', '[::]:80:80'", ["80"], [], "For IPv6"),
         "the long form": ("{target: 80, published: 81}", ["81:80"], [], ""),
         "22 in the container": ("'2222:22'", ["2222:22"], [], ""),
         "22 for UDP": ("'22:22/udp'", ["22/udp"], [], ""),

@@ -1,0 +1,70 @@
+"""What Docker kept closed to the house stays closed, and `add` says what a client will not reach."""
+
+import pytest
+
+from picluster.apps.compose.differences import Difference
+from picluster.inventory.apps import apps_of
+from picluster.inventory.files import read_inventory
+from picluster.sites.guards import list_tcp_rules
+from picluster.sites.haproxy import list_bound_addresses
+from picluster.sites.settings import Sites
+from tests.apps.compose.folder import HOME
+from tests.apps.compose.test_apps import APP, Desk
+
+WEB = '[addresses.web]\naddress = "192.168.1.50"\n'
+SITE = '[sites."news.home"]\nservice = "news"\nport = 8080\n'
+
+
+def publish(tmp_path, port, more=""):
+    return (
+        Desk(tmp_path).keys(WEB + more).write({"news/compose.yml": f"services: {{news: {{image: a, ports: ['{port}']}}}}"})
+    )
+
+
+@pytest.mark.parametrize("site", ["", SITE])
+@pytest.mark.parametrize(
+    ("host", "is_open"),
+    [("0.0.0.0", True), ("192.168.1.11", True), ("127.0.0.1", False), ("172.17.0.1", False), ("100.64.0.7", False)],
+)
+def test_a_port_is_open_to_the_house_only_if_it_was(tmp_path, host, is_open, site):
+    service = publish(tmp_path, f"{host}:8080:80", site).services()["news"]
+    assert service.open_tcp_ports == (8080,) * is_open
+    assert all(ports.at for ports in service.container.network.unmanaged_ports)
+    assert not site or 8080 in service.tcp_ports, "the front door has to reach it"
+
+
+@pytest.mark.parametrize(
+    ("port", "difference"), [("7359:7359/udp", Difference.NO_BROADCASTS), ("[::]:80:80", Difference.NO_IPV6)]
+)
+def test_a_difference_is_named_where_it_applies(tmp_path, port, difference):
+    [app] = apps_of(read_inventory(publish(tmp_path, port).path)).values()
+    assert difference.description in str([note.wrong for note in app.changed])
+
+
+@pytest.mark.parametrize(("address", "words"), [("fd00::60", "by IPv4 only"), ("10.88.1.60", "containers have the network")])
+def test_an_address_at_which_a_container_does_not_answer_is_named(tmp_path, address, words):
+    desk = publish(tmp_path, "8080:80").write(
+        {"home.toml": HOME.replace("192.168.1.", "10.88.1.") + APP.replace("192.168.1.60", address)}
+    )
+    assert words in desk.warnings()
+
+
+@pytest.mark.parametrize(
+    ("allow", "verb"), [("192.168.1.0/24", "reject"), ("192.168.1.60", "accept"), ("172.16.0.0/12", "accept")]
+)
+def test_a_container_is_no_part_of_the_network_of_the_house(tmp_path, allow, verb):
+    desk = publish(tmp_path, "8080:80", f'[sites."db.home"]\nto = "192.168.1.9:1"\nlisten = 5432\nallow = ["{allow}"]\n')
+    [site] = read_inventory(desk.path).setting(Sites).sites
+    assert verb in next(rule for rule in list_tcp_rules(site, ["192.168.1.60"]) if "192.168.1.60" in rule)
+
+
+def test_a_port_for_the_front_door_is_at_the_floating_address_also_beside_host_gateway(tmp_path):
+    desk = publish(tmp_path, "127.0.0.1:8080:80", SITE)
+    compose = tmp_path / "news/compose.yml"
+    compose.write_text(compose.read_text().replace("image: a", "image: a, extra_hosts: ['host:host-gateway']"))
+    assert [port.at for port in desk.services()["news"].ports] == ["192.168.1.60"]
+
+
+def test_the_front_door_leaves_a_private_port_80_alone(tmp_path):
+    desk = publish(tmp_path, "100.64.0.7:80:80", '[sites."nas.home"]\nto = "192.168.1.9:80"\n')
+    assert "127.0.0.1" in list_bound_addresses(read_inventory(desk.path), 80)
