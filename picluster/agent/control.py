@@ -118,6 +118,8 @@ class ControlServer:
                 agent.data.receive_backup(now_ns, request)
             case requests.Rehearse() | requests.Rehearsed() | requests.Rehearsing():
                 agent.services.has_news |= agent.services.rehearsals.receive(now_ns, request)
+            case requests.Witnessed():
+                agent.services.has_news |= agent.services.reachability.receive_own(now_ns, request)
             case _:
                 agent.emit(_convert_to_event(request))
 

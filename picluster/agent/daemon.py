@@ -290,7 +290,7 @@ class Agent:
             elif isinstance(received.message, Connected):
                 self._connections.receive_connections(clock.now_ns(), received.message)
             elif isinstance(received.message, DataReports):
-                self.services.receive_peer_memory(received.message)
+                self.services.receive_peer_data(clock.now_ns(), received.message, received.sender)
             elif not isinstance(received.message, Heartbeat | Fragment):
                 # A voter counts its grant from now on, so the clock is read after the claim was taken from the socket.
                 now_ns = clock.now_ns()
@@ -526,8 +526,9 @@ class Agent:
         self.messenger.send_services(now_ns, self.services.build_summary(now_ns, reports))
 
     def _build_data_reports(self, now_ns: int) -> DataReports:
-        """Return this node's reports on volumes, backups, memory and rehearsals."""
-        return self.services.rehearsals.add_to_reports(now_ns, self.data.build_reports(now_ns, self.inventory.services))
+        """Return this node's reports on volumes, backups, memory, rehearsals and the way to other nodes."""
+        reports = self.services.rehearsals.add_to_reports(now_ns, self.data.build_reports(now_ns, self.inventory.services))
+        return self.services.reachability.add_to_reports(now_ns, reports)
 
     def _build_heartbeat(self, now_ns: int) -> Heartbeat:
         """Return the heartbeat that all peers get. The messenger adds each peer's challenge and the link statistics."""

@@ -202,6 +202,13 @@ class Rehearsing(Request, do="rehearsing"):
     """Apps that other nodes should take over instead."""
 
 
+class Witnessed(Request, do="witnessed"):
+    """Report on which other nodes a client's way was tried, and where it has failed (`DataReports`)."""
+
+    nodes: tuple[str, ...] = ()
+    unreached: tuple[str, ...] = ()
+
+
 class DataKept(Request, do="data-kept"):
     """Report where this node's data of a volume was set aside. It becomes an event."""
 

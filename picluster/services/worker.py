@@ -14,7 +14,7 @@ from functools import partial
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.workers import CompanionPart, Worker
-from picluster.agent.configuration import NodeSettings
+from picluster.agent.configuration import Mode, NodeSettings
 from picluster.agent.requests import CheckResult, RestartService, Updating
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.containers import Port
@@ -174,7 +174,7 @@ def _fetch_local_report(service: str, watch: AgentClient) -> ServiceReport | Non
 
 
 def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[CompanionPart]:
-    """Yield the companion's threads that the services need: for the card, memory use, rehearsals and health checks."""
+    """Yield the companion's threads that the services need: for the card, memory, rehearsals, the witness and checks."""
     if place.inventory.services:
         from picluster.services.card.worker import watch_card  # noqa: PLC0415  saves memory on a Pi Zero
 
@@ -192,6 +192,12 @@ def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[
         from picluster.services.rehearsals.worker import RehearsalWorker  # noqa: PLC0415  as above
 
         yield CompanionPart("rehearsals", RehearsalWorker(place.node.name, watch, read_records, read_machine_state).work)
+    if place.mode is not Mode.LOOPBACK and any(
+        service.container or service.answers_at for service in place.inventory.services
+    ):
+        from picluster.services.witness.worker import watch_ways  # noqa: PLC0415  as above
+
+        yield CompanionPart("witness", partial(watch_ways, place, watch))
     if checked_services := [service for service in place.inventory.services if service.check or service.tcp_port]:
         from picluster.services.system.health_checks import run_health_check  # noqa: PLC0415  saves memory on a Pi Zero
         from picluster.services.system.published_ports import PublishedPorts  # noqa: PLC0415  as above

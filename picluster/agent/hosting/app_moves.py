@@ -167,6 +167,8 @@ class AppMoves:
         starting.
         """
         report = reports[part.name]
+        if report.state is ServiceState.UNWELL and report.find_reason(Code.UNREACHABLE):
+            return True
         is_late = report.state is ServiceState.STARTING or (report.state is ServiceState.UNWELL and part.name not in passed)
         if is_late or not report.state.is_trouble:
             return is_late and report.for_s > max(LONGEST_START_S, part.start_s)

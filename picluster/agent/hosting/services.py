@@ -16,6 +16,7 @@ from picluster.agent.hosting.kept_orders import KeptOrders
 from picluster.agent.hosting.local_rehearsals import LocalRehearsals
 from picluster.agent.hosting.maintenance import Maintenance
 from picluster.agent.hosting.paused_services import PausedServices, find_pausable
+from picluster.agent.hosting.reachability import Reachability
 from picluster.agent.hosting.service_events import ServiceEvents
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.core.app_marks import MARK_LINE, AppMark, describe_absence, describe_refusal
@@ -64,6 +65,7 @@ class LocalServices:
         self._requests = ExecutorRequests(self._build_run_once_tasks)
         self.handovers = DataHandovers(executor.ask)
         self.rehearsals = LocalRehearsals()
+        self.reachability = Reachability(node)
         self._pending_stops: dict[str, Leave] = {}
         self._draining: dict[str, int] = {}
         """The number of the last drain request, by address."""
@@ -385,8 +387,9 @@ class LocalServices:
                 f"done, but it may be lost when the agent restarts, since it cannot be recorded: {error}"
             ) from error
 
-    def receive_peer_memory(self, message: messages.DataReports) -> None:
-        """Remember how much memory each service uses on a peer, for its first start here."""
+    def receive_peer_data(self, now_ns: int, message: messages.DataReports, sender: str) -> None:
+        """Remember how much memory each service uses on a peer, for its first start here, and what the peer cannot reach."""
+        self.has_news |= self.reachability.receive_peer(now_ns, sender, message)
         self._used_mb |= {report.service: report.memory_mb for report in message.reports if report.memory_mb}
 
     def receive_peer_summary(self, now_ns: int, summary: messages.Services, sender: str = "") -> None:
@@ -521,7 +524,7 @@ class LocalServices:
         reports = {}
         for service in self._get_local_services():
             is_held = service.address in self._held_addresses
-            reports[service.name] = self._states.judge_service(
+            report = self._states.judge_service(
                 now_ns,
                 service,
                 executor_reports.get(service.name),
@@ -529,6 +532,7 @@ class LocalServices:
                 maintained=self.maintained,
                 is_held=is_held,
             )
+            reports[service.name] = self.reachability.judge_report(now_ns, service, report)
         passed = [name for name, run in self._states.active_runs.items() if run.passed_ns is not None]
         for moves in self._moves_by_app.values():
             reports |= moves.update_verdict(

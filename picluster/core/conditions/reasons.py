@@ -21,6 +21,8 @@ class Code(enum.Enum):
     LOW_MEMORY = "low-memory"
     CARD_FULL = "card-full"
     CARD_DAMAGED = "card-damaged"
+    UNREACHABLE = "unreachable"
+    GUARDS_UNCONFIRMED = "guards-unconfirmed"
     NO_EXECUTOR = "no-executor"
     OUTDATED = "outdated"
     UNTRIED = "untried"
@@ -99,6 +101,8 @@ SENTENCES = {
     Code.LOW_MEMORY: "needs {} MB of memory, and this board has {}",
     Code.CARD_FULL: "its card is full",
     Code.CARD_DAMAGED: "{} is damaged on its card, which picluster up mends",
+    Code.UNREACHABLE: "a firewall keeps clients from {}",
+    Code.GUARDS_UNCONFIRMED: "it may have missed new guards of the sites, so it serves none",
     Code.NO_EXECUTOR: "no executor answers on this node",
     Code.OUTDATED: "has missed an update",
     Code.UNTRIED: "its version there was not tried on its data",

@@ -52,6 +52,8 @@ CURES = {
     Code.NO_SHARE: ("Check that its server is on, and that /etc/fstab on that Pi has a line for it", ""),
     Code.CARD_FULL: ("Delete files on that card", ""),
     Code.CARD_DAMAGED: ("", ""),
+    Code.UNREACHABLE: ("To see which", "picluster doctor"),
+    Code.GUARDS_UNCONFIRMED: ("To bring it up to date", UP_COMMAND),
     Code.DATA_OUTSIDE: ("Mount that folder in its Compose file, or name it in disposable in [apps.{whole}]", UP_COMMAND),
     Code.LAYER_SET_ASIDE: (
         "To get it back, mount that folder in its Compose file and run picluster up. To see or delete it",

@@ -216,6 +216,10 @@ class DataReports:
     """The app or service that the sender is rehearsing now."""
     card_mb_a_day: int | None = None
     """All that is written to the sender's card."""
+    witnessed: tuple[str, ...] = ()
+    """The nodes to whose services the sender has gone a client's way."""
+    unreached: tuple[str, ...] = ()
+    """Where that has failed, as `NODE/SERVICE`. The way to any container of a node is `NODE/`."""
 
 
 @dataclass(frozen=True, slots=True)

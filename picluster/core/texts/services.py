@@ -26,10 +26,11 @@ STATES_BY_RELEVANCE = (
 
 
 def is_well(service: ServiceView) -> bool:
-    """Tell whether the service runs on all nodes on which it should, its volumes are neither full nor damaged, and it has
-    no data outside them."""
+    """Tell whether the service runs on all nodes on which it should, clients reach it, its volumes are neither full nor
+    damaged, and it has no data outside them."""
     needs_care = any(
-        reason.code in (Code.VOLUME_FULL, Code.DAMAGE_FOUND, *LAYER_CODES) for reason in service.running_reasons
+        reason.code in (Code.VOLUME_FULL, Code.DAMAGE_FOUND, Code.UNREACHABLE, *LAYER_CODES)
+        for reason in service.running_reasons
     )
     return bool(service.runs_on) and not (service.stopped or needs_care or _list_missing_instances(service))
 

@@ -131,6 +131,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "firewall", "network", "agents that receive nothing from each other form no majority", network_checks.check_firewall
     ),
+    Check("clients", "network", "an app's own check passes no firewall", network_checks.check_client_ways),
     Check(
         "NetworkManager", "network", "some of its settings remove floating addresses", system_checks.check_network_manager
     ),

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from itertools import permutations
 
 from picluster.core.conditions.notes import filter_notices
@@ -18,11 +19,12 @@ from picluster.discovery.scan.duplicates import describe_contradictions
 from picluster.discovery.scan.matching import classify_hosts
 from picluster.discovery.scan.mdns_diagnosis import diagnose_mdns
 from picluster.monitoring.doctor.evidence import FIREWALLS, UFW, Evidence, ExaminedNode
-from picluster.monitoring.doctor.findings import Finding, bad, for_each_node, good, unknown, warning
+from picluster.monitoring.doctor.findings import Finding, bad, choose_best_snapshot, for_each_node, good, unknown, warning
 from picluster.provision.node_context import file_text_of
 
 OPEN_PORT_COMMANDS = {"ufw": "ufw allow {port}/udp", "firewalld": "firewall-cmd --add-port={port}/udp"}
 """The command that allows a port, by firewall."""
+DOOR = "front-door"
 LOSSY_PERCENT = 5
 """The loss at which the check warns. A lost renewal is repeated, so a few cost nothing (docs/guides/tune.md)."""
 UNHEARD_STATES = frozenset({NodeState.SILENT, NodeState.STARTING})
@@ -244,6 +246,23 @@ def _report_unheard_peers(evidence: Evidence, examined: ExaminedNode, others: li
     return bad(
         observation, f"{' and '.join(firewalls)} runs there, and has to allow UDP port {port}", command, examined.node
     )
+
+
+def check_client_ways(evidence: Evidence) -> Iterator[Finding]:
+    """Yield a bad finding for each node on which the other nodes do not get through to a service, with its firewall."""
+    snapshot = choose_best_snapshot(evidence)
+    ports = {service.name: service.open_tcp_ports for service in (evidence.inventory.services if evidence.inventory else ())}
+    for examined in evidence.patients if snapshot else ():
+        reports = {view.name: view.report_of(examined.node) for view in (snapshot.services if snapshot else ())}
+        if names := [name for name, report in reports.items() if report and report.find_reason(Code.UNREACHABLE)]:
+            firewall = " and ".join(_list_active_firewalls(examined)) or "Its firewall"
+            numbers = dict.fromkeys(str(port) for name in names for port in ports.get(name) or (80, 443) * (name == DOOR))
+            opening = f"allow TCP port {', '.join(numbers)}, and to " if numbers else ""
+            advice = f'{firewall} has to {opening}forward from and to the interfaces "podman*". See picluster docs firewalls'
+            observation = f"clients would not reach {', '.join(names)} on {examined.node}"
+            yield bad(observation, advice, evidence.build_root_command("nft list ruleset"), examined.node)
+        elif any(reports.values()):
+            yield replace(good("no other node reports a blocked way"), about=examined.node)
 
 
 def _list_active_firewalls(examined: ExaminedNode) -> list[str]:

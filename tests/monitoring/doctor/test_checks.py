@@ -8,6 +8,7 @@ import pytest
 
 from picluster.apps.checks import PART as APP_CHECKS
 from picluster.apps.evidence import OldSide
+from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.local_network import Echo, MdnsReception
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView
@@ -90,6 +91,7 @@ ONE_SWITCH = replace(INVENTORY, nodes=tuple(replace(node, switch="desk") for nod
 ONE_STRIP = replace(INVENTORY, nodes=tuple(replace(node, power_strip="desk") for node in INVENTORY.nodes[:2]))
 
 ASKS = "cgroup_enable=memory cgroup_memory=1"
+BLOCKED = ServiceNodeView("pi2", ServiceState.MISSING, reasons=(make_reason(Code.UNREACHABLE, "containers"),))
 WITHOUT_STICK = ServiceNodeView("pi2", ServiceState.MISSING, note="no /dev/ttyUSB0")
 UNWELL = ServiceNodeView("pi3", ServiceState.UNWELL, 5, "no answer")
 
@@ -234,6 +236,7 @@ CASES = [
         *("firewall", BAD, "receives nothing from", spoiled("pi2", lambda one: with_file(deaf(one), UFW, "ENABLED=yes\n"))),
         *("pi2", "ufw allow 7654/udp"),
     ),
+    Case("clients", BAD, "would not reach home on pi2", serving(replace(HOME, nodes=(BLOCKED,))), "pi2", "nft list ruleset"),
     Case("NetworkManager", WARNING, "each restart", signs(network_manager="[device]\nkeep-configuration=no\n"), "pi2"),
     Case(
         "NetworkManager", WARNING, "unplugged for 1 s", signs(network_manager="[device]\ncarrier-wait-timeout=1000\n"), "pi2"

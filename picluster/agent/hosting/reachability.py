@@ -1,0 +1,75 @@
+"""What other nodes say of a client's way to this node's services, and what this node says of theirs.
+
+The companions try these ways (`picluster.services.witness`). A way is blocked only if every witness says so.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from picluster.agent.requests import Witnessed
+from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.model.messages import DataReports
+from picluster.core.model.services import Service, ServiceReport, ServiceState
+from picluster.core.units import NS_PER_S
+
+OWN_KEPT_NS = 45 * NS_PER_S
+PEER_KEPT_NS = 15 * NS_PER_S
+MENDING_NS = 15 * NS_PER_S
+"""The node gets so long to mend its own rules, before a service that nobody reaches counts as unwell."""
+CONTAINERS = ""
+"""Stands for the way to any container that has a network of its own."""
+
+
+class Reachability:
+    def __init__(self, node: str) -> None:
+        self._node = node
+        self._own = Witnessed()
+        self._own_until_ns = 0
+        self._verdicts: dict[str, tuple[int, set[str]]] = {}
+        """Until when each witness is believed, and the ways to this node that it finds blocked."""
+        self._blocked_ns: dict[str, int] = {}
+        """Since when each way is blocked."""
+
+    def receive_own(self, now_ns: int, report: Witnessed) -> bool:
+        """Store the companion's report, and return whether peers should be told at once."""
+        is_news = report != self._own
+        self._own = report
+        self._own_until_ns = now_ns + OWN_KEPT_NS
+        return is_news
+
+    def add_to_reports(self, now_ns: int, reports: DataReports) -> DataReports:
+        if now_ns >= self._own_until_ns:
+            return reports
+        return replace(reports, witnessed=self._own.nodes, unreached=self._own.unreached)
+
+    def receive_peer(self, now_ns: int, sender: str, reports: DataReports) -> bool:
+        """Store what a peer says of this node, and return whether that changes which ways are blocked."""
+        self._verdicts.pop(sender, None)
+        if self._node in reports.witnessed:
+            places = (entry.partition("/") for entry in reports.unreached)
+            self._verdicts[sender] = now_ns + PEER_KEPT_NS, {way for node, _, way in places if node == self._node}
+        return self._update_blocked_ways(now_ns)
+
+    def _update_blocked_ways(self, now_ns: int) -> bool:
+        verdicts = [ways for until_ns, ways in self._verdicts.values() if now_ns < until_ns]
+        blocked = set.intersection(*verdicts) if verdicts else set()
+        is_changed = blocked != self._blocked_ns.keys()
+        self._blocked_ns = {way: self._blocked_ns.get(way, now_ns) for way in blocked}
+        return is_changed
+
+    def judge_report(self, now_ns: int, service: Service, report: ServiceReport) -> ServiceReport:
+        """Return the report of a service that clients do not reach here, or would not, with that state and reason."""
+        if not self._blocked_ns:
+            return report
+        self._update_blocked_ways(now_ns)
+        is_running = report.state is ServiceState.RUNNING
+        is_bridged = service.container is not None and service.container.network.is_default_bridge
+        way = CONTAINERS if is_bridged and not (is_running and service.open_tcp_ports) else service.name
+        if way not in self._blocked_ns or report.find_reason(Code.PAUSED, Code.WORK_DONE, Code.STOPPED_BY_HAND):
+            return report
+        reason = make_reason(Code.UNREACHABLE, "its port" if way else "containers")
+        if is_running:
+            is_lasting = now_ns >= self._blocked_ns[way] + MENDING_NS
+            return report.with_state(ServiceState.UNWELL if is_lasting else report.state, reason, *report.reasons)
+        return report.with_state(ServiceState.MISSING, reason) if report.state is ServiceState.STOPPED else report

@@ -1,0 +1,97 @@
+"""Which ways a node tries, when it calls one blocked, and what the node at the other end makes of that."""
+
+import socket
+from dataclasses import replace
+
+import pytest
+
+from picluster.agent.hosting.reachability import MENDING_NS, PEER_KEPT_NS, Reachability
+from picluster.agent.requests import Witnessed
+from picluster.core.conditions.reasons import Code
+from picluster.core.model.messages import DataReports
+from picluster.core.model.services import ServiceReport
+from picluster.inventory import load
+from picluster.services.witness.system.knocks import knock, silence_port
+from picluster.services.witness.ways import DECOY_PORT, FAILURES, Way, Witness, list_ways
+from tests.core.conditions.snapshots import MISSING, NAMES, RUNNING, SILENT, STARTING, STOPPED, UNWELL, cluster, once
+
+HOME = """[cluster]
+name = "home"
+[nodes.pi1]
+[nodes.pi2]
+[nodes.pi3]
+[addresses.web]
+address = "192.0.2.50"
+[services.wiki]
+image = "wiki:1"
+run = "once"
+address = "web"
+"""
+PUBLISHED = 'ports = ["8080:80"]'
+ENDPOINTS = {name: {"endpoint": f"192.0.2.1{name[-1]}:7654"} for name in NAMES}
+DECOYS = {("192.0.2.11", DECOY_PORT), ("192.0.2.12", DECOY_PORT)}
+WAY = Way("pi1", "wiki", "192.0.2.50", (80, 443), 7654)
+
+
+@pytest.mark.parametrize(
+    ("keys", "view", "nodes", "places"),
+    [
+        (PUBLISHED, once(), {}, DECOYS | {("192.0.2.50", 8080)}),
+        (PUBLISHED, once(STARTING), {}, DECOYS),
+        (PUBLISHED, once((UNWELL, Code.UNREACHABLE)), {}, DECOYS | {("192.0.2.50", 8080)}),
+        (PUBLISHED, once(STOPPED), {"pi1": SILENT}, {("192.0.2.12", DECOY_PORT)}),
+        ('ports = ["53:53/udp"]', once(), {}, DECOYS),
+        ('network = "host"\ncheck = { tcp = 8123 }', once(), {}, set()),
+        ('door_ports = ["80"]', once(), {}, DECOYS),
+        ('network = "host"\nports = ["8123"]', once(), {}, {("192.0.2.50", 8123), ("192.0.2.12", 8123)}),
+    ],
+)
+def test_the_places_at_which_a_node_knocks(keys, view, nodes, places):
+    ways = list_ways(load(HOME + keys, "home.toml"), cluster(view, **ENDPOINTS | nodes), "pi3")
+    assert {place for way in ways for place in way.places} == places
+
+
+@pytest.mark.parametrize(
+    ("open_ports", "verdict"),
+    [
+        ({443}, Witnessed(("pi1",))),
+        ({7654}, Witnessed(("pi1",), ("pi1/wiki",))),
+        (set(), Witnessed()),
+    ],
+)
+def test_a_way_is_blocked_only_if_it_stays_silent_while_its_node_answers(open_ports, verdict):
+    witness = Witness(lambda places: {place for place in places if place[1] in open_ports})
+    *earlier, last = (witness.try_ways([WAY]) for _ in range(FAILURES))
+    assert not any(report.unreached for report in earlier)
+    assert last == verdict
+
+
+def judge(verdicts, state, after_ns=0):
+    """`verdicts` has the ways that each witness finds blocked, and goes on saying so."""
+    reachability = Reachability("pi1")
+    for now_ns in (0, min(after_ns, MENDING_NS - 1)):
+        for sender, ways in verdicts.items():
+            reachability.receive_peer(now_ns, sender, replace(DataReports(()), witnessed=("pi1",), unreached=ways))
+    [service] = load(HOME + PUBLISHED, "home.toml").services
+    report = reachability.judge_report(after_ns, service, ServiceReport("wiki", state))
+    return report.state, bool(report.find_reason(Code.UNREACHABLE))
+
+
+def test_a_node_believes_only_what_all_its_witnesses_say():
+    both = {"pi2": ("pi1/wiki",), "pi3": ("pi1/wiki", "pi2/")}
+    assert judge(both, RUNNING) == (RUNNING, True), "it first gets time to mend its rules"
+    assert judge(both, RUNNING, MENDING_NS) == (UNWELL, True)
+    assert judge(both, RUNNING, MENDING_NS + PEER_KEPT_NS) == (RUNNING, False), "they have fallen silent"
+    assert judge(both | {"pi3": ("pi2/wiki",)}, RUNNING, MENDING_NS) == (RUNNING, False)
+    assert judge({"pi2": ("pi1/",)}, STOPPED) == (MISSING, True)
+    assert judge({"pi2": ("pi1/",)}, RUNNING, MENDING_NS) == (RUNNING, False), "its own port answers"
+
+
+def test_a_knock_gets_an_answer_and_makes_no_connection():
+    with socket.create_server(("127.0.0.1", 0)) as program, socket.socket() as closed, silence_port(0) as silent:
+        closed.bind(("127.0.0.1", 0))
+        places = [("127.0.0.1", end.getsockname()[1]) for end in (program, closed, silent)]
+        assert knock(places) == set(places[:2])
+        program.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            program.accept()
