@@ -8,8 +8,10 @@ exempt from it. A name with paths refuses a request with `..`, which would lead 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
+from ipaddress import IPv4Network, ip_network
 
 from picluster.inventory.site_paths import EXACT, covers_path
+from picluster.services.containers.name_server import CONTAINERS
 from picluster.sites import relay
 from picluster.sites.settings import Site
 
@@ -20,30 +22,49 @@ DROP_PARAMETERS = 'regsub(";[^/]*",,g)'
 IS_HTTPS = "{ req.hdr(x-forwarded-proto) -m str https }"
 """The door has set this header itself, also for a request that another node has passed on."""
 REFUSE = "http-request deny deny_status 400 if"
+CONTAINER_NETWORKS = (IPv4Network(CONTAINERS), IPv4Network("172.16.0.0/12"))
+"""Podman's network and those of Docker. A guard that admits all of either admits every container."""
 
 
-def list_routing_rules(sites: Sequence[Site], relayed: Collection[Site] = ()) -> Iterator[str]:
-    """Yield the lines of the frontend that guard these sites, and then those that choose their backends."""
+def list_routing_rules(sites: Sequence[Site], relayed: Collection[Site] = (), callers: Sequence[str] = ()) -> Iterator[str]:
+    """Yield the lines of the frontend that guard these sites, and then those that choose their backends.
+
+    `callers` are the floating addresses from which containers call.
+    """
     for name in dict.fromkeys(site.name for site in sites):
         paths = [site for site in sites if site.name == name]
         if any(site.is_guarded for site in sites):
             yield f"{REFUSE} {_format_host_condition(name)} {{ req.hdr_cnt(host) gt 1 }}"
-        yield from _list_guard_rules(name, paths)
+        yield from _list_guard_rules(name, paths, callers)
     for site in sorted(sites, key=lambda site: -len(site.path)):
         condition = f"{_format_host_condition(site.name)} {_format_path_condition(site.path)}".rstrip()
         if site in relayed:
-            yield relay.format_backend_rule(condition)
+            yield from relay.list_backend_rules(condition)
         yield f"use_backend {site.backend} if {condition}"
 
 
-def list_tcp_rules(site: Site) -> Iterator[str]:
+def list_tcp_rules(site: Site, callers: Sequence[str] = ()) -> Iterator[str]:
     """Yield the HAProxy rules that admit only the allowed networks to a plain TCP site; none if it has no `allow`."""
     if site.allow is not None:
-        yield from (f"tcp-request connection accept if {{ src {network} }}" for network in site.allow)
+        admitted, refused = _sort_sources(site.allow, callers)
+        yield from (f"tcp-request connection reject if {{ src {address} }}" for address in refused)
+        yield from (f"tcp-request connection accept if {{ src {network} }}" for network in admitted)
         yield "tcp-request connection reject"
 
 
-def _list_guard_rules(name: str, sites: Sequence[Site]) -> Iterator[str]:
+def _sort_sources(allow: Sequence[str], callers: Sequence[str]) -> tuple[Sequence[str], Sequence[str]]:
+    """Return the sources that `allow` admits, and those among them that are refused all the same.
+
+    As under Docker, a container is not a part of the home's network. It gets in if its floating address is named alone.
+    """
+    networks = [network for network in map(ip_network, allow) if isinstance(network, IPv4Network)]
+    if any(containers.subnet_of(network) for containers in CONTAINER_NETWORKS for network in networks):
+        return list(dict.fromkeys((*allow, CONTAINERS, *callers))), ()
+    hosts = {address: IPv4Network(address) for address in callers}
+    return allow, [address for address, host in hosts.items() if host not in networks and any(map(host.subnet_of, networks))]
+
+
+def _list_guard_rules(name: str, sites: Sequence[Site], callers: Sequence[str]) -> Iterator[str]:
     """Yield the HAProxy rules that enforce `allow`, `https_only` and logins for the sites of one host name."""
     if any(site.path for site in sites):
         yield from _list_spelling_rules(_format_host_condition(name))
@@ -63,7 +84,9 @@ def _list_guard_rules(name: str, sites: Sequence[Site]) -> Iterator[str]:
             conditions.append(f"!{site.backend}:inner")
         condition = " ".join(conditions)
         if site.allow is not None:
-            yield from (f"acl {site.backend}:allowed src {network}" for network in site.allow)
+            admitted, refused = _sort_sources(site.allow, callers)
+            yield from (f"http-request deny if {condition} {{ src {address} }}" for address in refused)
+            yield from (f"acl {site.backend}:allowed src {network}" for network in admitted)
             yield f"http-request deny if {condition}" + (f" !{site.backend}:allowed" if site.allow else "")
         if site.https_only:
             yield f"http-request redirect scheme https code 307 if {condition} !{IS_HTTPS}"

@@ -11,11 +11,13 @@ from dataclasses import replace
 from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.core.model.service_notes import ports_stamp_path
 from picluster.core.unit_steps import UnitStep, format_step
+from picluster.services.containers.name_server import GATEWAY
+from picluster.services.links.peers import find_calling_address, get_network
 from picluster.services.name_records import is_pihole
 from picluster.sites import pihole_page, relay
 from picluster.sites.backends import Server, list_site_servers
 from picluster.sites.guards import list_routing_rules, list_tcp_rules
-from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, Site, Sites
+from picluster.sites.settings import FRONT_DOOR, GUARDS_CONFIRMED, HTTP_PORTS, Site, Sites
 
 CONFIGURATION = "/etc/haproxy/haproxy.cfg"
 CERTIFICATES = "/etc/haproxy/sites"
@@ -89,7 +91,7 @@ frontend door
     mode http
     no log
     bind {http}
-    bind {https} ssl strict-sni crt {certificates}/ alpn h2,http/1.1
+    bind {https} ssl strict-sni crt {certificates} alpn h2,http/1.1
     http-request set-var(txn.site) req.hdr(host),host_only,lower
     http-request del-header {claims} -m reg
     http-request set-header X-Forwarded-Proto %[ssl_fc,iif(https,http)]
@@ -141,6 +143,7 @@ def render_haproxy_drop_in() -> str:
         "ExecReload=/usr/sbin/haproxy -Ws -f $CONFIG -c -q $EXTRAOPTS",
         f'ExecReload=-/usr/bin/python3 -c "{save_state_program}"',
         "ExecReload=/bin/kill -USR2 $MAINPID",
+        f"ExecStartPre={format_step(UnitStep.AWAIT_GUARDS, FRONT_DOOR, GUARDS_CONFIRMED)}",
         f"ExecStop={format_step(UnitStep.AWAIT_HANDOVER)}",
     )
     return "".join(f"{line}\n" for line in lines)
@@ -162,20 +165,19 @@ def render_haproxy_configuration(
         text += RESOLVERS.format(port=NAMES_PORT)
     http_sites = [site for site in sites.sites if site.listen is None]
     http, https = (_format_bind_arguments(inventory, address, port) for port in (HTTP, HTTPS))
-    text += DOOR.format(
-        http=http, https=https, certificates=CERTIFICATES, many=RETRY_LIMIT_REQUESTS_PER_S, claims=f"'{PROXY_HEADERS}'"
-    )
     relayed = relay.list_relayed_sites(inventory, sites)
-    rules = (*(relay.list_arrival_rules(address) if relayed else ()), *list_routing_rules(http_sites, relayed))
+    certificates = f"{CERTIFICATES}/ crt-list {relay.CERTIFICATE_LIST}" if relayed else f"{CERTIFICATES}/"
+    text += DOOR.format(
+        http=http, https=https, certificates=certificates, many=RETRY_LIMIT_REQUESTS_PER_S, claims=f"'{PROXY_HEADERS}'"
+    )
+    callers = sorted({find_calling_address(inventory, service) for service in inventory.services} - {""})
+    rules = (*(relay.list_arrival_rules(address) if relayed else ()), *list_routing_rules(http_sites, relayed, callers))
     text += "".join(f"    {rule}\n" for rule in (*rules, *map(relay.format_probe_rule, relayed)))
     text += "".join(f"{line}\n" for line in _render_overview_backend(address, downloads or {}))
     for site in sites.sites:
         source = relay.find_required_source(inventory, site)
-        lines = list(
-            _render_site(
-                site, servers_by_site[site.key], _format_bind_arguments(inventory, address, site.listen or 0), source
-            )
-        )
+        bind = _format_bind_arguments(inventory, address, site.listen or 0)
+        lines = list(_render_site(site, servers_by_site[site.key], bind, source, callers))
         if site.service in piholes and site.listen is None:
             lines.append(TO_PIHOLE_PAGE)
         text += "\n" + "".join(f"{line}\n" for line in lines)
@@ -204,6 +206,8 @@ def list_bound_addresses(inventory: Inventory, port_number: int) -> list[str]:
     container_addresses = {
         port.at for service in inventory.services for port in service.ports if port.at and str(port) == str(port_number)
     }
+    unmanaged = (ports for service in inventory.services for ports in get_network(service).unmanaged_ports)
+    container_addresses |= {ports.at for ports in unmanaged if (ports.at, ports.number) == (GATEWAY, port_number)}
     node_addresses = (str(node.address) for node in inventory.nodes if node.address and node.address.version == 4)
     return (
         list(dict.fromkeys(["127.0.0.1", *(address for address in node_addresses if address not in container_addresses)]))
@@ -231,7 +235,9 @@ def _render_overview_backend(address: IPAddress, downloads: Mapping[str, str]) -
     yield f"    {RETURN.format(status=404, kind=HTML, how='lf-file', file=OVERVIEW)}"
 
 
-def _render_site(site: Site, site_servers: Sequence[Server], bind: str, source: str = "") -> Iterator[str]:
+def _render_site(
+    site: Site, site_servers: Sequence[Server], bind: str, source: str, callers: Sequence[str]
+) -> Iterator[str]:
     """Yield the lines of HAProxy's backend for a site, after those of its frontend if it has a TCP port of its own.
 
     `source` is the only address that the server lets in. Only its holder could check the server, so no node does. `bind` is
@@ -242,7 +248,7 @@ def _render_site(site: Site, site_servers: Sequence[Server], bind: str, source: 
             f"frontend port-{site.listen}",
             "    mode tcp",
             f"    bind {bind}",
-            *(f"    {rule}" for rule in list_tcp_rules(site)),
+            *(f"    {rule}" for rule in list_tcp_rules(site, callers)),
             f"    default_backend {site.backend}",
             "",
         )

@@ -31,7 +31,7 @@ from picluster.sites.haproxy import (
     render_haproxy_drop_in,
 )
 from picluster.sites.pihole_page import add_pihole_page_rules
-from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, UNIT, Site, Sites
+from picluster.sites.settings import DROP_IN, FRONT_DOOR, HTTP_PORTS, UNIT, Site, Sites
 from picluster.sites.vpn.service import add_vpn_rules, find_vpn_service
 
 EXAMPLE = "photos.home"
@@ -123,8 +123,11 @@ def _build_front_door_service(inventory: Inventory, sites: Sites, floating: Floa
     generated_files = {
         CONFIGURATION: render_haproxy_configuration(inventory, sites, floating.address, page, downloads),
         OVERVIEW: page,
-        f"/etc/systemd/system/{UNIT}.d/sites.conf": render_haproxy_drop_in(),
+        DROP_IN: render_haproxy_drop_in(),
     }
+    is_relaying = bool(relay.list_relayed_sites(inventory, sites))
+    generated_files |= {relay.CERTIFICATE_LIST: relay.CERTIFICATE_LIST_TEXT} if is_relaying else {}
+    guarded_ports = (port for site in sites.sites if site.allow for port in ((site.listen,) if site.listen else HTTP_PORTS))
     return Service(
         FRONT_DOOR,
         UNIT,
@@ -135,10 +138,11 @@ def _build_front_door_service(inventory: Inventory, sites: Sites, floating: Floa
         secrets=(
             *((f"{DOWNLOADS_DIRECTORY}/{name}", f"{SERVED}/{name}") for name in downloads),
             *((f"{USERLISTS}/{name}.cfg", name_userlist_file(name)) for name in list_names),
-            *([(relay.KEY_FILE, relay.KEY_SECRET)] if relay.list_relayed_sites(inventory, sites) else []),
+            *(relay.SECRETS if is_relaying else ()),
         ),
         certificates=tuple((f"{CERTIFICATES}/{name}.pem", f"sites/{name}.pem") for name in http_names),
         answers_at=str(floating.address),
+        guarded_ports=tuple(sorted({*guarded_ports})),
         sites=tuple(site.url for site in sites.sites if site.host and site.allow != ()),
         check=Check(CheckKind.HTTP, ("http://localhost/",)),
     )

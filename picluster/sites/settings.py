@@ -10,7 +10,10 @@ from picluster.sites.acme.settings import Domain
 FRONT_DOOR = "front-door"
 """The name of the service."""
 UNIT = "haproxy.service"
+DROP_IN = f"/etc/systemd/system/{UNIT}.d/sites.conf"
 HTTP_PORTS = (80, 443)
+GUARDS_CONFIRMED = "/run/picluster/guards-confirmed"
+"""The file without which the front door does not start (`picluster.sites.missed_guards`)."""
 
 
 @dataclass(frozen=True, slots=True)

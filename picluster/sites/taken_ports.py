@@ -21,7 +21,7 @@ from picluster.provision.restarts import ENABLED_STATES, MISSING_UNIT, RUNNING
 from picluster.services.install.desired_services import PART
 from picluster.services.install.service_resources import LIST, EverywhereUnit, get_installed_entries, unit_entry
 from picluster.sites.haproxy import list_bound_addresses
-from picluster.sites.settings import FRONT_DOOR, HTTP_PORTS, UNIT, Sites
+from picluster.sites.settings import DROP_IN, FRONT_DOOR, GUARDS_CONFIRMED, HTTP_PORTS, UNIT, Sites
 
 STAMP = ports_stamp_name(FRONT_DOOR)
 ALL_ADDRESSES = ("0.0.0.0", "*", "[::]")  # noqa: S104  as ss writes them
@@ -71,9 +71,10 @@ def advise_on_rivals(rivals: Iterable[ListenerFact]) -> str:
 
 
 def list_resources(context: NodeContext) -> Iterator[Resource]:
-    """Yield the resource that records whether the front door's ports are taken, if this node may run the front door."""
+    """Yield the resources that record whether the front door may start, if this node may run the front door."""
     if any(service.answers_at for service in list_planned_services(context.inventory, context.node)):
         yield TakenPorts(list_door_ports(context.inventory), describe_rivals(_find_node_rivals(context)))
+        yield ConfirmedGuards()
 
 
 def list_notes(context: NodeContext) -> Iterator[str]:
@@ -126,6 +127,21 @@ class TakenPorts:
             yield Change(PART, "front door", "its ports are taken", stamp, meaning=meaning)
         else:
             yield Change(PART, "front door", "its ports are free now", stamp, meaning="the front door answers here too")
+
+
+@dataclass(frozen=True, slots=True)
+class ConfirmedGuards:
+    """Lets a front door start that learns in this run to wait for current guards. Later the companion decides that."""
+
+    @property
+    def question(self) -> FactsQuery:
+        return FactsQuery(files=(DROP_IN,))
+
+    def plan_changes(self, facts: Facts) -> Iterator[Change]:
+        drop_in = facts.files.get(DROP_IN)
+        if GUARDS_CONFIRMED.encode() not in ((drop_in and drop_in.content) or b""):
+            step = steps.Run("install", "-D", "--mode=644", "/dev/null", GUARDS_CONFIRMED)
+            yield Change(PART, "front door", "may start with these guards", (step,))
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,22 +3,28 @@ HAProxy of this node where the other nodes are."""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address, ip_network
+from pathlib import Path
 
-from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.companion.agent_client import CACHE_S, AgentClient
 from picluster.agent.companion.workers import CompanionPart, Worker
 from picluster.agent.configuration import Mode, NodeSettings
+from picluster.agent.requests import RestartService
 from picluster.core.model.inventory import IPAddress
 from picluster.errors import ControlError
 from picluster.monitoring.web.page_access import is_served_at
 from picluster.sites.backends import agent_port, host_name
 from picluster.sites.haproxy import NAMES_PORT
+from picluster.sites.missed_guards import GuardWatch
 from picluster.sites.node_dns import answer_dns_query
 from picluster.sites.readiness import LEAVING, READY, choose_agent_check_reply
-from picluster.sites.settings import Sites
+from picluster.sites.settings import FRONT_DOOR, GUARDS_CONFIRMED, Sites
 
+STEADY_S = 60.0
 LOCALHOST = ip_address("127.0.0.1")
 LOOPBACK = ip_network("127.0.0.0/8")
 
@@ -27,6 +33,31 @@ def list_threads(place: NodeSettings, agent: AgentClient) -> Iterator[CompanionP
     """Yield the companion's thread that answers HAProxy, if the cluster has sites and is not in loopback mode."""
     if place.inventory.setting(Sites) is not None and place.mode is not Mode.LOOPBACK:
         yield CompanionPart("sites", partial(answer_haproxy, place, agent))
+        doors = (service for service in place.inventory.services if service.answers_at)
+        if any(place.node in place.inventory.candidates(door) for door in doors):
+            yield CompanionPart("guards", partial(confirm_guards, place.node.name, agent))
+
+
+def confirm_guards(node: str, agent: AgentClient, file: Path = Path(GUARDS_CONFIRMED)) -> None:
+    """Let the front door start when its guards are current, and stop it if the node returns with old ones."""
+    watch = GuardWatch(node)
+    has_to_stop = False
+    while not agent.ended:
+        was_confirmed = file.exists()
+        is_steady = False
+        with suppress(ControlError):
+            snapshot = agent.get_snapshot()
+            is_confirmed = watch.decide(time.monotonic(), snapshot, is_confirmed=was_confirmed)
+            is_steady = is_confirmed and snapshot.quorum.is_held and not watch.has_been_away
+            if is_confirmed and not was_confirmed:
+                file.touch()
+            elif was_confirmed and not is_confirmed:
+                file.unlink(missing_ok=True)
+            has_to_stop = (has_to_stop or was_confirmed) and not is_confirmed
+            if has_to_stop:  # the agent refuses that in maintenance
+                agent.ask(RestartService(FRONT_DOOR, "it has missed an update of the sites"))
+                has_to_stop = False
+        agent.wait(STEADY_S if is_steady else CACHE_S)  # the loss of the majority is an event
 
 
 def answer_haproxy(place: NodeSettings, agent: AgentClient) -> None:

@@ -1,7 +1,10 @@
 """A site answers at a Pi's own address as it does at the sites' address, through a real HAProxy."""
 
+import socket
+import ssl
 import subprocess
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import ip_address
 
@@ -12,6 +15,7 @@ from picluster.inventory import load
 from picluster.inventory.site_users import format_userlist
 from picluster.sites import relay
 from picluster.sites.settings import Sites
+from picluster.volumes.system.certificate import make_certificate
 from tests.apps.routes.homes import FRIEND, HASH
 from tests.sites.door import FLOATING, INVENTORY, Door, nodes, visit
 
@@ -32,7 +36,9 @@ SITES = f"""[sites]
 "safe.home/feed" = {{ service = "notes", visitor_address = true, users = "everyone" }}
 """
 LOADED = load(f"{INVENTORY}{APP}{SITES}[nodes.pi1]\n", "home.toml")
-KEY_FILE_TEXT = relay.format_key_file(b"a secret")
+KEY = b"a secret"
+KEY_FILE_TEXT = relay.format_key_file(KEY)
+DAY_S = 86_400
 
 
 class Notes(BaseHTTPRequestHandler):
@@ -47,16 +53,25 @@ class Notes(BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def door(tmp_path):
+def door(tmp_path, request):
+    """The parameter has the seconds for which the key of 0.6.0 still counts."""
     door = Door(tmp_path, APP + SITES)
     door.moved = {
+        "192.168.1.50:443": f"{FLOATING}:{door.port + 1}",
+        f"bind 127.0.0.1:{door.port + 1} ": f"bind 127.0.0.1:{door.port + 1},{FLOATING}:{door.port + 1} ",
+        relay.CERTIFICATE_FILE: f"{tmp_path}/relay.pem",
+        relay.CERTIFICATE_LIST: f"{tmp_path}/relay.list",
         "192.168.1.50:80": f"{FLOATING}:{door.port}",
         "192.168.1.50": FLOATING,
         "192.168.1.60": "127.0.0.60",
         relay.KEY_FILE: f"{tmp_path}/key.map",
     }
     door.write()
-    (tmp_path / "key.map").write_text(KEY_FILE_TEXT)
+    (tmp_path / "key.map").write_text(relay.format_key_file(KEY, int(time.time()) + getattr(request, "param", -DAY_S)))
+    (tmp_path / "relay.pem").write_text(make_certificate(relay.SERVER_NAME))
+    (tmp_path / "relay.list").write_text(
+        relay.CERTIFICATE_LIST_TEXT.replace(relay.CERTIFICATE_FILE, f"{tmp_path}/relay.pem")
+    )
     (tmp_path / "users/family.cfg").write_text(format_userlist("family", {"anna": HASH}))
     request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=safe.home -keyout -"
     (tmp_path / "sites/safe.home.pem").write_bytes(subprocess.run(request.split(), capture_output=True, check=True).stdout)
@@ -69,9 +84,12 @@ def door(tmp_path):
         server.shutdown()
 
 
-def test_guards_and_programs_see_the_visitor_at_either_address(door):
+@pytest.mark.parametrize(("door", "backend"), [(-DAY_S, "_relay"), (DAY_S, "_relay_by_key")], indirect=["door"])
+def test_guards_and_programs_see_the_visitor_at_either_address(door, backend):
     def count_relayed():
-        return next(row.split(",")[7] for row in door.command("show stat").splitlines() if row.startswith("_relay,BACKEND"))
+        return next(
+            row.split(",")[7] for row in door.command("show stat").splitlines() if row.startswith(f"{backend},BACKEND")
+        )
 
     for at, relayed in ((FLOATING, "0"), ("127.0.0.1", "3")):
         assert visit(door.port, "open.home", source="127.0.0.9", at=at) == "127.0.0.9 http"
@@ -84,6 +102,34 @@ def test_guards_and_programs_see_the_visitor_at_either_address(door):
         assert count_relayed() == relayed
     assert visit(door.port + 1, "safe.home", tls=True) == 401
     assert visit(door.port + 1, "safe.home", tls=True, login="anna:word", source=FRIEND) == f"{FRIEND} https"
+
+
+@pytest.mark.parametrize(("door", "answer"), [(-DAY_S, 503), (DAY_S, f"{FRIEND} http")], indirect=["door"])
+def test_a_door_of_0_6_0_is_believed_only_during_the_upgrade(door, answer):
+    assert visit(door.port, "near.home", headers=[(relay.HEADER, f"{KEY.hex()},{FRIEND},http")], at=FLOATING) == answer
+
+
+def test_only_the_certificate_of_the_cluster_may_name_a_visitor(door):
+    def ask(certificate, server_name=relay.SERVER_NAME):
+        context = ssl._create_unverified_context()  # noqa: S323
+        if certificate:
+            context.load_cert_chain(door.directory / certificate)
+        try:
+            with context.wrap_socket(
+                socket.create_connection((FLOATING, door.port + 1), 30), server_hostname=server_name
+            ) as link:
+                link.sendall(f"GET / HTTP/1.0\r\nHost: near.home\r\n{relay.HEADER}: -,{FRIEND},http\r\n\r\n".encode())
+                return link.recv(12)[9:]
+        except OSError:
+            return b""
+
+    (door.directory / "other.pem").write_text(make_certificate(relay.SERVER_NAME))
+    assert [ask("relay.pem"), ask("other.pem"), ask(""), ask("other.pem", "safe.home")] == [b"200", b"", b"", b"403"]
+
+
+def test_the_key_of_0_6_0_gets_its_hour_once():
+    limited = relay.limit_old_key("key 61\n61 yes\n", 1_000)
+    assert limited == relay.limit_old_key(limited, 9_000) == relay.format_key_file(b"a", 1_000 + relay.UPGRADE_S)
 
 
 @pytest.mark.parametrize("program", ["HTTP", "silent", "none"])

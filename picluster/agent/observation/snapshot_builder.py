@@ -440,8 +440,11 @@ class _SnapshotBuilder:
     def _could_run(self, node: str, service: Service) -> bool:
         """Return whether the node could run the service and all that move with it: it reports none of them as missing.
 
-        Any other node takes no part in their trials, so its version says nothing.
+        Any other node takes no part in their trials, so its version says nothing. A front door may be missing only
+        because it waits for this comparison.
         """
+        if service.answers_at:
+            return True
         others = self.inventory.services_of(service.address) if service.address and service.run is RunMode.ONCE else ()
         names = {service.name, *(other.name for other in others if other.run is RunMode.ONCE)}
         reports = self.peer_reports[node].services.reports

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -63,14 +64,17 @@ def prepare_userlists(path: Path, inventory: Inventory, say: Callable[[str], Non
 
 
 def prepare_relay_key(path: Path, inventory: Inventory) -> None:
-    """Create the secret key for requests relayed between nodes, if a site needs it and it is missing.
-
-    Raises PiclusterError.
-    """
+    """Create the secrets by which front doors know each other, if a site needs them. Raises PiclusterError."""
     sites = inventory.setting(Sites)
+    if not sites or not relay.list_relayed_sites(inventory, sites):
+        return
     file = locate_secrets(path) / relay.KEY_SECRET
-    if sites and relay.list_relayed_sites(inventory, sites) and not file.exists():
-        _write_secret(file, relay.format_key_file(os.urandom(24)))
+    text = read_file(file, "Delete it").text if file.exists() else relay.format_key_file(os.urandom(24))
+    _write_secret(file, relay.limit_old_key(text, time.time()))
+    if not (file := locate_secrets(path) / relay.CERTIFICATE_SECRET).exists():
+        from picluster.volumes.system.certificate import make_certificate  # noqa: PLC0415  its library takes a moment to load
+
+        _write_secret(file, make_certificate(relay.SERVER_NAME))
 
 
 def store_site_password(path: Path, login: str, *, asks: bool) -> Path:

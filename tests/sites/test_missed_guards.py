@@ -1,0 +1,49 @@
+"""A front door that may have missed new guards serves no site."""
+
+import pytest
+
+from picluster.core.conditions.reasons import Code
+from picluster.core.model.snapshot import QuorumView
+from picluster.sites.missed_guards import AWAY_S, REPORTING_S, GuardWatch, judge_guards
+from picluster.sites.settings import FRONT_DOOR
+from tests.core.conditions.snapshots import MISSING, NAMES, RUNNING, SILENT, cluster, everywhere
+
+ALONE = QuorumView(NAMES, ("pi1",), 2)
+
+
+def doors(*reports, **fields):
+    return cluster(everywhere(*reports, name=FRONT_DOOR), **fields)
+
+
+CURRENT = doors()
+OUTDATED = doors((RUNNING, Code.OUTDATED))
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "verdict"),
+    [
+        (CURRENT, True),
+        (OUTDATED, False),
+        (doors(quorum=ALONE), None),
+        (doors(None), None),
+        (doors(RUNNING, None), None),
+        (doors(RUNNING, (MISSING, Code.NO_EXECUTOR)), None),
+        (doors(RUNNING, None, pi2=SILENT), True),
+        (doors(RUNNING, None, pi2={"uptime_s": 9_000}), None),
+    ],
+)
+def test_the_verdict_waits_for_a_majority_and_its_versions(snapshot, verdict):
+    assert judge_guards(snapshot, "pi1", 0) is verdict
+
+
+def test_a_node_that_never_reports_is_not_waited_for():
+    assert judge_guards(doors(RUNNING, None), "pi1", REPORTING_S)
+
+
+@pytest.mark.parametrize(("away_s", "goes_on"), [(AWAY_S - 1, True), (AWAY_S + 1, False)])
+def test_a_door_stops_for_a_newer_one_only_if_its_node_has_been_away(away_s, goes_on):
+    watch = GuardWatch("pi1")
+    assert watch.decide(1, OUTDATED, is_confirmed=True), "an up is under way"
+    assert watch.decide(2, doors(quorum=ALONE), is_confirmed=True)
+    assert watch.decide(2 + away_s, CURRENT, is_confirmed=True), "the others' reports are still the old ones"
+    assert watch.decide(4 + away_s, OUTDATED, is_confirmed=True) is goes_on
