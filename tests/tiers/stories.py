@@ -87,6 +87,8 @@ COVERED = {
     "provision/test_up_faults": "provision",
     "provision/test_up_wait": "discovery controller/commands",
     "provision/test_upgrades": "provision/software services/updates volumes backup",
+    "reach/test_who_reaches_what": "services/systemd services/links apps/compose sites",
+    "reach/test_witness": "services/witness sites",
     "services/test_arm_kernel": "volumes/system failover/system",
     "services/test_backup": "backup",
     "services/test_compose": "apps/compose services/containers services/sections",

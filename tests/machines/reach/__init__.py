@@ -1,0 +1,1 @@
+"""Who reaches which app and site, judged from outside."""

@@ -1,0 +1,119 @@
+"""A ✓ means that a client gets through, and a Pi that was off serves no site with an outdated guard."""
+
+import time
+
+from tests.machines.reach.clients import fetch_status, gets_page
+from tests.machines.reach.home import HOME_NETWORK, WIKI, _systems, home_of  # noqa: F401
+from tests.machines.support.fresh import WEB, fresh
+
+NO_FORWARDING = "nft 'table inet own { chain forward { type filter hook forward priority 0; policy drop; }; }'"
+PATIENCE_S = 90.0
+
+
+def until_said(home, line, words):
+    def is_said():
+        time.sleep(1)
+        return words in " ".join(home.stage.picluster(*line.split(), code=None).text.split())
+
+    try:
+        home.stage.until(is_said, f"{line} says {words!r}", PATIENCE_S)
+    finally:
+        said = home.owner.asks(line)
+    return said
+
+
+def until_wiki_answers(home):
+    home.stage.until(lambda: gets_page(home.device, WIKI, 8080), "the wiki answers", PATIENCE_S)
+
+
+def knocks_are_not_noticed(home):
+    home.move("wiki", "pi2")
+    time.sleep(20)
+    counters = home.run("pi2", "podman exec wiki busybox grep ^Tcp: /proc/net/snmp").splitlines()
+    tcp = dict(zip(*(line.split() for line in counters), strict=True))
+    log = home.stage.picluster("logs", "wiki").text
+    assert int(tcp["InSegs"]), "nobody has knocked"
+    assert "10.77.0.1" not in log, log
+
+
+def a_pi_mends_its_rules(home):
+    home.turn_ufw_on("pi2")
+    until_wiki_answers(home)
+    container = home.run("pi2", "podman ps --quiet --filter=name=wiki")
+    home.run("pi2", "iptables -D FORWARD -i podman+ -j ACCEPT; iptables -D FORWARD -o podman+ -j ACCEPT")
+    assert not gets_page(home.device, WIKI, 8080)
+    began_s = time.monotonic()
+    until_wiki_answers(home)
+    print(f"== the rules were mended in {time.monotonic() - began_s:.0f} s", flush=True)
+    home.stage.settled("wiki")
+    assert home.run("pi2", "podman ps --quiet --filter=name=wiki") == container
+
+
+def a_closed_pi_is_no_successor(home):
+    home.run("pi1", NO_FORWARDING)
+    until_said(home, "doctor", "clients would not reach wiki on pi1")
+    home.run("pi3", NO_FORWARDING)
+    until_said(home, "ps wiki", "no failover")
+    until_said(home, "ps wiki", "a firewall keeps clients")
+    home.run("pi3", "nft delete table inet own")
+    until_said(home, "ps wiki", "pi3")
+
+
+def an_app_that_nobody_reaches_moves(home):
+    home.run("pi2", NO_FORWARDING)
+    began_s = time.monotonic()
+    until_wiki_answers(home)
+    print(f"== the app has moved in {time.monotonic() - began_s:.0f} s", flush=True)
+    assert home.find_holder("wiki") == "pi3"
+    until_said(home, "events", "a firewall keeps clients")
+
+
+def the_last_pi_has_no_check_mark(home):
+    home.run("pi3", NO_FORWARDING)
+    said = until_said(home, "ps wiki", "a firewall keeps clients from its port")
+    assert "✓ wiki" not in said
+    for name in ("pi1", "pi2", "pi3"):
+        home.run(name, "nft delete table inet own")
+    until_wiki_answers(home)
+    until_said(home, "ps wiki", "✓ wiki")
+
+
+def a_pi_that_was_off_serves_no_old_guard(home):
+    stage = home.stage
+    address = stage.world.address("pi3")
+    assert gets_page(home.device, address, 80, "printer.home")
+    stage.world.cut("pi3")
+    home.inventory.write_text(home.inventory.read_text().replace(HOME_NETWORK, "10.77.0.200"))
+    home.owner.asks("up --yes")
+    assert fetch_status(home.device, WEB, 80, "printer.home") == 403
+    stage.world.plug("pi3")
+    end_s = time.monotonic() + 30
+    while time.monotonic() < end_s:
+        assert not gets_page(home.device, address, 80, "printer.home"), "pi3 serves the site with its old guard"
+        time.sleep(0.05)
+    until_said(home, "status", "pi3")
+    home.owner.asks("up --yes", 0)
+    stage.until(lambda: fetch_status(home.device, address, 80, "printer.home") == 403, "pi3 has the new guard")
+    stage.world.cut_all()
+    began_s = time.monotonic()
+    stage.world.boot_all()
+    stage.until(lambda: fetch_status(home.device, WEB, 80, "printer.home") == 403, "the door is back", PATIENCE_S)
+    print(f"== the door is back {time.monotonic() - began_s:.0f} s after a blackout", flush=True)
+
+
+@fresh(3, powered=False, prepared=True, most_s=900.0)
+def test_other_pis_witness_the_way_of_a_client(stage):
+    with home_of(stage) as home:
+        home.install("wiki")
+        knocks_are_not_noticed(home)
+        a_pi_mends_its_rules(home)
+        a_closed_pi_is_no_successor(home)
+        an_app_that_nobody_reaches_moves(home)
+        the_last_pi_has_no_check_mark(home)
+
+
+@fresh(3, powered=False, prepared=True, most_s=500.0)
+def test_a_pi_that_was_off_serves_no_old_guard(stage):
+    with home_of(stage) as home:
+        home.install()
+        a_pi_that_was_off_serves_no_old_guard(home)
