@@ -46,6 +46,7 @@ class Updates(Rollout):
     def __init__(self, home, pool, inventory):
         super().__init__(pool, inventory, "me", lambda _s: None)
         self.home, self.cluster = home, agents_of(SimpleNamespace(snapshot=home.snapshot, ask=lambda *_: None))
+        self.cluster.make_stage_reporter = lambda _node: lambda _text: None
 
     def fetch_snapshot(self, nodes):
         return self.home.snapshot() if nodes else None

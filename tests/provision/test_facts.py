@@ -28,8 +28,7 @@ def as_json(facts: Facts) -> Any:
     fields = dataclasses.asdict(facts)
     for file in fields["files"].values():
         file["content"] = None if file["content"] is None else base64.b64encode(file["content"]).decode()
-    fields["blobs"] = sorted(fields["blobs"])
-    fields["devices"] = sorted(fields["devices"])
+    fields |= {name: sorted(fields[name]) for name in ("blobs", "damaged", "devices")}
     return json.loads(json.dumps(fields))
 
 
@@ -46,6 +45,7 @@ def test_all_of_it_arrives() -> None:
             "/bin/x": FileFact("", 0o755, "a:b", b"\xff"),
         },
         devices=frozenset({"/dev/zigbee"}),
+        damaged=frozenset({"/opt/picluster"}),
         sizes={"/a": 3},
         space={"/srv": 4},
         stamps={"ssh.service": ""},
