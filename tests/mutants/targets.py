@@ -110,6 +110,12 @@ TARGETS = {
         "apps/mounts apps/moves/test_old_proxy.py apps/moves/test_docker_settings.py",
     ),
     "services/links": Target("services/links/peers.py services/links/calls.py", "services/links/test_peers.py apps/links"),
+    "services/card": Target(
+        "services/card/system/verification.py provision/remote/card/mending.py",
+        "services/card/test_verification.py",
+        "services/containers/test_damaged_store.py",
+    ),
+    "services/witness": Target("services/witness/ways.py agent/hosting/reachability.py", "services/witness"),
     "services/timers": Target("services/timers/run_decision.py", "services/timers/test_turn.py"),
     "moves/proof": Target(
         "apps/moves/proof/comparison.py apps/moves/proof/mount_comparison.py apps/moves/proof/verdict.py", "apps/moves/proof"
@@ -131,7 +137,7 @@ TARGETS = {
     ),
     "sites": Target(
         "sites/acme/rules sites/acme/daemon/renewer.py sites/readiness.py sites/system/front_door_drain.py "
-        "services/install/draining.py",
+        "services/install/draining.py sites/missed_guards.py",
         "sites sites/acme",
         "sites/test_front_door.py sites/test_proxying.py",
     ),
