@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import cast
 
@@ -20,6 +21,7 @@ from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.mounts import DOCKER_VOLUMES, USUAL_MOUNT_POINT
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
+from picluster.apps.compose.site_ports import find_home_network
 from picluster.apps.docker_tools import leave_out_tools
 from picluster.apps.mounts.old_folders import OldFolders, is_media_path
 from picluster.apps.mounts.plan import FolderPlan, NewApp, plan_folders
@@ -124,7 +126,7 @@ def plan_app(
     name = presets.get("name") or _propose_app_name(whole_project, inventory)
     project, tool_notes = leave_out_tools(whole_project)
     _refuse_existing_app(inventory, name, project, path)
-    target = ConversionTarget(name, "", is_app=True, part_images=facts.images)
+    target = ConversionTarget(name, "", is_app=True, part_images=facts.images, home=_guess_home(inventory, presets))
     replaced = (
         {} if facts.origin else find_earlier_import(inventory, project.convert_to_services(ConversionTarget(name, ""), path))
     )
@@ -174,6 +176,13 @@ def plan_app(
     return PlannedApp(
         name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders, is_keep_chosen
     )
+
+
+def _guess_home(inventory: Inventory, presets: Mapping[str, str]) -> IPv4Network | None:
+    """Return the home's network as the inventory will judge it, before the app has its address."""
+    known = (*(one.address for one in (*inventory.configuration.addresses, *inventory.nodes)), presets.get("address"))
+    networks = (find_home_network({"subnet": str(inventory.subnet or "") or None}, str(one)) for one in known)
+    return next(filter(None, networks), None)
 
 
 def _load_with_usable_address(text: str, path: Path, app: str) -> Inventory:

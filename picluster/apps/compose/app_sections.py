@@ -170,7 +170,7 @@ def _read_app(
     ip_address = _resolve_ip_address(address, content)
     own_ports = ":" not in ip_address
     target = ConversionTarget(name, "", is_app=True, own_ports=own_ports, shares=shares, container_address=addresses)
-    target = replace(target, home=find_home_network(content.get("network"), ip_address))
+    target = replace(target, home=find_home_network(content.get("network"), ip_address) if own_ports else None)
     site_ports = tuple((service, port) for service, port in _list_site_targets(content) if service.partition("/")[0] == name)
     target = replace(target, main=table.read_string("main", '"server"') or "", site_ports=site_ports)
     target = replace(target, images=read_images_beside(table.findings.source), part_images=_read_image_overrides(keys))

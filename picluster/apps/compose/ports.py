@@ -98,7 +98,7 @@ def _add_port(stack: Stack, draft: ServiceDraft, path: KeyPath, fields: tuple[st
 def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports: PortRange) -> None:
     """Add the ports to the draft, no more open than the host's address has made them under Docker."""
     target = stack.target
-    is_private = target.own_ports and _is_beside_the_home(host, target.home)
+    is_private = _is_beside_the_home(host, target.home)
     has_site = (target.name, ports.number) in target.site_ports or ports.number in stack.list_site_ports(draft.name)
     if (host in LOOPBACK or is_private) and (ports.count, ports.protocol) == (1, "tcp") and has_site:
         draft.ports.append(Port(ports.number, ports.inside))
@@ -118,7 +118,7 @@ def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports:
         draft.network = replace(draft.network, unmanaged_ports=(*draft.network.unmanaged_ports, ports))
         return
     if host not in WILDCARD_ADDRESSES:
-        place = "its floating address" if target.own_ports else "all addresses of the node"
+        place = "its floating address" if target.own_ports or target.home else "all addresses of the node"
         stack.notes.add_difference(path, f"it was open at {host} only", f"It is open at {place} now")
     draft.ports += [Port(ports.number + offset, ports.inside + offset, ports.protocol) for offset in range(ports.count)]
 
