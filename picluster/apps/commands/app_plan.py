@@ -180,7 +180,8 @@ def plan_app(
 
 def _guess_home(inventory: Inventory, presets: Mapping[str, str]) -> IPv4Network | None:
     """Return the home's network as the inventory will judge it, before the app has its address."""
-    known = (*(one.address for one in (*inventory.configuration.addresses, *inventory.nodes)), presets.get("address"))
+    floating = (one.address for one in inventory.configuration.addresses)
+    known = (*floating, *(node.address for node in inventory.nodes), presets.get("address"))
     networks = (find_home_network({"subnet": str(inventory.subnet or "") or None}, str(one)) for one in known)
     return next(filter(None, networks), None)
 
