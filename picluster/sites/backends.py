@@ -17,6 +17,8 @@ class Server:
     """An IP address, or a name that the companion of the door's node answers."""
     agent_port: int | None = None
     """The port at which the server's node tells whether it wants requests. If None, only the service's port is checked."""
+    first_address: str = ""
+    """The address that counts until the name is answered."""
 
 
 def agent_port(node: Node) -> int:
@@ -26,7 +28,7 @@ def agent_port(node: Node) -> int:
 
 
 def host_name(node: str) -> str:
-    """Return the internal DNS name by which HAProxy finds a node that has no fixed address."""
+    """Return the internal DNS name by which HAProxy finds a node, whatever address it has."""
     return f"{node}.picluster"
 
 
@@ -51,8 +53,10 @@ def list_site_servers(inventory: Inventory, site: Site) -> Iterator[Server]:
             yield Server(floating.name, _format_host(floating.address))
         elif service.run is RunMode.EVERYWHERE:
             for node in list_candidates_with_data(inventory, service):
-                host = host_name(node.name) if node.address is None else _format_host(node.address)
-                yield Server(node.name, host, agent_port(node))
+                if node.address is not None and node.address.version == 6:
+                    yield Server(node.name, _format_host(node.address), agent_port(node))
+                else:
+                    yield Server(node.name, host_name(node.name), agent_port(node), str(node.address or ""))
 
 
 def _format_host(address: IPAddress) -> str:

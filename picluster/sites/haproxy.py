@@ -30,7 +30,7 @@ DOWNLOADS_DIRECTORY = "/etc/haproxy/root-certificates"
 SOCKET = "/run/haproxy/admin.sock"
 STATE = "/run/haproxy/servers"
 NAMES_PORT = 7653
-"""UDP port on which the companion of this node answers where other nodes are, if the inventory does not say it."""
+"""UDP port on which the companion of this node answers where other nodes are."""
 HTTP, HTTPS = HTTP_PORTS
 DEFAULT_BUFFER_BYTES = 16_384
 """The space that HAProxy reserves for a response by default."""
@@ -75,7 +75,7 @@ defaults
     timeout check 2s
 """
 RESOLVERS = """
-# The nodes that have no fixed address. An address stays in use until another one is known; without an answer, for an hour.
+# The nodes, where the agent hears them. An address stays in use until another one is known; without an answer, for an hour.
 resolvers nodes
     nameserver companion 127.0.0.1:{port}
     timeout resolve 2s
@@ -277,11 +277,11 @@ def _list_server_options(site: Site, server: Server) -> Iterator[str]:
     if server.agent_port is not None:
         yield f"agent-port {server.agent_port}"
     if _needs_name_lookup(server):
-        yield "resolvers nodes resolve-prefer ipv4 init-addr last,none"
+        yield f"resolvers nodes resolve-prefer ipv4 init-addr last,{server.first_address or 'none'}"
     if site.sticky and site.listen is None:
         yield f"cookie {server.name}"
 
 
 def _needs_name_lookup(server: Server) -> bool:
-    """Return whether HAProxy has to resolve a server's name, because its node has no fixed address."""
+    """Return whether HAProxy has to resolve a server's name."""
     return server.host.endswith(".picluster")

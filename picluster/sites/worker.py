@@ -14,7 +14,7 @@ from picluster.agent.companion.agent_client import CACHE_S, AgentClient
 from picluster.agent.companion.workers import CompanionPart, Worker
 from picluster.agent.configuration import Mode, NodeSettings
 from picluster.agent.requests import RestartService
-from picluster.core.model.inventory import IPAddress
+from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.errors import ControlError
 from picluster.monitoring.web.page_access import is_served_at
 from picluster.sites.backends import agent_port, host_name
@@ -81,13 +81,13 @@ def answer_haproxy(place: NodeSettings, agent: AgentClient) -> None:
         listen(agent_port(place.node)),
         answer_check,
         open_dns_socket(NAMES_PORT),
-        partial(answer_dns_query, address_of=partial(resolve_node_name, agent, node_name)),
+        partial(answer_dns_query, address_of=partial(resolve_node_name, agent, place.inventory, node_name)),
         agent.rest,
         partial(is_served_at, networks=(subnet, LOOPBACK) if subnet else ()),
     )
 
 
-def resolve_node_name(agent: AgentClient, local_node: str, name: str) -> IPAddress | None:
+def resolve_node_name(agent: AgentClient, inventory: Inventory, local_node: str, name: str) -> IPAddress | None:
     """Return the present address of the node that HAProxy knows by this name, or None if it is unknown.
 
     `local_node` is this node's name, which resolves to the loopback address. For the others the agent is asked, and its
@@ -100,7 +100,9 @@ def resolve_node_name(agent: AgentClient, local_node: str, name: str) -> IPAddre
     except ControlError:
         return None
     endpoint = next((node.endpoint for node in nodes if host_name(node.name) == name and node.endpoint), "")
-    return ip_address(endpoint.rpartition(":")[0].strip("[]")) if endpoint else None
+    heard = endpoint.rpartition(":")[0].strip("[]")
+    address = next((inventory.locate(node, heard) for node in inventory.nodes if host_name(node.name) == name), "")
+    return ip_address(address) if address else None
 
 
 PART = Worker(list_threads)

@@ -28,7 +28,7 @@ class LocalAgent(Agents):
 
 
 def ask_agent_for_address(name: str) -> str:
-    """Return the IP address at which this node's agent hears another node, which has no fixed one. Raises BackupError."""
+    """Return the IP address at which this node's agent hears another node. Raises BackupError."""
     try:
         nodes = LocalAgent().fetch_snapshot().nodes
     except ControlError as error:

@@ -229,18 +229,20 @@ class ProgressPrinter:
 
 
 def find_node_address(place: NodeSettings, name: str) -> str:
-    """Return a node's IP address: loopback for this node, else that in the inventory, else the one that the agent knows.
+    """Return a node's IP address: loopback for this node, else the one at which it is heard, else that in the inventory.
 
     Raises BackupError.
     """
     if name == place.node.name:
         return "127.0.0.1"
-    node = place.inventory.node(name)
-    if node is not None and node.address is not None:
-        return str(node.address)
     from picluster.backup.commands.node_agent import ask_agent_for_address  # noqa: PLC0415  most of a backup's own time are its imports
 
-    return ask_agent_for_address(name)
+    node = place.inventory.node(name)
+    if node is None or node.address is None:
+        return ask_agent_for_address(name)
+    with suppress(BackupError):
+        return place.inventory.locate(node, ask_agent_for_address(name))
+    return str(node.address)
 
 
 def print_progress(text: str) -> None:

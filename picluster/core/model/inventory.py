@@ -77,6 +77,10 @@ class FloatingAddress:
     """Whether its services have data that other nodes get: the next holder has to have all of it before a planned move."""
     first_home: str = ""
     """The candidate on which that data begins."""
+    was: str = ""
+    """The node whose own address this was. It still gets the ports that no app or site has taken."""
+    leads_to_sites: bool = False
+    """Whether its ports 80 and 443 are passed on to the front door."""
 
     @cached_property
     def candidate_names(self) -> tuple[str, ...]:
@@ -127,6 +131,8 @@ class Node:
     access: Access = Access()
     settings: tuple[object, ...] = ()
     """The settings that features read for this node: one value of each kind."""
+    new_address: IPAddress | None = None
+    """The address that `up` is to give it, so that its present one can float."""
 
     def setting(self, kind: type[Kind]) -> Kind | None:
         """Return the node's settings object of this class, which a feature has read from the inventory, or None."""
@@ -225,6 +231,17 @@ class Inventory:
     def node(self, name: str) -> Node | None:
         """Return the node with this name, or None."""
         return next((node for node in self.nodes if node.name == name), None)
+
+    def locate(self, node: Node, heard: str) -> str:
+        """Return the IP address at which to call a node, given the one at which its agent is heard. Each may be empty.
+
+        The address in the inventory counts only while the node is not heard in that address's network.
+        """
+        if node.address is None or not heard:
+            return heard or str(node.address or "")
+        address = ipaddress.ip_address(heard.partition("%")[0])
+        is_beside = address in self.subnet if self.subnet else address.version == node.address.version
+        return heard if is_beside and not address.is_link_local else str(node.address)
 
     def interface(self, node: str, floating: FloatingAddress) -> str:
         """Return the network interface that is configured for the address on this node, or `AUTO`."""

@@ -37,8 +37,8 @@ from picluster.jobs.system.connection import SSH_OPTIONS, Connection
 from picluster.jobs.system.node_pool import NodePool
 from picluster.provision.commands.chosen_nodes import (
     LimitOption,
-    build_ssh_target,
     load_host_key_verifier,
+    locate_ssh_target,
     open_inventory,
     select_nodes,
 )
@@ -268,7 +268,7 @@ def make_connector(
     def connect(name: str, on_state: Callable[[Mapping[str, Any]], None]) -> Connection:
         """Start the job runner on the named node over SSH. `on_state` receives what the node reports about itself."""
         ssh, *ssh_arguments = build_openssh_command(
-            build_ssh_target(by_name[name]), secrets.controller_key_path, trust, configuration
+            locate_ssh_target(inventory, by_name[name]), secrets.controller_key_path, trust, configuration
         )
         return Connection(
             [ssh, *(argument for option in SSH_OPTIONS for argument in ("-o", option)), *ssh_arguments],

@@ -126,6 +126,7 @@ CHECKS: Sequence[Check] = (
         "nodes that cannot reach each other cannot vote for each other",
         network_checks.check_client_isolation,
     ),
+    Check("own address", "network", "only mDNS finds a node that has another one", network_checks.check_own_address),
     Check("losses", "network", "a lease ends if its renewals are lost", network_checks.check_packet_loss),
     Check("mDNS", "network", "agents find nodes without a fixed address by it", network_checks.check_mdns),
     Check(

@@ -92,6 +92,22 @@ def _is_floating_address(evidence: Evidence, address: str) -> bool:
     return inventory is not None and any(str(floating.address) == address for floating in inventory.configuration.addresses)
 
 
+@for_each_node
+def check_own_address(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
+    """Warn if a node no longer has its address of the inventory, and name the one that it has now."""
+    inventory = evidence.inventory
+    node = inventory.node(examined.node) if inventory else None
+    if inventory is None or node is None or node.address is None or node.address.is_loopback:
+        return
+    own = [address for address in examined.addresses if not _is_floating_address(evidence, address)]
+    present = [address for address in own if inventory.locate(node, address) == address and not address.startswith("127.")]
+    if str(node.address) in own:
+        yield good("it has its address of the inventory")
+    elif present:
+        fix = f'Reserve that in your router, and write address = "{present[0]}" in [nodes.{node.name}]. Or delete that key'
+        yield warning(f"it has {present[0]} now, and no longer {node.address}", fix)
+
+
 def check_dhcp_range(evidence: Evidence) -> Iterator[Finding]:
     """Yield a finding for each probed floating address: a warning if the DHCP server would give it to another machine, else
     a good one, also if no server answers. The finding is unknown if no node was allowed to ask."""

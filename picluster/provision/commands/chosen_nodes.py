@@ -7,10 +7,12 @@ it loads anything else.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.console.options import Completion, Options, option
 from picluster.core.model.inventory import DEFAULT_SSH_PORT, DEFAULT_USER, Inventory, Node
+from picluster.core.system.network.tcp_check import is_in_local_subnet, probe_host_by_tcp
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory, list_inventories
 from picluster.inventory.files import read_inventory
@@ -18,6 +20,8 @@ from picluster.inventory.value_reader import suggest_option
 from picluster.provision.secrets import Secrets
 from picluster.provision.ssh.host_keys import Confirm, HostKeyVerifier
 from picluster.provision.ssh.user_config import SshTarget
+
+PROBE_S = 0.5
 
 
 def split_names(text: str) -> tuple[str, ...]:
@@ -62,6 +66,23 @@ def build_ssh_target(node: Node) -> SshTarget:
         port=None if node.access.port == DEFAULT_SSH_PORT else node.access.port,
         user=None if node.access.user == DEFAULT_USER else node.access.user,
     )
+
+
+def find_other_addresses(inventory: Inventory, node: Node) -> tuple[str, ...]:
+    """Search for a node whose address in this machine's network does not answer, or of which only the MAC is known."""
+    if not (node.mac if node.address is None else not node.address.is_loopback and is_in_local_subnet(node.address)):
+        return ()
+    from picluster.provision.ssh.search import search_for_node  # noqa: PLC0415  it loads zeroconf, which is slow
+
+    return search_for_node(inventory, node)
+
+
+def locate_ssh_target(inventory: Inventory, node: Node) -> SshTarget:
+    """Return the target for OpenSSH's client, which tries only one address."""
+    target = build_ssh_target(node)
+    if node.address is None or not is_in_local_subnet(node.address) or probe_host_by_tcp(node.address, node.port, PROBE_S):
+        return target
+    return replace(target, hosts=find_other_addresses(inventory, node) or target.hosts)
 
 
 def load_host_key_verifier(inventory: Inventory, secrets: Secrets, confirm: Confirm) -> HostKeyVerifier:

@@ -14,7 +14,7 @@ from picluster.core.console.command import Command
 from picluster.core.console.options import Completion, remainder, word
 from picluster.core.portable.processes import replace_process
 from picluster.inventory.commands.inventory_option import InventoryOption
-from picluster.provision.commands.chosen_nodes import build_ssh_target, open_inventory, select_nodes
+from picluster.provision.commands.chosen_nodes import locate_ssh_target, open_inventory, select_nodes
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import NodeConnector
 from picluster.provision.nodes.prompts import Prompts
@@ -33,7 +33,7 @@ def run(options: SshOptions) -> int:
     [node] = select_nodes(inventory, (options.node,))
     connector = NodeConnector(inventory, open_secrets(path), Prompts(QuietWatcher([node])))
     arguments = build_openssh_command(
-        build_ssh_target(node), connector.credentials.key_file, connector.trust, connector.configuration
+        locate_ssh_target(inventory, node), connector.credentials.key_file, connector.trust, connector.configuration
     )
     command = options.command
     if command:

@@ -7,6 +7,7 @@ import platform
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -14,7 +15,7 @@ from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.processes import current_user_id
 from picluster.errors import AccessError
-from picluster.provision.commands.chosen_nodes import build_ssh_target, load_host_key_verifier
+from picluster.provision.commands.chosen_nodes import build_ssh_target, find_other_addresses, load_host_key_verifier
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.lock import hold_cluster_lock
 from picluster.provision.nodes.calls import send_quietly
@@ -118,6 +119,7 @@ class NodeConnector:
     def __init__(self, inventory: Inventory, secrets: Secrets, prompts: Prompts) -> None:
         from picluster.provision.ssh.login import Credentials  # noqa: PLC0415  loads paramiko, which OpenSSH's client does without
 
+        self._inventory = inventory
         self._prompts = prompts
         self._trusts_all = False
         self.trust = load_host_key_verifier(inventory, secrets, self._confirm_host_key)
@@ -132,7 +134,14 @@ class NodeConnector:
         from picluster.provision.ssh.shell import connect  # noqa: PLC0415  loads paramiko, which is slow
 
         with self.trust.track_connection(node.name):
-            return connect(build_ssh_target(node), self.credentials, self.trust, self.configuration)
+            return connect(
+                build_ssh_target(node), self.credentials, self.trust, self.configuration, search=partial(self._search, node)
+            )
+
+    def _search(self, node: Node) -> tuple[str, ...]:
+        """A node with an address in the inventory is looked for only if its host key is known."""
+        may_search = node.address is None or self.trust.list_key_types(node.name)
+        return find_other_addresses(self._inventory, node) if may_search else ()
 
     def _confirm_host_key(self, node: str, fingerprint: str) -> bool:
         """Show the user a new node's host key, and return whether they trust it. After the answer `all`, further new keys

@@ -14,6 +14,7 @@ import shlex
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import replace
 from itertools import chain
 from typing import Any
 
@@ -47,8 +48,11 @@ def connect(
     trust: HostKeyVerifier,
     configuration: UserSshConfig,
     patience: SshTimeouts = DEFAULT_SSH_TIMEOUTS,
+    *,
+    search: Callable[[], tuple[str, ...]] = tuple,
 ) -> SshShell:
-    """Log in on a node, at the first of its addresses that works. A refused login ends the search.
+    """Log in on a node, at the first of its addresses that works. A refused login ends the search. If none works, the
+    addresses from `search` are tried, whose failures are not reported.
 
     Raises AccessError, in bounded time except for questions to the user. It is the subclass TrustError if no address works
     and one has a host key that is not the node's.
@@ -62,6 +66,13 @@ def connect(
             raise
         except (TrustError, UnreachableError) as error:
             failures.append(error)
+    for route in configuration.find_routes(replace(target, hosts=hosts)) if (hosts := search()) else ():
+        try:
+            return SshShell(target.node, route, connector.log_in_to_node(target.node, route), credentials, patience)
+        except RefusedError:
+            raise
+        except (TrustError, UnreachableError):
+            continue
     if trust_errors := [failure for failure in failures if isinstance(failure, TrustError)]:
         raise trust_errors[0]
     raise failures[0] if len(failures) == 1 else AccessError("; ".join(str(failure) for failure in failures))

@@ -12,7 +12,7 @@ from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Service
 from picluster.core.portable.processes import capture, replace_process
 from picluster.errors import PiclusterError
-from picluster.provision.commands.chosen_nodes import build_ssh_target, open_inventory
+from picluster.provision.commands.chosen_nodes import locate_ssh_target, open_inventory
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import NodeConnector, open_session
 from picluster.provision.nodes.prompts import Prompts
@@ -86,7 +86,8 @@ def _require_local_container(service: Service) -> None:
 def build_node_ssh_command(inventory: Inventory, secrets: Secrets, node: Node) -> list[str]:
     """Return the command line of OpenSSH's client that logs in to the node with the cluster's keys."""
     login = NodeConnector(inventory, secrets, Prompts(QuietWatcher([node])))
-    return build_openssh_command(build_ssh_target(node), login.credentials.key_file, login.trust, login.configuration)
+    target = locate_ssh_target(inventory, node)
+    return build_openssh_command(target, login.credentials.key_file, login.trust, login.configuration)
 
 
 COMMAND = Command(ExecOptions, run, only_looks=True, respell=separate_exec_command)

@@ -1,9 +1,9 @@
-"""Finds where the replicators of other nodes are: by the inventory, or by what the agent has heard."""
+"""Finds where the replicators of other nodes are: by what the agent has heard, or else by the inventory."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.units import NS_PER_S
@@ -50,23 +50,25 @@ class Endpoints:
         return endpoint
 
     def find(self, node: str) -> Endpoint:
-        """Return the address and port of a node's replicator, from the inventory or else from the agent.
+        """Return the address and port of a node's replicator. Raises VolumeError if the node is not in the inventory, or no
+        address of it is known.
 
-        The agent's answer is cached. Raises VolumeError if the node is not in the inventory, or the agent knows no address
-        of it. The cache expires much sooner for a node that has not answered its last call.
+        The agent's answer is cached, much shorter for a node that has not answered its last call. A node with an address in
+        the inventory needs no agent, and none is asked for as long as that node answers.
         """
         inventory_node = self._inventory.node(node)
         if inventory_node is None:
             raise VolumeError(f"{node} is not in the inventory")
-        port = inventory_node.port + PORT_OFFSET
-        if inventory_node.address is not None:
-            return str(inventory_node.address), port
-        addresses = self._addresses
-        has_answered = node in addresses and node in self._last_calls and self._last_calls[node][1]
-        if self._now_ns() >= self._asked_ns + (ADDRESS_CACHE_NS if has_answered else ADDRESS_CACHE_NS // 25):
-            addresses = self._ask_agent()
-            self._addresses = addresses
+        endpoint, has_answered = self._last_calls.get(node, (("", 0), False))
+        is_written = inventory_node.address is not None
+        if is_written and has_answered:
+            return endpoint
+        is_settled = has_answered and node in self._addresses
+        cache_ns = ADDRESS_CACHE_NS if is_settled else ADDRESS_CACHE_NS // (5 if is_written else 25)
+        if self._now_ns() >= self._asked_ns + cache_ns:
+            with suppress(VolumeError) if is_written else nullcontext():
+                self._addresses = self._ask_agent()
             self._asked_ns = self._now_ns()
-        if node not in addresses:
+        if not (address := self._inventory.locate(inventory_node, self._addresses.get(node, ""))):
             raise VolumeError(f"{node} is silent")
-        return addresses[node], port
+        return address, inventory_node.port + PORT_OFFSET

@@ -1,18 +1,50 @@
 """The agent is asked rarely where other nodes are, and soon again when one does not answer."""
 
-from types import SimpleNamespace
+from ipaddress import ip_address, ip_network
 
 import pytest
 
+from picluster.core.model.inventory import Configuration, Inventory, Node
 from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.endpoints import Endpoints
 
 
+def make_inventory(address):
+    node = Node("pi2", address=address and ip_address(address), port=7000)
+    return Inventory("home", (node,), Configuration(1, ("pi2",), ()), ip_network("192.0.2.0/24"))
+
+
+@pytest.mark.parametrize(
+    ("heard", "called"),
+    [
+        ("192.0.2.9", "192.0.2.9"),
+        ("198.51.100.9", "192.0.2.2"),
+        ("fe80::1%eth0", "192.0.2.2"),
+        ("", "192.0.2.2"),
+        (None, "192.0.2.2"),
+    ],
+)
+def test_a_written_address_gives_way_to_the_one_at_which_the_node_is_heard(heard, called):
+    def ask_agent():
+        asked.append(now_ns)
+        if heard is None:
+            raise VolumeError("no agent runs")
+        return {"pi2": heard}
+
+    asked = []
+    now_ns = 100 * NS_PER_S
+    endpoints = Endpoints(make_inventory("192.0.2.2"), ask_agent, lambda: now_ns)
+    endpoints.note_call("pi2", ("192.0.2.2", 7001), has_answered=True)
+    assert (endpoints.find("pi2"), asked) == (("192.0.2.2", 7001), [])
+    endpoints.note_call("pi2", ("192.0.2.2", 7001), has_answered=False)
+    assert endpoints.find("pi2") == (called, 7001)
+
+
 def test_one_answer_of_the_agent_serves_many_requests_until_one_fails():
     answers = [{"pi2": "192.0.2.2"}, {"pi2": "192.0.2.9"}, {}]
     now_ns = 100 * NS_PER_S
-    inventory = SimpleNamespace(node=lambda _name: SimpleNamespace(address=None, port=7000))
+    inventory = make_inventory(None)
     endpoints = Endpoints(inventory, lambda: answers.pop(0), lambda: now_ns)
     for _ in range(30):
         assert endpoints.find("pi2") == ("192.0.2.2", 7001)

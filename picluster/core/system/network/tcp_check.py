@@ -27,7 +27,7 @@ def probe_host_by_tcp(address: IPAddress, port: int, most_s: float) -> bool | No
         with suppress(ConnectionRefusedError):
             probe.connect((str(address), port))
         return True
-    return False if _is_in_local_subnet(address) else None
+    return False if is_in_local_subnet(address) else None
 
 
 def find_listening_hosts(addresses: Collection[str], port: int, most_s: float) -> frozenset[str]:
@@ -51,7 +51,7 @@ def find_listening_hosts(addresses: Collection[str], port: int, most_s: float) -
     return frozenset(listening_hosts)
 
 
-def _is_in_local_subnet(address: IPAddress) -> bool:
+def is_in_local_subnet(address: IPAddress) -> bool:
     """Tell whether the address lies in the subnet of one of this machine's interfaces."""
     for adapter in ifaddr.get_adapters():
         for local_address in adapter.ips:
