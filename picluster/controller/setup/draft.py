@@ -28,6 +28,7 @@ class NewNode:
     serial: str = ""
     remark: str = ""
     """One line for the comment beside the address."""
+    mac: str = ""
 
     @property
     def answer(self) -> str:
@@ -195,6 +196,8 @@ def _render_nodes(draft: Draft) -> Iterator[str]:
             yield _render_setting("role", "witness", "votes, never holds an address")
         if node.address:
             yield _render_setting("address", node.address, node.remark)
+        if node.mac:
+            yield _render_setting("mac", node.mac, node.remark)
         if node.serial:
             yield _render_setting("serial", node.serial, "its board: the agent refuses to run under this name on another")
 

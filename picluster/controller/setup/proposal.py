@@ -56,8 +56,8 @@ def _count_without_ipv4(hosts: Sequence[Host]) -> int:
 
 
 def propose_nodes(pis: Sequence[Host]) -> tuple[NewNode, ...]:
-    """Return a node for each Pi. A Pi with a unique host name is found by it; any other gets a new name and its current
-    address."""
+    """Return a node for each Pi. A Pi with a unique host name is found by it; any other gets a new name, and is found by
+    its MAC. Its present address may be the router's to change, and is only the last resort."""
     names = [host.name for host in pis]
     unique_names = {name for name in names if name not in UNNAMED and names.count(name) == 1}
     free_names = (name for number in range(1, 1_000) if (name := f"pi{number}") not in unique_names)
@@ -65,8 +65,11 @@ def propose_nodes(pis: Sequence[Host]) -> tuple[NewNode, ...]:
     for host in sorted(pis, key=_address_sort_key):
         if host.name in unique_names:
             nodes.append(NewNode(host.name, serial=host.serial))
+        elif host.mac:
+            remark = f"finds it until it has this name; it was seen at {host.address}"
+            nodes.append(NewNode(next(free_names), serial=host.serial, remark=remark, mac=host.mac))
         else:
-            remark = f"MAC {host.mac} when it was found" if host.mac else ""
+            remark = "nothing else identifies it: reserve this address in your router"
             nodes.append(NewNode(next(free_names), host.address, serial=host.serial, remark=remark))
     return tuple(nodes)
 

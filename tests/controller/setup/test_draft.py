@@ -108,7 +108,9 @@ def test_found_pis_keep_the_name_that_they_have() -> None:
         Host("laptop", ("192.168.1.35",), "00:11:22:33:44:55"),
     )
     found = propose_nodes(select_fresh_pis(pis))
-    assert [node.answer for node in found] == ["attic", "pi2=192.168.1.32", "pi1", "pi3=192.168.1.34"]
+    assert [node.answer for node in found] == ["attic", "pi2", "pi1", "pi3"]
+    assert [node.mac for node in found] == ["", "dc:a6:32:00:00:02", "", "dc:a6:32:00:00:04"]
+    assert [node.answer for node in propose_nodes([Host("raspberrypi", ("192.168.1.32",))])] == ["pi1=192.168.1.32"]
     assert [node.serial for node in found] == ["10000000abcdef01", "", "", ""]
 
 
@@ -119,8 +121,8 @@ def test_names_that_avahi_has_dealt_out_are_nobodys_and_numbers_follow_addresses
         Host("raspberrypi-3", ("192.168.1.9",), "dc:a6:32:00:00:01"),
         Host("", ("fe80::7%eth0",), "dc:a6:32:00:00:04"),
     ]
-    found = [node.answer for node in propose_nodes(pis)]
-    assert found == ["pi1=192.168.1.9", "pi2=192.168.1.12", "pi3=192.168.1.113", "pi4=fe80::7%eth0"]
+    found = [(node.name, node.mac) for node in propose_nodes(pis)]
+    assert found == [(f"pi{number}", f"dc:a6:32:00:00:0{number}") for number in range(1, 5)]
 
 
 def test_machines_are_put_together_from_what_was_heard() -> None:
