@@ -97,6 +97,7 @@ LOOP_NODES = ("c /dev/loop-control 0660 - - - 10:237", *(f"b /dev/loop{n} 0660 -
 """All Pis of all labs share this machine's loop devices (man 5 tmpfiles.d)."""
 LOGIN_UNITS = ("ssh.service", "ssh.socket", "avahi-daemon.service", "avahi-daemon.socket")
 """The services by which users find a Pi and log in; Pis with picluster need neither."""
+UNMANAGED_INTERFACES = "[keyfile]\nunmanaged-devices=driver:veth,except:interface-name:eth0\n"
 NETWORK_PROFILE = """[connection]
 id=Wired connection 1
 uuid=5a8c1e0e-0c8e-4d4f-9d6b-7069636c7573
@@ -180,9 +181,10 @@ def enable_network_manager(root: Path, addresses: Collection[str]) -> None:
     """Enable NetworkManager from the next boot, with a profile that gives `eth0` these addresses. It ignores profiles that
     other users can read. `root` is the directory that is the Pi's `/`.
 
-    There is no udev here, since /sys is read-only. So its rule that excludes veth interfaces does not apply, and
-    NetworkManager manages `eth0` without further settings. It makes a boot 85 ms longer.
+    There is no udev here, since /sys is read-only. So a setting takes the place of its rule that excludes the veth
+    interfaces of containers. It makes a boot 85 ms longer.
     """
+    write_readable_file(root / "etc/NetworkManager/conf.d/lab.conf", UNMANAGED_INTERFACES)
     for unit in NETWORK_MANAGER_UNITS:
         (root / "etc/systemd/system" / unit).unlink()
     lines: dict[int, list[str]] = {4: [], 6: []}
