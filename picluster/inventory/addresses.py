@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from picluster.core.model.inventory import Candidate, FloatingAddress, IPAddress, Node, Role
+from picluster.core.model.inventory import Candidate, FloatingAddress, Inventory, IPAddress, Node, Role
 from picluster.inventory.network import Network, read_interface
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 
@@ -25,9 +25,17 @@ def _read_floating_address(name: str, section: Table, network: Network, nodes: M
     candidates = _read_candidates(section, nodes)
     interface = read_interface(section, network.interface)
     failback = section.read_flag("failback", default=False)
+    was = section.read_string("was", '"pi1"') or ""
+    leads_to_sites = section.read_flag("sites", default=False)
     if address is None or not network.accepts_floating(section, "address", address):
         return None
-    return FloatingAddress(name, address, interface, candidates, failback)
+    if was and (was not in nodes or nodes[was].address is None):
+        section.warn(
+            "was", f"it has no effect, since there is no node {quote_value(was)} with an address", "Delete the line"
+        )
+    if (was or leads_to_sites) and address.version != 4:
+        section.add("address", "only the ports of an IPv4 address are passed on", "Delete the keys was and sites")
+    return FloatingAddress(name, address, interface, candidates, failback, was=was, leads_to_sites=leads_to_sites)
 
 
 def _suggest_example_address(network: Network) -> str:
@@ -93,3 +101,19 @@ def check_unique_addresses(
             problem = f"{address.address} belongs to {owners[endpoint]} already"
             section.add("address", problem, "A floating address must not be in use: write a free one")
         owners.setdefault(endpoint, f"floating address {name}")
+    for name, (node, section) in nodes.items():
+        if node.new_address is None:
+            continue
+        if (node.new_address, 0) in owners:
+            section.add(
+                "new_address", f"{node.new_address} belongs to {owners[node.new_address, 0]} already", "Write a free one"
+            )
+        owners.setdefault((node.new_address, 0), f"node {name}")
+
+
+def check_old_addresses(sections: Mapping[str, Table], inventory: Inventory) -> None:
+    """Record a mistake for each address that passes its ports on, and has a service of its own."""
+    for floating in inventory.configuration.addresses:
+        if (floating.was or floating.leads_to_sites) and (services := inventory.services_of(floating.name)):
+            problem = f"its ports are passed on, so {services[0].app_name} cannot have this address"
+            sections[floating.name].add("was" if floating.was else "sites", problem, "Give that another address")

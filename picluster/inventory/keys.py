@@ -18,10 +18,10 @@ OWN_KEYS: Schema = {
     "network": ("subnet", "gateway", "interface", "port"),
     "quorum": ("voters", "two_node"),
     "failover": ("preset", *TIMERS),
-    "addresses.*": ("address", "candidates", "priorities", "failback", "interface", "lease_ms"),
+    "addresses.*": ("address", "candidates", "priorities", "failback", "interface", "lease_ms", "was", "sites"),
     "nodes.*": (
         *("role", "address", "port", "serial", "mac", "interface", "power", "user", "ssh_port"),
-        *("switch", "power_strip"),
+        *("switch", "power_strip", "new_address"),
     ),
     "nodes.*.power": (
         *("kind", "host", "port", "outlet", "user", "agent", "options", "off", "on", "status"),

@@ -14,7 +14,7 @@ from picluster.core.model.inventory import Configuration, Inventory
 from picluster.errors import Mistake
 from picluster.features import load_feature_parts
 from picluster.inventory.access import read_access
-from picluster.inventory.addresses import check_unique_addresses, read_addresses
+from picluster.inventory.addresses import check_old_addresses, check_unique_addresses, read_addresses
 from picluster.inventory.apps import apps_of, format_compose_comment, format_files_comment
 from picluster.inventory.failover import read_timing
 from picluster.inventory.keys import collect_inventory_keys
@@ -153,6 +153,7 @@ def _read_sections(root: Table, apps: tuple[object, ...]) -> Inventory:
     inventory = Inventory(name, tuple(nodes.values()), configuration, network.subnet, network.gateway, system, settings)
     for part in load_feature_parts("inventory", Section):
         inventory = part.complete(root, inventory) if part.complete else inventory
+    check_old_addresses(address_sections, inventory)
     root.findings.raise_if_any()
     return inventory
 

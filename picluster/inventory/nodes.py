@@ -48,6 +48,7 @@ def _read_node(name: str, section: Table, network: Network, access: Access) -> N
         power_strip=_read_label(section, "power_strip", "shelf"),
         access=read_node_access(section, access),
         settings=read_node_feature_settings(section),
+        new_address=_read_new_address(section, network),
     )
 
 
@@ -61,6 +62,16 @@ def _read_address(section: Table, network: Network) -> IPAddress | None:
     """Return a node's fixed IP address, or None if it is missing or does not fit the network."""
     address = section.read_ip_address("address", network.example_host)
     if address is None or not network.accepts(section, "address", address):
+        return None
+    return address
+
+
+def _read_new_address(section: Table, network: Network) -> IPAddress | None:
+    address = section.read_ip_address("new_address", network.example_host)
+    if address is None or not network.accepts(section, "new_address", address):
+        return None
+    if address.version != 4 or "address" not in section:
+        section.add("new_address", "it has to be an IPv4 address, beside the key address", "Delete the line")
         return None
     return address
 

@@ -22,8 +22,10 @@ def check_site_names(evidence: Evidence) -> Iterator[Finding]:
     lookups = evidence.find_gathered(ResolvedSiteNames)
     if lookups is None:
         return
-    if correct_names := [name for name, addresses in lookups.addresses.items() if set(addresses) == {lookups.address}]:
-        yield good(f"{' and '.join(correct_names)} → {lookups.address}")
+    right_addresses = (lookups.address, *lookups.old_addresses)
+    for right in right_addresses:
+        if correct_names := [name for name, addresses in lookups.addresses.items() if set(addresses) == {right}]:
+            yield good(f"{' and '.join(correct_names)} → {right}")
     if unresolved_names := [name for name, addresses in lookups.addresses.items() if not addresses]:
         fix = (
             OWN_DNS_ADVICE
@@ -32,7 +34,7 @@ def check_site_names(evidence: Evidence) -> Iterator[Finding]:
         )
         yield warning(f"this machine finds no address for {' and '.join(unresolved_names)}", fix)
     for name, addresses in lookups.addresses.items():
-        if wrong_addresses := sorted({*addresses} - {lookups.address}):
+        if wrong_addresses := sorted({*addresses} - {*right_addresses}):
             fix = f"Correct it in your router, or wherever your home's DNS is: → {lookups.address}"
             yield warning(f"{name} leads to {' and '.join(wrong_addresses)}", fix)
 

@@ -20,6 +20,8 @@ class ResolvedSiteNames:
     """The addresses of each name; the tuple is empty if the name does not resolve."""
     own_dns: bool = False
     """Whether the cluster's own DNS service answers the names."""
+    old_addresses: tuple[str, ...] = ()
+    """The other floating addresses that lead to the front door."""
 
 
 def resolve_site_names(
@@ -32,9 +34,9 @@ def resolve_site_names(
         return None
     names = sites.names
     addresses_by_name = addresses_of(names)
-    return ResolvedSiteNames(
-        str(floating.address), {name: addresses_by_name.get(name, ()) for name in names}, sites.names_known
-    )
+    old_addresses = tuple(str(other.address) for other in inventory.configuration.addresses if other.leads_to_sites)
+    found = {name: addresses_by_name.get(name, ()) for name in names}
+    return ResolvedSiteNames(str(floating.address), found, sites.names_known, old_addresses)
 
 
 def add_site_dns_records(

@@ -307,7 +307,7 @@ def _choose_door_address(sites_table: Table, inventory: Inventory) -> FloatingAd
             fix = suggest_option(address_name, names) if names else f"Add a section [addresses.{address_name}]"
             sites_table.add("address", f"{quote_value(address_name)} is not a floating address", fix)
         return inventory.configuration.find_address(address_name)
-    eligible = [floating for floating in addresses if not floating.once]
+    eligible = [floating for floating in addresses if not (floating.once or floating.was or floating.leads_to_sites)]
     if len(eligible) > 1 and (vpn := find_vpn_service(inventory)):  # adding the VPN leaves the sites where they are
         eligible = [floating for floating in eligible if floating.name != vpn.address]
     eligible = [

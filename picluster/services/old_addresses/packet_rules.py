@@ -1,0 +1,128 @@
+"""The nftables rules by which every node passes the ports of an old address on.
+
+A packet keeps its sender, so an app sees its clients, and a visitor from the internet never passes for a Pi:
+
+    client → old address     whichever node gets the packet hands it unchanged to the node that has the new address
+    that node                replaces the destination before the kernel tracks the connection, and marks that connection
+    app → client             each answer of a marked connection gets the old address as its source
+
+The first node keeps no state, so connections outlast a takeover of the old address. What comes from a node's own programs,
+containers or tunnels is rewritten on that node, since the answers return there.
+
+The script `picluster/services/systemd/picluster-old-addresses` loads the rules, and describes their file.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from picluster.core.model.inventory import Inventory
+from picluster.services.old_addresses.ports import PassedPorts, find_floating, list_holder_ports, list_passed_ports
+
+TABLE = "ip picluster_old"
+MARK_SHIFT = 24
+MOST_ADDRESSES = 15
+MARK_MASK = MOST_ADDRESSES << MARK_SHIFT
+"""The bits of a mark that number the old address. Podman, Kubernetes and Tailscale use lower ones."""
+HOOKS = {
+    "arriving": "filter hook prerouting priority -350",
+    "leaving": "route hook output priority -350",
+    "arrived": "filter hook prerouting priority -190",
+    "left": "filter hook output priority -190",
+    "sources": "nat hook postrouting priority 90",
+    "answers_in": "filter hook input priority 200",
+    "answers_out": "filter hook postrouting priority 200",
+}
+"""Fragments are joined at -400, connections are tracked at -200, and sources are translated at 100."""
+
+
+def format_rules_file(inventory: Inventory, node: str) -> str:
+    """Return the text of the named node's file. It is empty if no port is passed on."""
+    passed = list_passed_ports(inventory)
+    remainders = {
+        str(floating.address): former
+        for floating in inventory.configuration.addresses
+        if (former := inventory.node(floating.was)) and former.address and former.address.version == 4
+    }
+    old_addresses = list(dict.fromkeys((*(ports.old_address for ports in passed), *remainders)))[:MOST_ADDRESSES]
+    if not old_addresses:
+        return ""
+    lines = [f"always - {command}" for command in _format_frame()]
+    for number, old in enumerate(old_addresses, start=1):
+        mark = number << MARK_SHIFT
+        lines += (f"always - {command}" for command in _format_answer_rules(old, mark))
+        is_counted = find_floating(inventory, old) is None
+        lines += _format_port_lines([ports for ports in passed if ports.old_address == old], mark, is_counted=is_counted)
+        if former := remainders.get(old):
+            kept = ", ".join(map(str, list_holder_ports(inventory)))
+            selector = f"meta l4proto {{ tcp, udp }} th dport != {{ {kept} }}"
+            commands = _format_remainder(old, str(former.address), selector, mark, is_own=former.name == node)
+            lines += (f"always - {command}" for command in commands)
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _add_rule(chain: str, rule: str) -> str:
+    return f"add rule {TABLE} {chain} {rule}"
+
+
+def _format_frame() -> Iterator[str]:
+    """Yield the commands that empty the table, but keep its list of clients."""
+    yield f"add table {TABLE}"
+    yield f"add set {TABLE} clients {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 1d; size 1024; }}"
+    yield f"flush table {TABLE}"
+    yield from (f"add chain {TABLE} {name} {{ type {hook}; }}" for name, hook in HOOKS.items())
+    yield _add_rule("arriving", "iifname lo accept")
+    yield _add_rule("leaving", "ct state untracked accept")  # the copy that `dup` sends
+    for chain in ("arrived", "left"):  # a client may use one port for the old address and then for the new one
+        yield _add_rule(chain, f"ct direction original ct mark set ct mark & {0xFFFFFFFF ^ MARK_MASK:#x}")
+
+
+def _format_answer_rules(old: str, mark: int) -> Iterator[str]:
+    # The holder's own programs call the address from that address, and their answers would be passed on too.
+    yield _add_rule("sources", f"meta mark & {MARK_MASK:#x} == {mark:#x} ip saddr {old} masquerade")
+    for chain in ("arrived", "left"):
+        yield _add_rule(chain, f"meta mark & {MARK_MASK:#x} == {mark:#x} ct mark set ct mark | {mark:#x}")
+    for chain in ("answers_in", "answers_out"):
+        is_answer = f"meta l4proto {{ tcp, udp }} ct direction reply ct mark & {MARK_MASK:#x} == {mark:#x}"
+        yield _add_rule(chain, f"{is_answer} ip saddr set {old}")
+
+
+def _format_port_lines(passed: Sequence[PassedPorts], mark: int, *, is_counted: bool) -> Iterator[str]:
+    """With `is_counted`, the clients of an address that does not float are noted for `picluster doctor`."""
+    for old, new in dict.fromkeys((ports.old_address, ports.new_address) for ports in passed):
+        yield from (f"always - {command}" for command in _format_chain(old, new, mark, is_counted=is_counted))
+    for ports in passed:
+        condition = f"{'arrived' if ports.is_awaited else 'present'} {ports.app}" if ports.app else "always -"
+        selector = f"{ports.protocol} dport {ports.format_numbers()}"
+        yield from (
+            f"{condition} {rule}" for rule in _format_selection(ports.old_address, ports.new_address, selector, mark)
+        )
+        yield f"reserve - {ports.format_numbers()}"
+
+
+def _name_chain(old: str, new: str) -> str:
+    return f"from_{old}_to_{new}".replace(".", "_")
+
+
+def _format_chain(old: str, new: str, mark: int, *, is_counted: bool = False, is_own: bool = False) -> Iterator[str]:
+    chain = _name_chain(old, new)
+    yield f"add chain {TABLE} {chain}"
+    if is_counted:
+        yield _add_rule(
+            chain, "fib daddr . iif type local meta l4proto { tcp, udp } update @clients { ip saddr . th dport }"
+        )
+    yield _add_rule(chain, f"ip daddr set {new}")
+    if is_own:  # a Pi that has the old address as its own again must stay reachable
+        yield _add_rule(chain, f"fib daddr type != local ip daddr set {old} accept")
+    yield _add_rule(chain, f"fib daddr . iif oif exists ip daddr set {old} dup to {new} drop")
+    yield _add_rule(chain, f"meta mark set meta mark | {mark:#x}")
+
+
+def _format_selection(old: str, new: str, selector: str, mark: int) -> Iterator[str]:
+    yield _add_rule("arriving", f"ip daddr {old} {selector} goto {_name_chain(old, new)}")
+    yield _add_rule("leaving", f"ip daddr {old} {selector} ip daddr set {new} meta mark set meta mark | {mark:#x} accept")
+
+
+def _format_remainder(old: str, new: str, selector: str, mark: int, *, is_own: bool) -> Iterator[str]:
+    yield from _format_chain(old, new, mark, is_own=is_own)
+    yield from _format_selection(old, new, selector, mark)

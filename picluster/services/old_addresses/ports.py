@@ -1,0 +1,80 @@
+"""Decides where each port of an old address leads."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from picluster.core.model.inventory import FloatingAddress, Inventory, Node
+from picluster.services.links.peers import MovedPort, find_held_address, get_links, list_moved_ports
+
+WEB_PORTS = (80, 443)
+DISCARD_PORT = 9
+
+
+@dataclass(frozen=True, slots=True)
+class PassedPorts:
+    """Ports of an old address, and the address that serves them under the same numbers."""
+
+    old_address: str
+    new_address: str
+    protocol: str
+    numbers: range
+    app: str = ""
+    """The app that has them for as long as the Pis have that app. It is empty for the sites."""
+    is_awaited: bool = False
+    """Whether the app counts as being with Docker until it has a mark."""
+
+    def format_numbers(self) -> str:
+        return str(self.numbers[0]) if len(self.numbers) == 1 else f"{self.numbers[0]}-{self.numbers[-1]}"
+
+
+def list_passed_ports(inventory: Inventory) -> list[PassedPorts]:
+    """Return the former ports of apps, and then those of the sites. Of two entries with the same port, the first counts."""
+    passed = [ports for moved in list_moved_ports(inventory) for ports in _convert_moved_port(inventory, moved)]
+    doors = [service.answers_at for service in inventory.services if service.answers_at and ":" not in service.answers_at]
+    passed += [
+        PassedPorts(str(floating.address), door, "tcp", range(number, number + 1))
+        for floating in inventory.configuration.addresses
+        for door in doors
+        for number in WEB_PORTS
+        if floating.leads_to_sites and door != str(floating.address)
+    ]
+    return list(dict.fromkeys(passed))
+
+
+def _convert_moved_port(inventory: Inventory, moved: MovedPort) -> Iterator[PassedPorts]:
+    service = moved.service
+    is_login = moved.protocol == "tcp" and any(
+        node.access.port in moved.numbers and str(node.address) == moved.old_address for node in inventory.nodes
+    )
+    if is_login or moved.new_address != find_held_address(inventory, service) or moved.protocol not in ("tcp", "udp"):
+        return
+    # Only the TCP ports of an app in the machine's network are known. A DNS server needs the same number for UDP.
+    protocols = ("tcp", "udp") if moved.number in get_links(service).old_ports else (moved.protocol,)
+    for protocol in protocols:
+        yield PassedPorts(moved.old_address, moved.new_address, protocol, moved.numbers, service.app_name, service.is_held)
+
+
+def find_floating(inventory: Inventory, address: str) -> FloatingAddress | None:
+    return next((floating for floating in inventory.configuration.addresses if str(floating.address) == address), None)
+
+
+def find_given_up_address(inventory: Inventory, node: str) -> FloatingAddress | None:
+    """Return the floating address that was this node's own."""
+    return next((floating for floating in inventory.configuration.addresses if node and floating.was == node), None)
+
+
+def find_owner(inventory: Inventory, address: str) -> Node | None:
+    return next((node for node in inventory.nodes if str(node.address) == address), None)
+
+
+def list_holder_ports(inventory: Inventory) -> list[int]:
+    """Return the ports that stay with the holder of an old address, since picluster asks there whether it is held."""
+    return sorted({DISCARD_PORT, *(node.port for node in inventory.nodes)})
+
+
+def list_awaited_apps(inventory: Inventory, old_address: str) -> list[str]:
+    """Return the apps that are still to move in from this address."""
+    awaited = (service for service in inventory.services if service.is_held)
+    return list(dict.fromkeys(service.app_name for service in awaited if get_links(service).old_address == old_address))

@@ -1,0 +1,1 @@
+"""Changes the address of the Pi on which it runs."""

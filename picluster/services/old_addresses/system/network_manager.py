@@ -1,0 +1,81 @@
+"""Sets the addresses of a NetworkManager profile, and applies them without taking the link down (man 1 nmcli)."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from picluster.core.system.programs import run
+from picluster.errors import ProvisionError
+from picluster.services.old_addresses.record import AddressChange
+
+PROPERTIES = ("ipv4.method", "ipv4.addresses", "ipv4.gateway", "ipv4.dns", "ipv4.dns-search", "ipv4.dad-timeout")
+CONNECTED = "100 (connected)"
+"""A device that another program has configured is `connected (externally)`."""
+
+
+def _nmcli(*words: str) -> list[str]:
+    return run("env", "LC_ALL=C", "nmcli", *words, kind=ProvisionError).splitlines()
+
+
+def _read_device(interface: str, fields: str) -> list[str]:
+    lines = _nmcli("--get-values", fields, "device", "show", interface)
+    return list(dict.fromkeys(value for line in lines for value in line.split(" | ") if value))
+
+
+def _read_profile(uuid: str) -> dict[str, str]:
+    return dict(zip(PROPERTIES, _nmcli("--get-values", ",".join(PROPERTIES), "connection", "show", uuid), strict=True))
+
+
+def read_settings(change: AddressChange) -> AddressChange | None:
+    """Return the change with the present settings, or None if NetworkManager does not configure its interface."""
+    try:
+        if _read_device(change.interface, "GENERAL.STATE") != [CONNECTED]:
+            return None
+    except ProvisionError:
+        return None
+    active = (line.partition(":") for line in _nmcli("--get-values", "UUID,DEVICE", "connection", "show", "--active"))
+    uuid = next(uuid for uuid, _, device in active if device == change.interface)
+    return replace(
+        change,
+        name_servers=tuple(_read_device(change.interface, "IP4.DNS")),
+        domains=tuple(_read_device(change.interface, "IP4.DOMAIN,IP4.SEARCHES")),
+        earlier={"uuid": uuid, **_read_profile(uuid)},
+    )
+
+
+def _modify_profile(change: AddressChange, settings: Mapping[str, str], *, is_lasting: bool) -> None:
+    words = [word for name in PROPERTIES for word in (name, settings[name])]
+    _nmcli("connection", "modify", *(() if is_lasting else ("--temporary",)), change.earlier["uuid"], *words)
+    if is_lasting:
+        os.sync()
+
+
+def set_addresses(change: AddressChange, addresses: Sequence[str], *, is_lasting: bool) -> None:
+    # The search for duplicates would leave the Pi without an address for a moment. The program has asked already.
+    values = ("manual", ", ".join(addresses), change.gateway, ",".join(change.name_servers), ",".join(change.domains), "0")
+    _modify_profile(change, dict(zip(PROPERTIES, values, strict=True)), is_lasting=is_lasting)
+    if is_lasting and shutil.which("netplan"):
+        _check_after_netplan(change, addresses)
+    _nmcli("device", "reapply", change.interface)
+
+
+def _check_after_netplan(change: AddressChange, addresses: Sequence[str]) -> None:
+    """Raise ProvisionError if the next boot would undo the change. Not each NetworkManager writes netplan's files."""
+    run("netplan", "generate", kind=ProvisionError)
+    _nmcli("connection", "reload")
+    profile = _read_profile(change.earlier["uuid"])
+    if (profile["ipv4.method"], profile["ipv4.addresses"]) != ("manual", ", ".join(addresses)):
+        raise ProvisionError(
+            "netplan writes its NetworkManager profile anew at each boot, so the new address would not last"
+        )
+
+
+def restore_settings(change: AddressChange, *, is_lasting: bool) -> None:
+    _modify_profile(change, change.earlier, is_lasting=is_lasting)
+
+
+def activate(change: AddressChange) -> None:
+    _nmcli("device", "reapply", change.interface)
