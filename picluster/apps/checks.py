@@ -5,7 +5,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator
 
-from picluster.apps.evidence import OldSide
+from picluster.apps.evidence import OldSide, OwnFiles
+from picluster.apps.links.link_fates import join_first_few
+from picluster.apps.links.tasks import describe_tasks_after_move, list_dns_files
 from picluster.apps.moves.projects import MOVED_NETWORK
 from picluster.core.texts.amounts import join_with_and
 from picluster.monitoring.doctor.checks import Check, Checks
@@ -37,5 +39,42 @@ def check_old_side(examined: ExaminedNode, evidence: Evidence) -> Iterator[Findi
             yield good("Docker starts no app that has moved in")
 
 
+def check_old_addresses(evidence: Evidence) -> Iterator[Finding]:
+    """Warn while the house relies on an old address that does not float: by its devices, or by the answers of its DNS."""
+    inventory = evidence.inventory
+    own = evidence.find_gathered(OwnFiles)
+    if inventory is None or own is None:
+        return
+    tasks = describe_tasks_after_move(inventory, own.files)
+    for old, lines in tasks.items():
+        sides = [
+            side
+            for node in evidence.patients
+            if old in node.addresses
+            for side in node.gathered
+            if isinstance(side, OldSide)
+        ]
+        clients = [client for side in sides for client in side.clients]
+        uses = [f"{file.path} has it" for file in list_dns_files(inventory, old, own.files)]
+        uses += [f"within a day it was used by {join_first_few(clients)}"] if clients else []
+        if uses:
+            changes = "; ".join(line.strip() for line in lines[2:])
+            command = f"picluster float {old}{f' -i {evidence.place}' if evidence.place else ''}"
+            yield warning(
+                f"{old} does not fail over, and {' and '.join(uses)}", f"Replace it {changes}. Or let it float", command
+            )
+        elif sides:
+            yield good(f"no device has used a moved app at {old} within a day")
+    if not tasks:
+        yield good("no app depends on the own address of its old machine")
+
+
 WHY = "an app that also runs under Docker does its work twice, and clients may write to its old data"
-PART = Checks((Check("old Docker", "services", WHY, for_each_node(check_old_side)),))
+PART = Checks(
+    (
+        Check("old Docker", "services", WHY, for_each_node(check_old_side)),
+        Check(
+            "old address", "services", "devices that use it lose their apps when that machine is off", check_old_addresses
+        ),
+    )
+)

@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
+from picluster.apps.links.system.own_files import read_own_files
+from picluster.apps.links.tasks import OwnFile
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
-from picluster.monitoring.doctor.evidence import ExaminedNode, Gatherer
+from picluster.monitoring.doctor.evidence import ExaminedNode, Gatherer, SecretsState
 from picluster.provision.nodes.shell import Shell
+from picluster.services.links.peers import get_links
 from picluster.services.mark_storage import collect_marks
+from picluster.services.old_addresses.packet_rules import TABLE
 
 if TYPE_CHECKING:  # it loads paramiko
     from picluster.provision.ssh.shell import SshShell
+
+LIST_CLIENTS = f"PATH=$PATH:/usr/sbin; nft --numeric list set {TABLE} clients 2>/dev/null || :"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +34,23 @@ class OldSide:
     lines: tuple[tuple[str, str], ...] = ()
     """A sentence and an advice for each line that would start an app, or overwrite its dump."""
     failure: str = ""
+    clients: tuple[str, ...] = field(default=(), compare=False)
+    """The devices that have used a moved app at this node's own address within a day, each as `ADDRESS at port N`."""
+
+
+@dataclass(frozen=True, slots=True)
+class OwnFiles:
+    files: tuple[OwnFile, ...]
+
+
+def look_at_own_files(path: Path, inventory: Inventory, _secrets: SecretsState) -> OwnFiles | None:
+    has_old_address = any(get_links(service).old_address for service in inventory.services)
+    return OwnFiles(tuple(read_own_files(path, inventory))) if has_old_address else None
+
+
+def parse_clients(listing: str) -> tuple[str, ...]:
+    """`listing` is what `nft` prints for the set of clients."""
+    return tuple(f"{address} at port {port}" for address, port in re.findall(r"(\d+(?:\.\d+){3}) \. (\d+)", listing))
 
 
 def look_at_old_side(inventory: Inventory, examined: ExaminedNode, shell: Shell) -> OldSide | None:
@@ -40,8 +65,9 @@ def look_at_old_side(inventory: Inventory, examined: ExaminedNode, shell: Shell)
 
     host = NodeHost(examined.node, lambda: cast("SshShell", shell))
     try:
+        clients = parse_clients(host.run_script(LIST_CLIENTS))
         if not host.run_script("[ ! -S /run/docker.sock ] || command -v docker || :"):
-            return None
+            return OldSide(clients=clients) if clients else None
         projects = host.read_projects()
         apps = {
             app.name: one.select_parts(app.parts) for app in moved for one in projects if one.name in (app.name, app.project)
@@ -56,7 +82,8 @@ def look_at_old_side(inventory: Inventory, examined: ExaminedNode, shell: Shell)
         tuple(
             (one.describe(), one.advise()) for one in lines if one.is_certain and one.harm in (Harm.STARTS, Harm.OVERWRITES)
         ),
+        clients=clients,
     )
 
 
-PART = Gatherer(look_at_node=look_at_old_side)
+PART = Gatherer(look_at_own_files, look_at_old_side)

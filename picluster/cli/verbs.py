@@ -43,6 +43,7 @@ VERBS = {
     "upgrade": "upgrade picluster on the nodes, one at a time",
     "system-update": "install Debian's updates on the nodes, one at a time",
     "node": "add, remove or replace a node of a running cluster",
+    "float": "let the address of your old Docker machine float, or give it back",
     "key": "create or rotate the cluster key",
     "forget-host": "forget a node's host key, after its card was flashed again",
     "reset": "uninstall picluster from a node",
@@ -84,7 +85,7 @@ PACKAGES = {
     "cards": ("image",),
     "controller": (
         *("new", "up", "upgrade", "node", "key", "reset", "inventory", "tune", "move", "standby", "active"),
-        *("vpn", "recover", "services"),
+        *("vpn", "recover", "services", "float"),
     ),
     "dashboard": ("status",),
     "discovery": ("discover",),

@@ -116,6 +116,10 @@ TARGETS = {
         "services/containers/test_damaged_store.py",
     ),
     "services/witness": Target("services/witness/ways.py agent/hosting/reachability.py", "services/witness"),
+    "old-addresses": Target(
+        "services/old_addresses/ports.py controller/old_addresses/commands/handover.py",
+        "services/old_addresses controller/old_addresses",
+    ),
     "services/timers": Target("services/timers/run_decision.py", "services/timers/test_turn.py"),
     "moves/proof": Target(
         "apps/moves/proof/comparison.py apps/moves/proof/mount_comparison.py apps/moves/proof/verdict.py", "apps/moves/proof"

@@ -17,7 +17,7 @@ from picluster.apps.links.link_fates import (
     join_first_few,
 )
 from picluster.apps.links.old_machine import OldMachine, PlacedContainer, place_containers
-from picluster.apps.links.port_fates import advise_on_addresses, list_port_fates
+from picluster.apps.links.port_fates import list_port_fates
 from picluster.apps.routes.fates import append_doubt
 from picluster.core.model.inventory import Inventory
 from picluster.inventory import load
@@ -88,10 +88,7 @@ def plan_links(text: str, source: str, apps: Collection[str], machine: OldMachin
     ports = [fate for container in affected_containers for fate in list_port_fates(container, *addresses)]
     advice = list(_warn_of_unknown_links(machine, affected_containers))
     if any(fate.outcome is LinkOutcome.MOVES for fate in ports):
-        advice += [
-            *_describe_uses_of_old_address(machine, affected_containers),
-            *advise_on_addresses(affected_containers, *addresses),
-        ]
+        advice += _describe_uses_of_old_address(machine, affected_containers)
     return LinkPlan(editor.text, ports, [decide_link_fate(link, new_links, machine) for link in old_links], advice)
 
 
@@ -138,5 +135,5 @@ def _describe_uses_of_old_address(machine: OldMachine, containers: Sequence[Plac
         if names := [place for place, text in settings.items() if not place.startswith("/") and pattern.search(text)]:
             places.append(f"{container.name}{'' if container.service else ', which stays with Docker'}: {', '.join(names)}")
     if places:
-        yield f"These have {machine.address}. Change it where visitors get it, as in a base URL or a list of trusted hosts:"
+        yield f"These have {machine.address}. Unless it floats, change it where visitors get it, as in a base URL:"
         yield from (f"  {place}" for place in places)

@@ -1,13 +1,12 @@
-"""Tells what a move makes of each port of a machine with Docker, and what the owner has to change for that."""
+"""Tells what a move makes of each port of a machine with Docker."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from picluster.apps.links.fates import LinkFate, LinkOutcome
 from picluster.apps.links.old_machine import PlacedContainer
 from picluster.core.model.containers import Port
-from picluster.services.sections.resolution import DNS_PORT
 
 WEB_PORTS = ("80", "443")
 
@@ -128,17 +127,3 @@ def _format_ports(address: str, first: int, count: int, protocol: str) -> str:
     host = f"[{address}]" if ":" in address else address
     numbers = str(first) if count == 1 else f"{first}-{first + count - 1}"
     return f"{host}:{numbers}" if protocol == "tcp" else f"{host}:{numbers}/{protocol}"
-
-
-def advise_on_addresses(containers: Sequence[PlacedContainer], old_address: str, sites_address: str) -> Iterator[str]:
-    """Yield advice on where to enter the new addresses after the move: in devices, bookmarks and port forwardings. A DNS
-    server that moves gets a further line, and so does a proxy if there is a `sites_address`.
-
-    Those lines name `old_address`, which is the Docker host's.
-    """
-    yield "After the move, enter the new addresses in devices and bookmarks, and in your router's port forwardings."
-    for container in containers:
-        if any(find_new_port_number(container, port) == DNS_PORT for port in container.ports):
-            yield f"If your router hands out {old_address} as the DNS server, change that to {container.new_address}."
-    if sites_address and any(container.is_proxy for container in containers):
-        yield f"In your router or DNS, point the names of the sites to {sites_address}. {old_address} does not fail over."

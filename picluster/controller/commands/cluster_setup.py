@@ -45,7 +45,7 @@ def set_up_cluster(path: Path, settings: UpSettings) -> int:
         nullcontext() if settings.dry_run else lock_cluster(path, "up"),
         open_session(path, inventory, choose_watcher(nodes, quiet=settings.json), awaited) as session,
     ):
-        if any(app.origin for app in apps_of(inventory).values()):
+        if any(app.origin for app in apps_of(inventory).values()) or any(node.new_address for node in nodes):
             return run_with_moves_from_docker(session, settings, awaited)
         up_run = UpRun(session, settings, offers=True, reading=None if awaited else reading)
         return (
@@ -64,6 +64,7 @@ def run_with_moves_from_docker(session: Session, settings: UpSettings, awaited: 
     """
     from picluster.apps.moves.commands.consent import Consent  # noqa: PLC0415  most runs have none
     from picluster.controller.commands.apps_from_docker import ArrivingApps  # noqa: PLC0415  as above
+    from picluster.controller.old_addresses.commands import after_moves  # noqa: PLC0415  as above
 
     began_s = time.monotonic()
     order = tuple(awaited)
@@ -89,7 +90,8 @@ def run_with_moves_from_docker(session: Session, settings: UpSettings, awaited: 
         report = up_round.report
         if not (report.failed or up_round.plan.refusals or settings.limit or settings.only):
             report = apps.move_in(report, up_run.architectures, up_run.apply_after_moves)
-        return up_run.print_result(up_round.plan, apps.add_results(report))
+            report = report if settings.names else after_moves.float_old_addresses(session, up_run, report)
+        return up_run.print_result(up_round.plan, after_moves.add_tasks(session, apps.add_results(report)))
 
 
 def set_up_nodes_as_they_appear(up_run: UpRun, session: Session, awaited: dict[str, str], timeout_s: float) -> int:

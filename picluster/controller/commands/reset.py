@@ -11,19 +11,24 @@ from __future__ import annotations
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.clients.health import explain_majority_loss
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine
+from picluster.controller.old_addresses.commands.handover import Handover
 from picluster.controller.plan.up import STEPS_S
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_message
 from picluster.core.console.options import Completion, YesOption, flag, word
-from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import open_inventory, select_nodes
 from picluster.provision.commands.console import choose_watcher
-from picluster.provision.commands.ssh_session import identify_controller, lock_cluster, open_session
+from picluster.provision.commands.ssh_session import Session, identify_controller, lock_cluster, open_session
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import StepCounts, undo_provisioning
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
+from picluster.services.links.peers import get_links
+from picluster.services.old_addresses.ports import find_given_up_address
+from picluster.services.old_addresses.requests import StopPassingOn
 
 
 class ResetOptions(InventoryOption, YesOption, OwnMachineOption):
@@ -45,12 +50,18 @@ def run(options: ResetOptions) -> int:
         if not options.force:
             require_majority_without(pool, inventory, node)
         session.watcher.clear_display()
+        if floating := find_given_up_address(inventory, node.name):
+            show_message(f"{node.name} first gets {floating.address} back. The apps on the Pis then no longer answer there.")
         is_agreed = confirm(f"Uninstall picluster from {node.name}?", yes=options.yes)
         if not is_agreed or not confirm_own_machine(inventory, [node.name], options.own_machine, "reset"):
             show_message("nothing was done")
             return 0
+        if floating:
+            _give_address_back(session, floating, is_forced=options.force)
 
         def uninstall(target: Node, shell: Shell) -> StepCounts:
+            if any(get_links(service).old_address for service in inventory.services):
+                send(shell, StopPassingOn())
             return undo_provisioning(shell, target.name, identify_controller(), pool.prompts.emit)
 
         outcome = pool.run_on_each(nodes, uninstall, STEPS_S, "uninstalling")[node.name]
@@ -60,6 +71,15 @@ def run(options: ResetOptions) -> int:
         return 2
     print(f"{node.name} is as it was before, after {outcome.took_s:.1f} s")
     return 0
+
+
+def _give_address_back(session: Session, floating: FloatingAddress, *, is_forced: bool) -> None:
+    try:
+        Handover(session).give_back_or_fail(floating)
+    except PiclusterError as error:
+        if not is_forced:
+            raise
+        show_message(f"! {floating.was} keeps its present address: {error}")
 
 
 def require_majority_without(pool: NodePool, inventory: Inventory, node: Node) -> None:

@@ -44,7 +44,7 @@ COMMAND = CommandGroup(
     Subcommand(
         "export",
         "move apps and their data from the Pis to a machine with Docker",
-        "picluster.apps.moves.commands.export_app",
+        "picluster.controller.old_addresses.commands.export",
         "    picluster services export immich --to me@nas    run immich under Docker on nas from now on\n\n"
         "The named apps move together. If they do not answer there as before, all run on the Pis again. After an\n"
         "interruption, run the command again. See docs/guides/moving-in.md.",

@@ -214,11 +214,8 @@ class UpRun:
             if not self._settings.json:
                 changes_services = "services" in (survey.only or PARTS) and any(node.changes for node in survey.plan.nodes)
                 new_app_lines = describe_new_apps(inventory, survey.facts) if changes_services else ()
-                show_lines(
-                    *describe_plan(
-                        replace(survey.plan, notices=(*new_app_lines, *survey.plan.notices)), diff=self._settings.diff
-                    )
-                )
+                notices = (*new_app_lines, *_describe_new_addresses(inventory), *survey.plan.notices)
+                show_lines(*describe_plan(replace(survey.plan, notices=notices), diff=self._settings.diff))
                 self._shown_problems.update((node.node, node.problem) for node in survey.plan.nodes)
             self._show_warnings()
             if self._settings.dry_run:
@@ -257,6 +254,14 @@ class UpRun:
         report = up.apply(up.survey(inventory.nodes), new=new if is_awaited else ())
         self._session.watcher.clear_display()
         return replace(report, troubles=(*(f"{failed.node}: {failed.text}" for failed in report.failed), *report.troubles))
+
+    def has_unapplied_edits(self) -> bool:
+        """Tell whether a node that answers lacks a change of services."""
+        inventory, content = self._read_inventory()
+        plan = self._create_provisioner(inventory, content).survey(inventory.nodes).plan
+        self._session.watcher.clear_display()
+        changes = (change for node in plan.nodes for change in node.changes)
+        return bool(plan.refusals) or any(change.part == "services" for change in changes)
 
     def renew_daemons(self, names: Sequence[str]) -> list[str]:
         """Update the replicators and backups on these nodes after a change of nodes, voters or keys. Return the failures.
@@ -352,7 +357,9 @@ class UpRun:
     def _describe_next_steps(self, report: Report) -> list[str]:
         """Return the last lines of the output: the site names to enter in the router, and the commands to run next."""
         are_sites_ready = report.exit_code == 0 and report.changed and not report.not_moved
-        names = list_manual_dns_entries(self._inventory) if are_sites_ready else []
+        addresses = self._inventory.configuration.addresses
+        are_names_known = report.tasks and any(floating.leads_to_sites for floating in addresses)
+        names = list_manual_dns_entries(self._inventory) if are_sites_ready and not are_names_known else []
         advice = "  enter these names in your router, or let the Pis answer them: picluster services add dns"
         heading = [advice] if names else []
         return [
@@ -490,6 +497,15 @@ class UpRun:
         if not problem_count:
             return 0
         return 2 if problem_count == len(plan.nodes) else 1
+
+
+def _describe_new_addresses(inventory: Inventory) -> list[str]:
+    return [
+        f"{node.name} gets the address {node.new_address} once its apps have moved, and {node.address} floats. "
+        "Your router must give neither to another device"
+        for node in inventory.nodes
+        if node.new_address
+    ]
 
 
 def _refresh_recovery_archive(up: ClusterProvisioner, report: Report) -> Report:

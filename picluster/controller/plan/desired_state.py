@@ -40,6 +40,7 @@ from picluster.provision.restarts import Effect
 from picluster.provision.settings import Clock, HostName, Packages
 from picluster.provision.steps import ChangeUnit, Run
 from picluster.services.install import desired_services
+from picluster.services.old_addresses import install as old_addresses
 from picluster.sites import taken_ports
 
 PARTS = ("system", "packages", "ssh", "network", "agent", "services", "cloud-init")
@@ -69,7 +70,9 @@ def list_desired_resources(
         *desired_services.list_service_resources(context),
         *system_settings.resources(context),
         *network_settings.resources(context),
+        *old_addresses.list_rule_resources(context),
         *agent.resources(context),
+        *old_addresses.list_own_address_resources(context),
         *taken_ports.keep_door_stopped(context, desired_services.list_service_handlers(context)),
         *_list_sshd_resources(context),
         *_list_cloud_init_resources(context),
@@ -160,6 +163,7 @@ def _list_required_packages(context: NodeContext) -> Iterator[str]:
     """Yield the packages that picluster itself needs on the node."""
     yield from system_settings.packages(context)
     yield from network_settings.packages(context)
+    yield from old_addresses.list_packages(context)
     for needs in load_feature_parts("install", Needs):
         yield from needs.packages(context)
 

@@ -21,6 +21,7 @@ from picluster.provision.software import wheels
 from picluster.provision.steps import InstallPackages, LoadImage, MakeEnvironment, Write
 from picluster.services.install import desired_services
 from picluster.services.install.service_resources import REMOVAL_REASON
+from picluster.services.old_addresses.ports import find_given_up_address
 from picluster.sites import taken_ports
 from picluster.volumes.install import volume_space
 
@@ -140,6 +141,14 @@ def _list_obstacles(context: NodeContext) -> Iterator[str]:
         yield f"this board has the serial number {facts.serial}, the inventory has {context.node.serial}. {fix}"
     if facts.agent is not None:
         yield from _describe_agent_mismatch(context, facts.agent)
+    own_addresses = {address for link in facts.interfaces for address in link.addresses if not address.endswith("/32")}
+    if (floating := find_given_up_address(context.inventory, context.node.name)) and any(
+        address.startswith(f"{floating.address}/") for address in own_addresses
+    ):
+        fix = (
+            f"Give it {context.node.address}, or delete [addresses.{floating.name}] and write that address into its section"
+        )
+        yield f"it has {floating.address} as its own address, but the inventory lets that float. {fix}"
     if facts.read_only:
         fix = "Check dmesg, since a failing card causes this; or disable the overlay file system (raspi-config)"
         yield f"its root file system is read-only. {fix}"

@@ -64,6 +64,8 @@ class Report:
     not_moved: tuple[str, ...] = ()
     failed_updates: tuple[str, ...] = ()
     """The troubles that come from failed updates, which a later look at the cluster would not find again."""
+    tasks: tuple[str, ...] = ()
+    """Lines about old addresses, and what the owner has to change for them."""
 
     @property
     def failed(self) -> tuple[NodeReport, ...]:
@@ -109,6 +111,7 @@ class Report:
         holders = dict(self.standing.holders) if self.standing else {}
         details = {"troubles": list(self.troubles), **({"updates": list(self.updates)} if self.updates else {})}
         details |= {"takeovers": list(self.takeovers)} if self.takeovers else {}
+        details |= {"tasks": list(self.tasks)} if self.tasks else {}
         details |= {"warnings": list(self.warnings)} if self.warnings else {}
         details |= {"moved": list(self.moved), "not_moved": list(self.not_moved)} if self.moved or self.not_moved else {}
         return {"nodes": nodes, "took_s": round(self.took_s, 2), "holders": holders, **details}
@@ -122,7 +125,7 @@ def format_report(report: Report) -> list[str]:
     lines += (*report.updates, *report.takeovers)
     lines += [f"! {warning}".replace("\n", "\n    ") for warning in report.warnings]
     lines += [f"✗ {trouble}".replace("\n", "\n    ") for trouble in (*report.troubles, *report.unmet)]
-    return [*lines, f"{_summarize_report(report)} in {report.took_s:.1f} s"]
+    return [*lines, f"{_summarize_report(report)} in {report.took_s:.1f} s", *report.tasks]
 
 
 def _describe_holders(holders: Mapping[str, str]) -> list[str]:

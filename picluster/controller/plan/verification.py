@@ -168,7 +168,9 @@ class Verification:
         probe from this machine."""
         addresses = [address for address in self._inventory.configuration.addresses if health.holders.get(address.name)]
         holders = {address.name: self._node_named(str(health.holders[address.name])) for address in addresses}
-        silent = [address for address in addresses if not self._reach(address, holders[address.name].access.port)]
+        # The SSH port of an old address is passed on.
+        ports = {one.name: holders[one.name].port if one.was else holders[one.name].access.port for one in addresses}
+        silent = [address for address in addresses if not self._reach(address, ports[address.name])]
         unreached = (
             f"{floating.name} ({floating.address}) does not answer this machine, "
             f"though {holders[floating.name].name} holds it"

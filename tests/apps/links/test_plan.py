@@ -123,11 +123,9 @@ def test_each_port_is_listed_with_its_old_and_new_address(tmp_path):
         "  127.0.0.1:90 stays closed to the house, on the Pi that runs dns",
         f"  {OLD}:53/udp becomes {NEW}:53/udp, for dns",
         f"  {OLD}:81 stays with Docker, as long as other runs there",
-        f"These have {OLD}. Change it where visitors get it, as in a base URL or a list of trusted hosts:",
+        f"These have {OLD}. Unless it floats, change it where visitors get it, as in a base URL:",
         f"  {tmp_path}/.env",
         "  other, which stays with Docker: SELF",
-        "After the move, enter the new addresses in devices and bookmarks, and in your router's port forwardings.",
-        f"If your router hands out {OLD} as the DNS server, change that to {NEW}.",
     ]
 
 

@@ -7,6 +7,7 @@ from tests.machines.support.fresh import fresh
 from tests.machines.support.image_server import Images, serving
 
 NEEDING_NEW_KEYS = '[backup]\nto = "pi3"\n[sites."album.home"]\nservice = "album"\nport = 8080\n'
+MOVED_APP = APP.replace("[apps.album]\n", '[apps.album]\nold_address = "10.77.0.77"\n')
 READ_STATE = """exec 2>/dev/null
 find /etc /usr/local /var/lib/dpkg/status /var/tmp/spread-* /srv/album/photos -type f -exec cksum {} +
 find /opt /home/pi/album /var/lib/picluster-volumes/album/kept -maxdepth 1 ! -name rehearsal
@@ -57,7 +58,7 @@ def test_no_dry_run_changes_anything(stage):
     compose = stage.desk / "album/compose.yml"
     template = COMPOSE.replace('"photos:', '"./photos:').replace("  photos:\n", "")
     compose.write_text(template.format(1))
-    inventory.write_text(base + APP)
+    inventory.write_text(base + MOVED_APP)
     with serving(images, stage.world.controller):
         problems = list(find_problems(stage, ON_NEW_PIS))
         owner.asks("up --yes --no-rehearsal", 0)
@@ -69,9 +70,9 @@ def test_no_dry_run_changes_anything(stage):
         problems += find_problems(stage, ON_RUNNING_PIS, kept=kept(owner, "before-update")[0]["id"])
 
         compose.write_text(template.format(1))
-        inventory.write_text(base + APP + NEEDING_NEW_KEYS)
+        inventory.write_text(base + MOVED_APP + NEEDING_NEW_KEYS)
         problems += find_problems(stage, AFTER_AN_EDIT)
         compose.write_text(template.format(2))
-        inventory.write_text(base + APP)
+        inventory.write_text(base + MOVED_APP)
         problems += find_problems(stage, AFTER_A_LOSS, lose_newest_copy(owner))
     assert not problems, "\n".join(problems)

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from picluster import __version__
-from picluster.apps.evidence import OldSide
+from picluster.apps.evidence import OldSide, OwnFiles
 from picluster.core.model.backup import BACKUP_RECORDS_PATH
 from picluster.core.model.inventory import Role
 from picluster.core.model.local_network import Echo, MdnsReception
@@ -194,6 +194,7 @@ HEALTHY = Evidence(
         "home.secrets", newest="cluster.key", changed_s=NOW_S - 30 * 86_400, copied_s=NOW_S, looked_s=NOW_S
     ),
     gathered=(
+        OwnFiles(()),
         CertificateSnapshot(NOW_S, "home.secrets", {"home": ROOT}, {"photos.home": CERTIFICATE}, ("photos.home",)),
         ResolvedSiteNames("192.168.1.50", {"photos.home": ("192.168.1.50",)}),
     ),

@@ -7,10 +7,12 @@ from dataclasses import dataclass, replace
 import pytest
 
 from picluster.apps.checks import PART as APP_CHECKS
-from picluster.apps.evidence import OldSide
+from picluster.apps.evidence import OldSide, OwnFiles
+from picluster.apps.links.tasks import OwnFile
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.model.containers import Container, Links, Network, Port
 from picluster.core.model.local_network import Echo, MdnsReception
-from picluster.core.model.services import RunMode, ServiceState
+from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView
 from picluster.core.vitals import Verdict
 from picluster.discovery.scan.hosts import merge_into_hosts
@@ -104,7 +106,29 @@ def with_old_side(**facts) -> Evidence:
     return replace(HEALTHY, patients=[replace(HEALTHY.patients[0], gathered=(OldSide(**facts),)), *HEALTHY.patients[1:]])
 
 
+def with_moved_dns(evidence, *files):
+    """The DNS server has come from pi1, whose address does not float."""
+    container = Container("dnsmasq", network=Network(links=Links(old_address=address("pi1"))))
+    server = Service("dns", "dns.service", RunMode.ONCE, "web", ports=(Port(53, 53),), container=container)
+    return replace(evidence, inventory=replace(INVENTORY, services=(server,)), gathered=(OwnFiles(files),))
+
+
+def renumber(one):
+    link = replace(one.facts.interfaces[0], addresses=("192.168.1.77/24", f"{FLOATING}/32", "fe80::1/64"))
+    return replace(one, facts=replace(one.facts, interfaces=(link,)))
+
+
 CASES = [
+    Case(
+        *("old address", WARNING, "used by 192.168.1.40 at port 53"),
+        with_moved_dns(with_old_side(clients=("192.168.1.40 at port 53",))),
+        command="picluster float 192.168.1.11",
+    ),
+    Case(
+        *("old address", WARNING, "dns/dnsmasq.conf has it"),
+        with_moved_dns(HEALTHY, OwnFile("dns", "dns/dnsmasq.conf", frozenset({"192.168.1.11"}))),
+    ),
+    Case("own address", WARNING, "it has 192.168.1.77 now", spoiled("pi2", renumber), "pi2"),
     Case("old Docker", BAD, "web runs under Docker too", with_old_side(running=("web",)), "pi1", "docker stop web"),
     Case("old Docker", WARNING, "can still start web", with_old_side(startable=("web",)), "pi1", "network connect"),
     Case("old Docker", WARNING, "would start", with_old_side(lines=(("line 1 would start it", "Comment it out"),)), "pi1"),

@@ -54,8 +54,9 @@ def add_apps(
                 [name for name in survey.project_names if join_name_parts(name, "") in chosen_names]
             )
         if final_proposal.apps and not dry_run:
+            text = survey.offer_floating(final_proposal, asks=asks)
             survey.write_files(final_proposal)
-            replace_file(path, document.encode(final_proposal.text))
+            replace_file(path, document.encode(text))
         # The report reads the fetched files, which a dry run deletes at the end.
         if as_json:
             _print_json(offer, final_proposal)

@@ -15,6 +15,7 @@ from picluster.apps.compose.draft import join_name_parts
 from picluster.apps.compose.project import OUTSIDE, ComposeProject
 from picluster.apps.links.plan import plan_links
 from picluster.apps.links.system.machine_search import search_machine
+from picluster.apps.moves.commands.address_offer import offer_floating
 from picluster.apps.moves.commands.compose_fetching import FileFetcher, OldFiles
 from picluster.apps.moves.commands.folder_sizes import survey_folders
 from picluster.apps.moves.commands.leftovers import describe_coming_leftovers
@@ -94,6 +95,9 @@ class DockerSurvey(Survey):
         cron_notes = [*timers.notes, *describe_coming_leftovers(leftovers)]
         proposal.notes[""] = [*self._compose_warnings, *self._describe_skipped_projects(), *cron_notes]
         return proposal
+
+    def offer_floating(self, proposal: Proposal, *, asks: bool) -> str:
+        return offer_floating(proposal, self._host, self._machine_address, asks=asks)
 
     def write_files(self, proposal: Proposal) -> None:
         """Write the proposal's secrets and a record of each app's Docker settings, and keep the apps' fetched files.

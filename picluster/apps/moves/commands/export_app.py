@@ -6,35 +6,40 @@ again.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 
 from picluster.agent.clients.cluster import Cluster
+from picluster.apps.links.system.own_files import read_own_files
+from picluster.apps.links.tasks import describe_tasks_after_export
 from picluster.apps.moves.commands.consent import AcceptDifferencesOption, Consent
 from picluster.apps.moves.commands.delivery import DockerDelivery
 from picluster.apps.moves.commands.export_preparation import choose_export_folder
 from picluster.apps.moves.commands.host_login import log_in_to_docker_host, split_host_argument
 from picluster.apps.moves.commands.leftovers import restore_commented_lines
 from picluster.apps.moves.commands.moving_group import MovingGroup
-from picluster.apps.moves.commands.old_proxy import OldProxy
+from picluster.apps.moves.commands.old_proxy import OldProxy, find_machine_address
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.sequence import Ending, Export
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.app_marks import AppMark, AppPlace, describe_refusal
-from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines
 from picluster.core.console.options import Completion, DryRunOption, YesOption, option, words
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError, UnfinishedMoveError
 from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.commands.inventory_option import InventoryOption
+from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggest_option
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
 from picluster.services.links.calls import describe_cut_links, form_groups
+from picluster.services.links.peers import get_links
 from picluster.services.mark_storage import collect_marks, list_nodes_without_marks
+from picluster.services.old_addresses.ports import find_given_up_address
 
 
 class ExportOptions(InventoryOption, YesOption, DryRunOption, AcceptDifferencesOption):
@@ -53,7 +58,11 @@ class ExportOptions(InventoryOption, YesOption, DryRunOption, AcceptDifferencesO
     )
 
 
-def run(options: ExportOptions) -> int:
+GiveBack = Callable[[Session, FloatingAddress], None]
+"""Makes a floating address the own address of its former node again, and edits the inventory."""
+
+
+def export_apps(options: ExportOptions, give_back: GiveBack) -> int:
     """Move the named apps with their data from the Pis to the Docker host of `--to`, and return the exit code.
 
     It shows the plan and asks first. The cluster is locked, except in a dry run. Raises PiclusterError, as when `--to` is
@@ -72,7 +81,7 @@ def run(options: ExportOptions) -> int:
         open_session(path, inventory, QuietWatcher(inventory.nodes)) as session,
         log_in_to_docker_host(machine, inventory, path, session) as host,
     ):
-        return _confirm_and_export(session, host, folder, options)
+        return _confirm_and_export(session, host, folder, options, give_back)
 
 
 def _check_app_names(inventory: Inventory, names: Sequence[str]) -> None:
@@ -106,7 +115,7 @@ def choose_apps_to_export(names: Sequence[str], marks: Mapping[str, AppMark], ho
     return interrupted_apps
 
 
-def _confirm_and_export(session: Session, host: DockerHost, folder: str, options: ExportOptions) -> int:
+def _confirm_and_export(session: Session, host: DockerHost, folder: str, options: ExportOptions, give_back: GiveBack) -> int:
     """Show what the export will do, ask the owner, carry it out or resume it, and return the exit code.
 
     A dry run or a refusal gives 0. Raises PiclusterError if the apps run on the host already. If they are also stopped on
@@ -136,22 +145,40 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
                 return _mark_earlier_export(group, options)
             fix = "If the data of the Pis is to replace what it has, run docker compose stop there"
             raise PiclusterError(f"{running[0]} runs on {host.name}. {fix}")
+        proxy_lines = OldProxy(inventory, members).describe_return()
+        staying = [app for app in apps if app not in names and (app not in marks or marks[app].place.admits_start)]
+        returning = _find_returning_address(inventory, host, () if proxy_lines else staying)
         show_lines(
             *(f"{name} stops on the Pis, and starts on {host.name} in {folders[name]}." for name in names),
             "What is replaced there is kept.",
             *(f"! {warning}" for warning in describe_cut_links(inventory, names)),
             *_describe_left_timers(inventory, names),
-            *OldProxy(inventory, members).describe_return(),
+            *proxy_lines,
+            *([f"{host.node} first gets {returning.address} back as its own address."] if returning else []),
         )
         if options.dry_run or not confirm("Go on?", yes=options.yes):
             return 0
         session.ask_for_password(inventory.nodes)
+    if returning:
+        give_back(session, returning)
+        session = replace(session, inventory=read_inventory(session.path))
+    with MovingGroup(session, host, project_names, to_docker=True) as group:
         _run_export(group, DockerDelivery(group, folders), Consent(options.yes, options.accept_differences))
+    files = read_own_files(session.path, session.inventory)
+    if tasks := list(describe_tasks_after_export(inventory, names, find_machine_address(host, session.inventory), files)):
+        show_lines(*tasks)
     if outdated_nodes := list_nodes_without_marks(snapshot):
         show_lines(
             f"! the release on {join_with_and(outdated_nodes)} forgets this if all Pis are off. Run picluster upgrade"
         )
     return 0
+
+
+def _find_returning_address(inventory: Inventory, host: DockerHost, staying: Sequence[str]) -> FloatingAddress | None:
+    """Return the host's former address, unless one of the `staying` apps still needs it to float."""
+    floating = find_given_up_address(inventory, host.node)
+    needed = {get_links(service).old_address for service in inventory.services if service.app_name in staying}
+    return floating if floating and str(floating.address) not in needed else None
 
 
 def _describe_left_timers(inventory: Inventory, apps: Sequence[str]) -> Iterator[str]:
@@ -204,6 +231,3 @@ def _run_export(group: MovingGroup, delivery: DockerDelivery, consent: Consent) 
         f"  What {host} had before ends with .{'before-DATE' if ending is Ending.RESUMED else delivery.suffix}",
         f"  The Pis keep their copy, and never start it. To take it out: picluster services remove {group.apps[0].name}",
     )
-
-
-COMMAND = Command(ExportOptions, run)

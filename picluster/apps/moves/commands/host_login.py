@@ -23,6 +23,7 @@ from picluster.provision.commands.ssh_session import NodeConnector, Session
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.secrets import open_secrets
 from picluster.provision.ssh.user_config import UserSshConfig
+from picluster.services.old_addresses.ports import find_floating
 
 if TYPE_CHECKING:  # it loads paramiko
     from picluster.provision.ssh.shell import SshShell
@@ -51,6 +52,8 @@ def find_node(name: str, inventory: Inventory) -> Node | None:
     for node in inventory.nodes:
         if host in (node.name, f"{node.name}.local") or (node.address and host == str(node.address)):
             return node
+    if (floating := find_floating(inventory, host)) and floating.was:
+        return inventory.node(floating.was)
     configuration = UserSshConfig.load()
     wanted_route = configuration.find_jump_route(name)
     routes = {node.name: configuration.find_routes(build_ssh_target(node))[0] for node in inventory.nodes}

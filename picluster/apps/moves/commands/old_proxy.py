@@ -21,6 +21,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.service_notes import ports_stamp_path
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource
+from picluster.services.old_addresses.ports import find_given_up_address
 
 GroupMember = tuple[AppSource, DockerHost, OldProject]
 """An app that moves, with its Docker host and its project there."""
@@ -54,8 +55,15 @@ systemctl stop {UNIT}
 
 
 def find_machine_address(host: DockerHost, inventory: Inventory) -> str:
-    """Return the Docker host's IPv4 address in the Pis' network, or an empty string. Raises PiclusterError."""
-    return choose_machine_address(host.run_script(PRINT_ADDRESSES, as_login=True).split(), inventory)
+    """Return the Docker host's IPv4 address in the Pis' network, or an empty string. Raises PiclusterError.
+
+    For a node whose old address floats, it is that one, since the house knows no other.
+    """
+    if floating := find_given_up_address(inventory, host.node):
+        return str(floating.address)
+    addresses = host.run_script(PRINT_ADDRESSES, as_login=True).split()
+    written = [str(node.address) for node in inventory.nodes if node.name == host.node and str(node.address) in addresses]
+    return choose_machine_address([*written, *addresses], inventory)
 
 
 def group_apps_behind_retiring_proxies(inventory: Inventory, members: Sequence[GroupMember]) -> list[set[str]]:

@@ -93,6 +93,10 @@ class Survey:
         sites = self._plan_sites([candidate.added.sites for candidate in candidates.values() if candidate.added])
         return Proposal(list(candidates.values()), sites, sites.text)
 
+    def offer_floating(self, proposal: Proposal, *, asks: bool) -> str:  # noqa: ARG002  a subclass asks
+        """Return the inventory's text after the question whether the old machine's address is to float."""
+        return proposal.text
+
     def write_files(self, proposal: Proposal) -> None:
         """Write all that the proposal needs besides the inventory. Raises PiclusterError."""
         proposal.sites.write_secrets()

@@ -200,9 +200,8 @@ def find_free_floating_address(inventory: Inventory) -> str:
     home_networks = (network for network in own_networks() if any(address in network for address in floating))
     if (subnet := inventory.subnet or next(home_networks, None)) is None:
         return ""
-    taken_addresses = {
-        str(address) for address in (inventory.gateway, *floating, *(node.address for node in inventory.nodes)) if address
-    }
+    of_nodes = (address for node in inventory.nodes for address in (node.address, node.new_address))
+    taken_addresses = {str(address) for address in (inventory.gateway, *floating, *of_nodes) if address}
     candidates = suggest_floating_addresses(str(subnet), tuple(taken_addresses), CANDIDATE_ADDRESS_COUNT)
     local_uplink = find_uplink()
     occupied_addresses = frozenset[IPv4Address]()

@@ -1,0 +1,33 @@
+"""The question of `services add --from` whether the address of an old Pi is to float."""
+
+from __future__ import annotations
+
+from picluster.apps.links.tasks import describe_floating, write_new_address
+from picluster.apps.moves.commands.survey import Proposal
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.apps.recipes.commands.answers import find_free_floating_address
+from picluster.core.console.dialogue import confirm, show_lines
+from picluster.core.model.inventory import Role
+from picluster.services.old_addresses.ports import find_floating, list_passed_ports
+
+FIND_MANAGER = "systemctl is-active --quiet NetworkManager.service systemd-networkd.service && echo found || :"
+
+
+def offer_floating(proposal: Proposal, host: DockerHost, old: str, *, asks: bool) -> str:
+    """Return the inventory's text with the owner's answer. Only a typed yes agrees.
+
+    A node whose ports are passed on gets `old` as its `address` in any case, since the house relies on that.
+    """
+    inventory = proposal.inventory
+    node = inventory.node(host.node)
+    has_clients = proposal.sites.sections or any(ports.old_address == old for ports in list_passed_ports(inventory))
+    if node is None or not old or not has_clients or find_floating(inventory, old) or node.new_address:
+        return proposal.text
+    if node.address is not None and str(node.address) != old:
+        return proposal.text
+    has_successor = sum(other.role is Role.MEMBER for other in inventory.nodes) > 1
+    new = find_free_floating_address(inventory) if asks and has_successor and host.run_script(FIND_MANAGER) else ""
+    if new:
+        show_lines(*describe_floating(node.name, old, new))
+    is_agreed = new and confirm(f"Let {old} float after the move?", yes=False)
+    return write_new_address(proposal.text, node.name, old, new if is_agreed else "")

@@ -1,0 +1,122 @@
+"""Let the address of your old Docker machine float, so that no device needs a new setting when that machine fails.
+
+    picluster float 192.168.1.11           the Pis answer at this address; if it is a Pi's, that Pi gets another
+    picluster float 192.168.1.11 --undo    give it back
+
+Each former port leads to its app. A machine that is no node has to be switched off first. See docs/guides/old-address.md.
+
+Exit code 0: done, or declined; 1: done, but not all is well; 2: refused.
+"""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from ipaddress import IPv4Address
+
+from picluster.apps.links.tasks import describe_floating, write_new_address
+from picluster.apps.recipes.commands.answers import find_free_floating_address
+from picluster.controller.old_addresses.commands.handover import Handover
+from picluster.controller.plan.report import Report, format_report
+from picluster.core.console.command import Command
+from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.options import DryRunOption, InvalidValueError, YesOption, flag, option, word
+from picluster.core.model.inventory import FloatingAddress, Inventory, Node
+from picluster.core.system.files import replace_file_without_backup
+from picluster.core.texts.amounts import join_with_and
+from picluster.errors import PiclusterError
+from picluster.inventory import load
+from picluster.inventory.commands.inventory_option import InventoryOption
+from picluster.inventory.files import read_document
+from picluster.provision.commands.chosen_nodes import open_inventory
+from picluster.provision.commands.console import choose_watcher
+from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
+from picluster.services.links.peers import get_links
+from picluster.services.old_addresses.ports import find_floating, find_owner, list_awaited_apps
+
+
+def parse_address(text: str) -> str:
+    try:
+        return str(IPv4Address(text))
+    except ValueError:
+        raise InvalidValueError(f"{text!r} is no IPv4 address; write one such as 192.168.1.248") from None
+
+
+class FloatOptions(InventoryOption, YesOption, DryRunOption):
+    address: str = word("ADDRESS", help="the old machine's address, such as 192.168.1.11")
+    new_address: str | None = option(
+        "--new-address", parse=parse_address, metavar="ADDRESS", help="the address that the Pi gets (default: a free one)"
+    )
+    undo: bool = flag("--undo", help="give the address back")
+
+
+def run(options: FloatOptions) -> int:
+    path, inventory = open_inventory(options.inventory)
+    _check_old_address(inventory, options.address)
+    floating = find_floating(inventory, options.address)
+    if options.undo and floating is None:
+        raise PiclusterError(f"{options.address} does not float. If its return was interrupted, run picluster up")
+    with (
+        nullcontext() if options.dry_run else lock_cluster(path, "float"),
+        open_session(path, inventory, choose_watcher(inventory.nodes)) as session,
+    ):
+        handover = Handover(session)
+        if floating is not None:
+            report = _change_floating(handover, floating, options)
+        elif node := find_owner(inventory, options.address):
+            report = _take_from_node(handover, session, node, options)
+        else:
+            plan = f"The Pis answer at {options.address}. Its machine has to stay off, and the router must not hand it out."
+            report = handover.take_from_absent_machine(options.address) if _agrees(handover, options, plan) else None
+    if report is None:
+        return 0
+    show_lines(*format_report(report))
+    return report.exit_code
+
+
+def _check_old_address(inventory: Inventory, address: str) -> None:
+    known = {get_links(service).old_address for service in inventory.services} - {""}
+    known |= {str(one.address) for one in inventory.configuration.addresses if one.was or one.leads_to_sites}
+    if address not in known:
+        choice = f"Name {' or '.join(sorted(known))}" if known else "A move from Docker writes that key"
+        raise PiclusterError(f"{address} is the old_address of no app. {choice}")
+    if awaited := list_awaited_apps(inventory, address):
+        raise PiclusterError(f"the move of {join_with_and(awaited)} from {address} comes first: picluster up")
+    if (floating := find_floating(inventory, address)) and (services := inventory.services_of(floating.name)):
+        raise PiclusterError(f"{address} floats already, as the address of {services[0].app_name}")
+
+
+def _agrees(handover: Handover, options: FloatOptions, *plan: str) -> bool:
+    handover.require_applied_inventory()
+    show_lines(*plan)
+    if options.dry_run:
+        return False
+    if not (is_agreed := confirm("Go on?", yes=options.yes)):
+        show_message("nothing was done")
+    return is_agreed
+
+
+def _change_floating(handover: Handover, floating: FloatingAddress, options: FloatOptions) -> Report | None:
+    if not options.undo:
+        plan = f"{floating.address} floats already. Its ports are brought up to date."
+        return handover.finish(floating) if _agrees(handover, options, plan) else None
+    plan = f"The Pis no longer answer at {floating.address}."
+    if floating.was:
+        plan = f"{floating.was} gets {floating.address} back, and passes its ports on only while it runs."
+    return handover.give_back(floating) if _agrees(handover, options, plan) else None
+
+
+def _take_from_node(handover: Handover, session: Session, node: Node, options: FloatOptions) -> Report | None:
+    new_address = options.new_address or str(node.new_address or "") or find_free_floating_address(session.inventory)
+    if not new_address:
+        raise PiclusterError(f"no free address was found for {node.name}. Name one with --new-address")
+    document = read_document(session.path)
+    text = write_new_address(document.text, node.name, options.address, new_address)
+    [planned] = (other for other in load(text, str(session.path)).nodes if other.name == node.name)
+    warnings = [f"! {warning}" for warning in handover.check(planned)]
+    if not _agrees(handover, options, *describe_floating(node.name, options.address, new_address), *warnings):
+        return None
+    replace_file_without_backup(session.path, document.encode(text))
+    return handover.take_from_node(planned)
+
+
+COMMAND = Command(FloatOptions, run)

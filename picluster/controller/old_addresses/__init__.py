@@ -1,0 +1,1 @@
+"""Lets the address of a Docker machine float, and gives it back."""

@@ -1,0 +1,1 @@
+"""The procedures that `up`, `float`, `reset` and `services export` share."""

@@ -1,0 +1,48 @@
+"""The last part of an `up` that has moved apps in: it lets old addresses float, or lists what the owner has to change."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from picluster.apps.links.system.own_files import read_own_files
+from picluster.apps.links.tasks import describe_tasks_after_move
+from picluster.controller.commands.up_run import UpRun
+from picluster.controller.old_addresses.commands.handover import Handover
+from picluster.controller.plan.report import Report
+from picluster.errors import PiclusterError
+from picluster.inventory.files import read_inventory
+from picluster.provision.commands.ssh_session import Session
+from picluster.services.old_addresses.ports import list_awaited_apps
+
+
+def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Report:
+    """Hand over the address of each node that has `new_address`, once all its apps have moved."""
+    inventory = read_inventory(session.path)
+    for node in (node for node in inventory.nodes if node.new_address):
+        if list_awaited_apps(inventory, str(node.address)):
+            continue
+        began_s = session.pool.working_s()
+        try:
+            last = Handover(session, up_run).take_from_node(node)
+        except PiclusterError as error:
+            way_out = f"To do without, delete new_address in [nodes.{node.name}]"
+            report = replace(report, troubles=(*report.troubles, f"{node.address} does not float: {error}\n{way_out}"))
+            continue
+        report = replace(
+            report,
+            nodes=report.nodes if report.changed else last.nodes,
+            took_s=report.took_s + session.pool.working_s() - began_s,
+            standing=last.standing,
+            tasks=(*report.tasks, *last.updates),
+            warnings=last.warnings,
+            troubles=tuple(dict.fromkeys((*report.troubles, *last.troubles))),
+        )
+    return report
+
+
+def add_tasks(session: Session, report: Report) -> Report:
+    if not report.moved:
+        return report
+    inventory = read_inventory(session.path)
+    tasks = describe_tasks_after_move(inventory, read_own_files(session.path, inventory))
+    return replace(report, tasks=(*report.tasks, *(line for lines in tasks.values() for line in lines)))

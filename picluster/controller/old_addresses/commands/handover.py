@@ -1,0 +1,198 @@
+"""Hands an address from a machine to the cluster, and back.
+
+    Pi: old       →  Pi: new and old, on trial  →  Pi: new and old  →  the agents hold old  →  Pi: new
+
+The way back has the same states without the trial. In each of them somebody answers at the old address, and `up` goes on
+from there.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import replace
+from ipaddress import IPv4Address
+from typing import TypeVar
+
+from picluster.agent.clients.waiting import Wait
+from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles
+from picluster.controller.commands.up_run import UpRun, UpSettings
+from picluster.controller.old_addresses.edits import add_floating, remove_floating, set_sites
+from picluster.controller.plan.report import Report
+from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.model.inventory import FloatingAddress, Inventory, Node
+from picluster.core.system.files import replace_file_without_backup
+from picluster.core.system.network.tcp_check import find_listening_hosts, probe_host_by_tcp
+from picluster.errors import AccessError, PiclusterError
+from picluster.inventory import load
+from picluster.inventory.files import read_document, read_for_nodes, read_inventory
+from picluster.provision.commands.ssh_session import Session, identify_controller
+from picluster.provision.facts import FactsQuery
+from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.node_client import ask_facts
+from picluster.provision.nodes.shell import Shell
+from picluster.services.old_addresses.ports import DISCARD_PORT, WEB_PORTS, list_passed_ports
+from picluster.services.old_addresses.record import TRIAL_S
+from picluster.services.old_addresses.requests import ChangeOwnAddress, GetLoginAddress
+from picluster.sites.taken_ports import find_rivals
+
+Value = TypeVar("Value")
+ANSWER_S = 70.0
+LOGIN_S = TRIAL_S / 2
+KNOCK_S = 2.0
+RETURN_S = 20.0
+"""How long a port may take to answer again after the Pis have the new inventory."""
+
+
+class Handover:
+    """The methods edit the inventory file, apply it without a question, and raise PiclusterError."""
+
+    def __init__(self, session: Session, up_run: UpRun | None = None) -> None:
+        self._session = session
+        self._up_run = up_run or UpRun(session, UpSettings())
+
+    def require_applied_inventory(self) -> None:
+        if self._up_run.has_unapplied_edits():
+            raise PiclusterError(f"the Pis lack an edit of {self._session.path}. Apply that first: picluster up")
+
+    def check(self, node: Node) -> tuple[str, ...]:
+        """Return warnings about the change to the node's `new_address`. Raises PiclusterError if it cannot work."""
+        return self._ask(node, "check", str(node.address), str(node.new_address))
+
+    def take_from_node(self, node: Node) -> Report:
+        """Give the node its `new_address`, and let its present one float."""
+        old = str(node.address)
+        warnings = self.check(node)
+        ports = self._list_answering_ports(old, node)
+        self._say(f"giving {node.name} the address {node.new_address}")
+        with suppress(AccessError):  # the change may break this connection
+            self._ask(node, "try", old, str(node.new_address))
+        renumbered = replace(node, address=node.new_address)
+        self._log_in_at_new_address(renumbered)
+        self._ask(renumbered, "keep")
+        leads_to_sites = self._has_free_web_ports(renumbered)
+        inventory = self._edit(
+            lambda text, inventory: add_floating(text, inventory, old, node, leads_to_sites=leads_to_sites)
+        )
+        self._push([other for other in inventory.nodes if other.name != node.name])
+        report = self._apply()
+        success = f"✓ {old} floats, so no device needs a new setting. {node.name} has {node.new_address} now"
+        return self._conclude(replace(report, warnings=(*report.warnings, *warnings)), old, ports, success)
+
+    def take_from_absent_machine(self, address: str) -> Report:
+        if probe_host_by_tcp(IPv4Address(address), DISCARD_PORT, KNOCK_S):
+            raise PiclusterError(f"a machine still answers at {address}. Switch it off, or give it another address")
+        has_sites = self._has_free_web_ports(None)
+        inventory = self._edit(
+            lambda text, inventory: add_floating(text, inventory, address, None, leads_to_sites=has_sites)
+        )
+        ports = [
+            ports.numbers[0]
+            for ports in list_passed_ports(inventory)
+            if (ports.old_address, ports.protocol) == (address, "tcp") and _is_listening(ports.new_address, ports.numbers[0])
+        ]
+        return self._conclude(self._apply(), address, ports, f"✓ {address} floats, so no device needs a new setting")
+
+    def finish(self, floating: FloatingAddress) -> Report:
+        """Finish an interrupted handover, and give ports 80 and 443 to the sites if the old Pi has freed them since."""
+        leads_to_sites = self._has_free_web_ports(self._session.inventory.node(floating.was))
+        self._edit(lambda text, _: set_sites(text, floating.name, leads_to_sites=leads_to_sites))
+        return self._conclude(self._apply(), str(floating.address), (), f"✓ {floating.address} floats")
+
+    def give_back(self, floating: FloatingAddress) -> Report:
+        """End the floating. If the address was a node's, it becomes that node's own again."""
+        old = str(floating.address)
+        node = self._session.inventory.node(floating.was)
+        if node is None:
+            self._edit(lambda text, inventory: remove_floating(text, inventory, floating))
+            return self._conclude(self._apply(), old, (), f"✓ the Pis no longer answer at {old}")
+        self._say(f"giving {old} back to {node.name}")
+        self._ask(node, "recall")
+        ports = self._list_answering_ports(old, node)
+        self._edit(lambda text, inventory: remove_floating(text, inventory, floating))
+        self._push([node])
+        self._ask(node, "share")
+        report = self._apply()
+        self._ask(node, "announce", old)
+        success = f"✓ {node.name} has {old} again. If it got that by DHCP, the router has to offer it at the next boot"
+        return self._conclude(report, old, ports, success)
+
+    def give_back_or_fail(self, floating: FloatingAddress) -> None:
+        """Do so as a step of another command, for which Pis that are off are no obstacle."""
+        self.require_applied_inventory()
+        report = self.give_back(floating)
+        self._session.watcher.clear_display()
+        for failed in (node for node in report.failed if node.node == floating.was):
+            raise PiclusterError(f"{failed.node} does not have {floating.address} back: {failed.text}. Run picluster up")
+        show_lines(*report.updates, *(f"! {trouble}" for trouble in report.troubles))
+
+    def _say(self, text: str) -> None:
+        self._session.watcher.clear_display()
+        show_message(text)
+
+    def _run_on(self, node: Node, task: Callable[[Shell], Value]) -> Value:
+        outcome = self._session.pool.run_on_each([node], lambda _, shell: task(shell), ANSWER_S, quietly=True)[node.name]
+        if outcome.failure is not None:
+            kind = AccessError if isinstance(outcome.failure, AccessError) else PiclusterError
+            raise kind(f"{node.name}: {outcome.failure}")
+        assert outcome.value is not None
+        return outcome.value
+
+    def _ask(self, node: Node, *words: str) -> tuple[str, ...]:
+        return self._run_on(node, lambda shell: send(shell, ChangeOwnAddress(words)))
+
+    def _log_in_at_new_address(self, node: Node) -> None:
+        """A login finds a node by mDNS too, so the node is asked at which address it was reached."""
+        for _ in Wait(LOGIN_S, time.sleep):
+            self._session.pool.disconnect(node.name)
+            with suppress(AccessError):
+                if self._run_on(node, lambda shell: send(shell, GetLoginAddress())) == str(node.address):
+                    return
+        raise PiclusterError(
+            f"this machine cannot log in to {node.name} at {node.address}, so that Pi takes the change back by itself. "
+            f"Look for a firewall, or for a ListenAddress of its SSH server"
+        )
+
+    def _has_free_web_ports(self, node: Node | None) -> bool:
+        """Tell whether there are sites, and no program of the old Pi has their ports."""
+        inventory = read_inventory(self._session.path)
+        if not any(service.answers_at for service in inventory.services):
+            return False
+        question = FactsQuery(ports=tuple(map(str, WEB_PORTS)))
+        listeners = self._run_on(node, lambda shell: ask_facts(shell, question)).listeners if node else ()
+        return not find_rivals(listeners, inventory)
+
+    def _edit(self, change: Callable[[str, Inventory], str]) -> Inventory:
+        path = self._session.path
+        document = read_document(path)
+        text = change(document.text, load(document.text, str(path)))
+        inventory = load(text, str(path))
+        replace_file_without_backup(path, document.encode(text))
+        return inventory
+
+    def _push(self, nodes: Collection[Node]) -> None:
+        """Give these agents the inventory first: those that are to answer at the address. `_apply` reports failures."""
+        files = PushedFiles(*read_for_nodes(self._session.path), self._session.secrets.read_cluster_key())
+        ConfigPusher(self._session.pool, identify_controller()).push_files(files, nodes, "inventory")
+
+    def _apply(self) -> Report:
+        return self._up_run.apply_after_moves(())
+
+    def _list_answering_ports(self, address: str, node: Node) -> list[int]:
+        passed = (ports for ports in list_passed_ports(read_inventory(self._session.path)) if ports.old_address == address)
+        numbers = {node.access.port, *WEB_PORTS, *(ports.numbers[0] for ports in passed if ports.protocol == "tcp")}
+        return [number for number in sorted(numbers) if _is_listening(address, number)]
+
+    def _conclude(self, report: Report, address: str, ports: Collection[int], success: str) -> Report:
+        """Add the line of success if nothing has failed, and a client gets through to these ports of the address."""
+        silent = list(ports)
+        for _ in Wait(RETURN_S, time.sleep):
+            if not (silent := [port for port in silent if not _is_listening(address, port)]):
+                break
+        troubles = (*report.troubles, *(f"port {port} of {address} does not answer this machine" for port in silent))
+        return replace(report, troubles=troubles, updates=(*report.updates, *([] if troubles else [success])))
+
+
+def _is_listening(address: str, port: int) -> bool:
+    return bool(find_listening_hosts([address], port, KNOCK_S))

@@ -1,0 +1,88 @@
+"""Where the ports of an old address lead, and which inventories are refused."""
+
+import pytest
+
+from picluster.controller.old_addresses.edits import add_floating, remove_floating
+from picluster.errors import InventoryError
+from picluster.inventory import load
+from picluster.services.old_addresses.packet_rules import format_rules_file
+from picluster.services.old_addresses.ports import list_passed_ports
+
+OLD = "192.168.1.11"
+HOME = f"""[cluster]
+name = "home"
+
+[addresses.web]
+address = "192.168.1.50"
+
+[nodes.pi1]
+address = "{OLD}"
+
+[nodes.pi2]
+[nodes.pi3]
+"""
+APP = f'\n[apps.app]\ncompose = "compose.yml"\naddress = "192.168.1.61"\nold_address = "{OLD}"\n'
+SITE = '\n[sites."nas.home"]\nto = "192.168.1.4:80"\n'
+
+
+def read(folder, text, service='ports: ["1883:1883"]'):
+    (folder / "compose.yml").write_text(f"services: {{app: {{image: a, {service}}}}}")
+    return load(text, str(folder / "home.toml"))
+
+
+def let_float(folder, text):
+    text = text.replace("[nodes.pi1]\n", '[nodes.pi1]\nnew_address = "192.168.1.21"\n')
+    inventory = read(folder, text)
+    return add_floating(text, inventory, OLD, inventory.node("pi1"), leads_to_sites=SITE in text)
+
+
+def describe(inventory):
+    return [f"{ports.format_numbers()}/{ports.protocol} {ports.new_address}" for ports in list_passed_ports(inventory)]
+
+
+@pytest.mark.parametrize(
+    ("service", "keys", "passed"),
+    [
+        ('ports: ["8080:80", "53:53/udp"]', "", ["8080/tcp", "53/udp"]),
+        ('ports: ["10000-10099:10000-10099/udp"]', "", ["10000-10099/udp"]),
+        ("network_mode: host", 'old_ports = ["53"]', ["53/tcp", "53/udp"]),
+        ('ports: ["127.0.0.1:5432:5432", "172.17.0.1:6379:6379"]', "", []),
+        ("network_mode: host", 'old_ports = ["22"]', []),
+    ],
+)
+def test_only_what_the_house_has_reached_is_passed_on(tmp_path, service, keys, passed):
+    inventory = read(tmp_path, f"{HOME}{APP}{keys}", service)
+    assert describe(inventory) == [f"{ports} 192.168.1.61" for ports in passed]
+    assert bool(format_rules_file(inventory, "pi2")) == bool(passed)
+
+
+def test_the_sites_get_the_web_ports_only_of_a_floating_address(tmp_path):
+    assert describe(read(tmp_path, HOME + SITE)) == []
+    assert describe(read(tmp_path, let_float(tmp_path, HOME + SITE))) == ["80/tcp 192.168.1.50", "443/tcp 192.168.1.50"]
+
+
+def test_giving_the_address_back_restores_the_inventory(tmp_path):
+    text = let_float(tmp_path, HOME + APP)
+    inventory = read(tmp_path, text)
+    floating = inventory.configuration.find_address("house")
+    assert (str(floating.address), floating.was, str(inventory.node("pi1").address)) == (OLD, "pi1", "192.168.1.21")
+    assert remove_floating(text, inventory, floating).split() == (HOME + APP).split()
+
+
+def test_the_old_address_stays_when_its_pi_is_removed(tmp_path):
+    text = let_float(tmp_path, HOME + APP).replace("[nodes.pi1]", "[nodes.pi4]")
+    assert "192.168.1.21" not in format_rules_file(read(tmp_path, text), "pi2")
+
+
+@pytest.mark.parametrize(
+    ("text", "mistake"),
+    [
+        (f'{HOME}new_address = "192.168.1.21"', "beside the key address"),
+        (HOME.replace("[nodes.pi1]", '[nodes.pi1]\nnew_address = "192.168.1.50"'), "belongs to floating address web"),
+        (HOME.replace('.50"', '.50"\nwas = "pi1"') + APP.replace("192.168.1.61", "web"), "app cannot have this address"),
+        (HOME.replace('"192.168.1.50"', '"2001:db8::5"\nsites = true'), "only the ports of an IPv4 address"),
+    ],
+)
+def test_what_cannot_work_is_refused(tmp_path, text, mistake):
+    with pytest.raises(InventoryError, match=mistake):
+        read(tmp_path, text)
