@@ -17,9 +17,11 @@ from tests.docker_judge import images as probes
 from tests.machines.support.image_server import ARCHITECTURES
 from tests.programs import PATH
 
-CONDA_PACKAGES = ("traefik>=3.7", "valkey-server", "mongodb")
+CONDA_PACKAGES = ("traefik>=3.7", "valkey-server", "mongodb", "caddy")
 IMAGES = {
     "traefik:3": (["traefik"], {"Entrypoint": ["traefik"]}, 80),
+    "caddy:2": (["caddy"], {"Cmd": ["caddy", "run", "--config", "/etc/caddy/Caddyfile"]}, 443),
+    "dnsmasq:home": (["dnsmasq"], {"Cmd": ["dnsmasq", "-k", "--user=root", "--group=root", "--log-facility=-"]}, 53),
     "valkey:home": (["valkey-server"], {"Volumes": {"/data": {}}, "WorkingDir": "/data"}, 6379),
     "mongo:home": (["mongod"], {"Volumes": {"/data/db": {}}, "Cmd": ["mongod", "--bind_ip_all", "--quiet"]}, 27017),
     "prometheus:home": (["prometheus"], {"Entrypoint": ["prometheus"]}, 9090),
@@ -70,8 +72,8 @@ def pack_programs(programs, prefix):
     stripped = prefix.with_name("stripped")
     with tarfile.open(fileobj=buffer, mode="w") as layer:
         for name, path in files.items():
-            subprocess.run(["strip", "-o", stripped, path], check=True, capture_output=True)
-            add_file(layer, name, stripped.read_bytes())
+            is_stripped = subprocess.run(["strip", "-o", stripped, path], check=False, capture_output=True).returncode == 0
+            add_file(layer, name, Path(stripped if is_stripped else path).read_bytes())
     return buffer.getvalue()
 
 
