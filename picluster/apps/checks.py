@@ -65,7 +65,7 @@ def check_old_addresses(evidence: Evidence) -> Iterator[Finding]:
             )
         elif sides:
             yield good(f"no device has used a moved app at {old} within a day")
-    if not tasks:
+    if not tasks and not any(node.new_address for node in inventory.nodes):
         yield good("no app depends on the own address of its old machine")
 
 

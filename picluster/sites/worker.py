@@ -90,11 +90,13 @@ def answer_haproxy(place: NodeSettings, agent: AgentClient) -> None:
 def resolve_node_name(agent: AgentClient, inventory: Inventory, local_node: str, name: str) -> IPAddress | None:
     """Return the present address of the node that HAProxy knows by this name, or None if it is unknown.
 
-    `local_node` is this node's name, which resolves to the loopback address. For the others the agent is asked, and its
+    `local_node` is this node's name, which resolves to its address of the inventory if it has that, and else to
+    the loopback address. For the others the agent is asked, and its
     silence gives None.
     """
     if name == host_name(local_node):
-        return LOCALHOST
+        written = next((node.address for node in inventory.nodes if node.name == local_node), None)
+        return written if written and _is_own_address(written) else LOCALHOST
     try:
         nodes = agent.get_snapshot().nodes
     except ControlError:
@@ -103,6 +105,14 @@ def resolve_node_name(agent: AgentClient, inventory: Inventory, local_node: str,
     heard = endpoint.rpartition(":")[0].strip("[]")
     address = next((inventory.locate(node, heard) for node in inventory.nodes if host_name(node.name) == name), "")
     return ip_address(address) if address else None
+
+
+def _is_own_address(address: IPAddress) -> bool:
+    from picluster.core.system.network.own_addresses import list_own_interfaces  # noqa: PLC0415  only sites need it
+
+    with suppress(OSError):
+        return any(address in interface.addresses for interface in list_own_interfaces((), ()))
+    return False
 
 
 PART = Worker(list_threads)

@@ -18,6 +18,7 @@ from picluster.services.old_addresses.ports import (
     PassedPorts,
     find_floating,
     find_owner,
+    list_awaited_apps,
     list_passed_ports,
 )
 from picluster.services.sections.resolution import DNS_PORT
@@ -62,11 +63,11 @@ def describe_tasks_after_move(inventory: Inventory, files: Sequence[OwnFile]) ->
     tasks = {}
     for old in dict.fromkeys(get_links(service).old_address for service in moved):
         owner = find_owner(inventory, old)
-        if not old or find_floating(inventory, old) or (owner and owner.new_address):
+        if not old or find_floating(inventory, old) or (owner and owner.new_address and list_awaited_apps(inventory, old)):
             continue
         if changes := list(_describe_changes(inventory, old, files)):
-            problem = f"{old} answers only while {owner.name} runs" if owner else f"the apps no longer answer at {old}"
-            cure = "let it float" if owner else "switch its machine off, and run"
+            problem = f"{old} answers only while {owner.name} runs" if owner else f"{old} does not fail over"
+            cure = "let it float" if owner else "switch its machine off unless that is a node, and run"
             tasks[old] = [
                 f"! {problem}. To keep it in all devices, {cure}: picluster float {old}",
                 "  Or replace it:",

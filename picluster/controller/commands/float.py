@@ -31,7 +31,7 @@ from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
 from picluster.services.links.peers import get_links
-from picluster.services.old_addresses.ports import find_floating, find_owner, list_awaited_apps
+from picluster.services.old_addresses.ports import can_do_without, find_floating, list_awaited_apps
 
 
 def parse_address(text: str) -> str:
@@ -61,8 +61,8 @@ def run(options: FloatOptions) -> int:
     ):
         handover = Handover(session)
         if floating is not None:
-            report = _change_floating(handover, floating, options)
-        elif node := find_owner(inventory, options.address):
+            report = _change_floating(handover, inventory, floating, options)
+        elif node := handover.find_node_at(options.address):
             report = _take_from_node(handover, session, node, options)
         else:
             plan = f"The Pis answer at {options.address}. Its machine has to stay off, and the router must not hand it out."
@@ -95,17 +95,21 @@ def _agrees(handover: Handover, options: FloatOptions, *plan: str) -> bool:
     return is_agreed
 
 
-def _change_floating(handover: Handover, floating: FloatingAddress, options: FloatOptions) -> Report | None:
+def _change_floating(
+    handover: Handover, inventory: Inventory, floating: FloatingAddress, options: FloatOptions
+) -> Report | None:
     if not options.undo:
         plan = f"{floating.address} floats already. Its ports are brought up to date."
         return handover.finish(floating) if _agrees(handover, options, plan) else None
     plan = f"The Pis no longer answer at {floating.address}."
-    if floating.was:
+    if inventory.node(floating.was):
         plan = f"{floating.was} gets {floating.address} back, and passes its ports on only while it runs."
     return handover.give_back(floating) if _agrees(handover, options, plan) else None
 
 
 def _take_from_node(handover: Handover, session: Session, node: Node, options: FloatOptions) -> Report | None:
+    if not can_do_without(session.inventory, node):
+        raise PiclusterError(f"no Pi could hold {options.address} while {node.name} is off. Add one: picluster node add")
     new_address = options.new_address or str(node.new_address or "") or find_free_floating_address(session.inventory)
     if not new_address:
         raise PiclusterError(f"no free address was found for {node.name}. Name one with --new-address")

@@ -40,6 +40,7 @@ from picluster.provision.commands.forget_host import remove_known_host_key
 from picluster.provision.commands.ssh_session import lock_cluster
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
+from picluster.services.old_addresses.ports import find_given_up_address
 
 NOTHING_DONE = "nothing was done"
 FIRST_BOOT_S = 1_800.0
@@ -199,6 +200,11 @@ def remove_node(path: Path, name: str, own_machine: str | None, *, reset: bool, 
         editor.members.finish_interrupted_step()
         node = editor.members.require_node(name)
         editor.members.require_removable(name)
+        if reset and (floating := find_given_up_address(editor.session.inventory, name)):
+            undo = f"picluster float {floating.address} --undo"
+            raise PiclusterError(
+                f"{name} has given up {floating.address}. Give that back first ({undo}), or leave out --reset"
+            )
         editor.session.watcher.clear_display()
         is_agreed = confirm(f"Remove {name} from {path}{', and uninstall picluster' if reset else ''}?", yes=yes)
         if not is_agreed or (reset and not confirm_own_machine(editor.session.inventory, [name], own_machine, "clean")):

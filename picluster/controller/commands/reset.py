@@ -56,8 +56,7 @@ def run(options: ResetOptions) -> int:
         if not is_agreed or not confirm_own_machine(inventory, [node.name], options.own_machine, "reset"):
             show_message("nothing was done")
             return 0
-        if floating:
-            _give_address_back(session, floating, is_forced=options.force)
+        has_own_address = floating is None or _give_address_back(session, floating, is_forced=options.force)
 
         def uninstall(target: Node, shell: Shell) -> StepCounts:
             if any(get_links(service).old_address for service in inventory.services):
@@ -69,17 +68,20 @@ def run(options: ResetOptions) -> int:
     if outcome.failure is not None:
         show_message(f"{node.name}: {outcome.failure}")
         return 2
-    print(f"{node.name} is as it was before, after {outcome.took_s:.1f} s")
+    exception = "" if has_own_address else " but for its address"
+    print(f"{node.name} is as it was before{exception}, after {outcome.took_s:.1f} s")
     return 0
 
 
-def _give_address_back(session: Session, floating: FloatingAddress, *, is_forced: bool) -> None:
+def _give_address_back(session: Session, floating: FloatingAddress, *, is_forced: bool) -> bool:
     try:
-        Handover(session).give_back_or_fail(floating)
+        Handover(session).give_back_alone(floating)
     except PiclusterError as error:
         if not is_forced:
             raise
         show_message(f"! {floating.was} keeps its present address: {error}")
+        return False
+    return True
 
 
 def require_majority_without(pool: NodePool, inventory: Inventory, node: Node) -> None:

@@ -256,12 +256,18 @@ class UpRun:
         return replace(report, troubles=(*(f"{failed.node}: {failed.text}" for failed in report.failed), *report.troubles))
 
     def has_unapplied_edits(self) -> bool:
-        """Tell whether a node that answers lacks a change of services."""
+        """Tell whether a node that answers lacks a change beyond its network settings and its agent's files."""
         inventory, content = self._read_inventory()
         plan = self._create_provisioner(inventory, content).survey(inventory.nodes).plan
         self._session.watcher.clear_display()
-        changes = (change for node in plan.nodes for change in node.changes)
-        return bool(plan.refusals) or any(change.part == "services" for change in changes)
+        changes = (change for node in plan.nodes for change in node.changes if change.steps)
+        return bool(plan.refusals) or any(change.part not in ("network", "agent") for change in changes)
+
+    def apply_network_part(self, names: Sequence[str]) -> dict[str, str]:
+        """Change nothing else on these nodes, and ask nothing. Returns the failures by node."""
+        failures = self._create_provisioner(*self._read_inventory()).apply_only_part(names, "network")
+        self._session.watcher.clear_display()
+        return failures
 
     def renew_daemons(self, names: Sequence[str]) -> list[str]:
         """Update the replicators and backups on these nodes after a change of nodes, voters or keys. Return the failures.

@@ -220,6 +220,12 @@ class ClusterProvisioner:
         failures = {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
         return failures | {plan.node: plan.problem for plan in survey.plan.nodes if plan.problem}
 
+    def apply_only_part(self, names: Iterable[str], part: str) -> dict[str, str]:
+        """Apply one part on these nodes, and wait for nothing. Returns the failures by node."""
+        survey = self._survey_again(names, (part,))
+        failures = {name: str(outcome.failure) for name, outcome in self._apply_changes(survey).items() if not outcome.ok}
+        return failures | {plan.node: plan.problem for plan in survey.plan.nodes if plan.problem}
+
     def _plan_after_stop(self, survey: Survey) -> Survey:
         """Return a new survey after an edit has stopped services. These get their changes directly, since their old version
         could not come back.

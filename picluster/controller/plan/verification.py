@@ -21,6 +21,7 @@ from picluster.errors import ControlError
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.plan import ChangeTarget, Plan, TargetKind
+from picluster.services.old_addresses.ports import is_only_passed_on
 from picluster.services.readiness_wait import GetLastLines, SilentService, wait_until_services_answer
 from picluster.services.rehearsals.waiting import format_takeover_lines, list_takeovers, wait_for_rehearsals
 from picluster.services.updates.requests import IsAtWork
@@ -169,7 +170,8 @@ class Verification:
         addresses = [address for address in self._inventory.configuration.addresses if health.holders.get(address.name)]
         holders = {address.name: self._node_named(str(health.holders[address.name])) for address in addresses}
         # The SSH port of an old address is passed on.
-        ports = {one.name: holders[one.name].port if one.was else holders[one.name].access.port for one in addresses}
+        ports = {name: holder.access.port for name, holder in holders.items()}
+        ports |= {one.name: holders[one.name].port for one in addresses if is_only_passed_on(self._inventory, one)}
         silent = [address for address in addresses if not self._reach(address, ports[address.name])]
         unreached = (
             f"{floating.name} ({floating.address}) does not answer this machine, "

@@ -268,7 +268,10 @@ def make_connector(
     def connect(name: str, on_state: Callable[[Mapping[str, Any]], None]) -> Connection:
         """Start the job runner on the named node over SSH. `on_state` receives what the node reports about itself."""
         ssh, *ssh_arguments = build_openssh_command(
-            locate_ssh_target(inventory, by_name[name]), secrets.controller_key_path, trust, configuration
+            locate_ssh_target(inventory, by_name[name], asks_by_name=False),
+            secrets.controller_key_path,
+            trust,
+            configuration,
         )
         return Connection(
             [ssh, *(argument for option in SSH_OPTIONS for argument in ("-o", option)), *ssh_arguments],

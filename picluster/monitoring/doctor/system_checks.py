@@ -25,6 +25,7 @@ BOOT_ON_POWER = (
 )
 OLD_LISTS_S = 7 * 86_400
 """The age at which a node's package lists count as outdated."""
+REPLACED_FILES = ("/etc/netplan/", "/etc/systemd/network/")
 
 
 @for_each_node
@@ -197,10 +198,17 @@ def check_fixed_addresses(examined: ExaminedNode, evidence: Evidence) -> Iterato
     yield a good finding; nothing without an inventory that has floating addresses."""
     if evidence.inventory is None or not evidence.inventory.configuration.addresses:
         return
-    for setting in examined.signs.fixed:
+    # The owner's file of a Pi that has given its address up still has that, but one of picluster takes its place.
+    given_up = [
+        str(floating.address) for floating in evidence.inventory.configuration.addresses if floating.was == examined.node
+    ]
+    settings = [
+        one for one in examined.signs.fixed if one.address not in given_up or not one.file.startswith(REPLACED_FILES)
+    ]
+    for setting in settings:
         observation = (
             f"{setting.file} gives it the floating address {setting.address} permanently, even when another node holds it"
         )
         yield bad(observation, "Delete the address from that file, and from the interface: ip address del")
-    if not examined.signs.fixed:
+    if not settings:
         yield good("no file gives it a floating address")

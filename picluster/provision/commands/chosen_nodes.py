@@ -70,19 +70,38 @@ def build_ssh_target(node: Node) -> SshTarget:
 
 def find_other_addresses(inventory: Inventory, node: Node) -> tuple[str, ...]:
     """Search for a node whose address in this machine's network does not answer, or of which only the MAC is known."""
-    if not (node.mac if node.address is None else not node.address.is_loopback and is_in_local_subnet(node.address)):
+    if not _may_have_moved(node):
         return ()
     from picluster.provision.ssh.search import search_for_node  # noqa: PLC0415  it loads zeroconf, which is slow
 
     return search_for_node(inventory, node)
 
 
-def locate_ssh_target(inventory: Inventory, node: Node) -> SshTarget:
-    """Return the target for OpenSSH's client, which tries only one address."""
+def locate_ssh_target(inventory: Inventory, node: Node, *, asks_by_name: bool = True) -> SshTarget:
+    """Return the target for OpenSSH's client, which tries only one address. Without `asks_by_name` that is quicker, but
+    misses that another machine has the node's address by now."""
     target = build_ssh_target(node)
-    if node.address is None or not is_in_local_subnet(node.address) or probe_host_by_tcp(node.address, node.port, PROBE_S):
+    if not _may_have_moved(node):
         return target
-    return replace(target, hosts=find_other_addresses(inventory, node) or target.hosts)
+    named = _resolve_name(node) if asks_by_name or node.address is None else ()
+    if node.address is None:
+        is_in_place = bool(named)
+    else:
+        is_in_place = str(node.address) in named if named else bool(probe_host_by_tcp(node.address, node.port, PROBE_S))
+    return target if is_in_place else replace(target, hosts=find_other_addresses(inventory, node) or target.hosts)
+
+
+def _may_have_moved(node: Node) -> bool:
+    return (
+        node.mac is not None if node.address is None else not node.address.is_loopback and is_in_local_subnet(node.address)
+    )
+
+
+def _resolve_name(node: Node) -> tuple[str, ...]:
+    """Return the IPv4 addresses that mDNS has for the node's name."""
+    from picluster.discovery.system.browser import addresses_of  # noqa: PLC0415  it loads zeroconf, which is slow
+
+    return tuple(address for address in addresses_of(f"{node.name}.local", PROBE_S) if ":" not in address)
 
 
 def load_host_key_verifier(inventory: Inventory, secrets: Secrets, confirm: Confirm) -> HostKeyVerifier:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 import os
+import re
 import stat
 import time
 from collections.abc import Callable, Collection, Iterator
@@ -28,6 +29,8 @@ ARP_TIMEOUT_S = 0.75
 OFFER_S = 3.5
 """dnsmasq, which most routers use, checks for three seconds whether an address is free before it offers it."""
 NEIGHBOUR_OFFSETS = (-1, -2, -3, -4, 1, 2, 3, 4)
+OWN_ADDRESS = re.compile(r"([0-9.]+)/[0-9]|[Aa]ddress[0-9]*[ =]+([0-9.]+)")
+"""An address with a prefix, or after its keyword. That of a DNS server or a gateway has neither."""
 NETWORK_FILES = (
     "/etc/NetworkManager/system-connections",
     "/etc/netplan",
@@ -230,7 +233,7 @@ def _is_power_saving_on(node: Node, interface: str) -> bool | None:
 
 
 def _find_static_addresses(node: Node, floating: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Yield the path of each network configuration file that contains a floating address, with that address. Nothing else of
+    """Yield the path of each network configuration file that gives this machine a floating address, with that address. Nothing else of
     the files is sent, since they may contain Wi-Fi secrets."""
     for path in map(node.locate, NETWORK_FILES):
         for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
@@ -238,14 +241,6 @@ def _find_static_addresses(node: Node, floating: Collection[str]) -> Iterator[tu
                 text = file.read_bytes()[:LONGEST_FILE].decode(errors="replace")
             except OSError:
                 continue
-            lines = [line.partition("#")[0] for line in text.splitlines()]
-            tokens = {token for line in lines for token in _split_tokens(line)}
-            yield from ((f"/{file.relative_to(node.locate('/'))}", address) for address in floating if address in tokens)
-
-
-def _split_tokens(line: str) -> list[str]:
-    """Split a configuration line at spaces and punctuation, so that the addresses in `address1=10.0.0.5/24,10.0.0.1` become
-    tokens of their own."""
-    for separator in "=,;/[]\"'":
-        line = line.replace(separator, " ")
-    return line.split()
+            settings = "\n".join(line.partition("#")[0] for line in text.splitlines())
+            own = {"".join(groups) for groups in OWN_ADDRESS.findall(settings)}
+            yield from ((f"/{file.relative_to(node.locate('/'))}", address) for address in floating if address in own)

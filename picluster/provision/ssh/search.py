@@ -28,6 +28,7 @@ def search_for_node(inventory: Inventory, node: Node) -> tuple[str, ...]:
     found = [
         address
         for host in merge_into_hosts(services, table)
+        if host.agent is None or host.agent.cluster == inventory.cluster
         if (match := match_host_to_node(host, inventory)) and match.node == node.name and match.sign is not Sign.ADDRESS
         for address in host.addresses
     ]

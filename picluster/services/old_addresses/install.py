@@ -31,7 +31,9 @@ STAMP = "old-addresses"
 
 
 def _format_rules(context: NodeContext) -> str:
-    return format_rules_file(context.inventory, context.node.name) if context.node.role is Role.MEMBER else ""
+    node = context.node
+    gets_packets = node.role is Role.MEMBER or find_given_up_address(context.inventory, node.name)
+    return format_rules_file(context.inventory, node.name) if gets_packets else ""
 
 
 def list_packages(context: NodeContext) -> tuple[str, ...]:

@@ -16,8 +16,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from picluster.core.model.inventory import Inventory
-from picluster.services.old_addresses.ports import PassedPorts, find_floating, list_holder_ports, list_passed_ports
+from picluster.core.model.inventory import Inventory, Node
+from picluster.services.old_addresses.ports import (
+    PassedPorts,
+    find_floating,
+    is_only_passed_on,
+    list_holder_ports,
+    list_passed_ports,
+)
 
 TABLE = "ip picluster_old"
 MARK_SHIFT = 24
@@ -39,11 +45,8 @@ HOOKS = {
 def format_rules_file(inventory: Inventory, node: str) -> str:
     """Return the text of the named node's file. It is empty if no port is passed on."""
     passed = list_passed_ports(inventory)
-    remainders = {
-        str(floating.address): former
-        for floating in inventory.configuration.addresses
-        if (former := inventory.node(floating.was)) and former.address and former.address.version == 4
-    }
+    floating_addresses = (one for one in inventory.configuration.addresses if is_only_passed_on(inventory, one))
+    remainders = {str(floating.address): inventory.node(floating.was) for floating in floating_addresses}
     old_addresses = list(dict.fromkeys((*(ports.old_address for ports in passed), *remainders)))[:MOST_ADDRESSES]
     if not old_addresses:
         return ""
@@ -53,11 +56,8 @@ def format_rules_file(inventory: Inventory, node: str) -> str:
         lines += (f"always - {command}" for command in _format_answer_rules(old, mark))
         is_counted = find_floating(inventory, old) is None
         lines += _format_port_lines([ports for ports in passed if ports.old_address == old], mark, is_counted=is_counted)
-        if former := remainders.get(old):
-            kept = ", ".join(map(str, list_holder_ports(inventory)))
-            selector = f"meta l4proto {{ tcp, udp }} th dport != {{ {kept} }}"
-            commands = _format_remainder(old, str(former.address), selector, mark, is_own=former.name == node)
-            lines += (f"always - {command}" for command in commands)
+        if old in remainders:
+            lines += (f"always - {command}" for command in _format_remainder(inventory, old, remainders[old], node, mark))
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -123,6 +123,11 @@ def _format_selection(old: str, new: str, selector: str, mark: int) -> Iterator[
     yield _add_rule("leaving", f"ip daddr {old} {selector} ip daddr set {new} meta mark set meta mark | {mark:#x} accept")
 
 
-def _format_remainder(old: str, new: str, selector: str, mark: int, *, is_own: bool) -> Iterator[str]:
-    yield from _format_chain(old, new, mark, is_own=is_own)
-    yield from _format_selection(old, new, selector, mark)
+def _format_remainder(inventory: Inventory, old: str, former: Node | None, node: str, mark: int) -> Iterator[str]:
+    """Without a `former` node the other ports are closed, so that an old port forwarding does not lead to the holder."""
+    selector = f"meta l4proto {{ tcp, udp }} th dport != {{ {', '.join(map(str, list_holder_ports(inventory)))} }}"
+    if former is None or former.address is None or former.address.version != 4:
+        yield _add_rule("arriving", f"ip daddr {old} {selector} drop")
+        return
+    yield from _format_chain(old, str(former.address), mark, is_own=former.name == node)
+    yield from _format_selection(old, str(former.address), selector, mark)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from picluster.core.model.inventory import FloatingAddress, Inventory, Node
+from picluster.core.model.inventory import FloatingAddress, Inventory, Node, Role
 from picluster.services.links.peers import MovedPort, find_held_address, get_links, list_moved_ports
 
 WEB_PORTS = (80, 443)
@@ -78,3 +78,16 @@ def list_awaited_apps(inventory: Inventory, old_address: str) -> list[str]:
     """Return the apps that are still to move in from this address."""
     awaited = (service for service in inventory.services if service.is_held)
     return list(dict.fromkeys(service.app_name for service in awaited if get_links(service).old_address == old_address))
+
+
+def is_only_passed_on(inventory: Inventory, floating: FloatingAddress) -> bool:
+    """Tell whether this is an old address at which the holder itself serves nothing."""
+    is_old = any(get_links(service).old_address == str(floating.address) for service in inventory.services)
+    return bool(floating.was or floating.leads_to_sites or is_old) and not inventory.services_of(floating.name)
+
+
+def can_do_without(inventory: Inventory, node: Node) -> bool:
+    """Tell whether the other nodes can hold an address while this one is off."""
+    others = [other for other in inventory.nodes if other.name != node.name]
+    has_majority = inventory.configuration.has_quorum(other.name for other in others)
+    return has_majority and any(other.role is Role.MEMBER for other in others)

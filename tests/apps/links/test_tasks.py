@@ -36,8 +36,8 @@ def list_tasks(path):
 
 def test_each_task_has_its_new_value_and_the_file_beside_the_inventory(home):
     assert list_tasks(home)[ADDRESS] == [
-        f"! the apps no longer answer at {ADDRESS}. To keep it in all devices, switch its machine off, and run: "
-        f"picluster float {ADDRESS}",
+        f"! {ADDRESS} does not fail over. To keep it in all devices, switch its machine off unless that is a node, "
+        f"and run: picluster float {ADDRESS}",
         "  Or replace it:",
         "    by 192.168.1.61 as the DNS server in your router",
         "    by 192.168.1.62 for the names of your sites, in dns/dnsmasq.conf",

@@ -49,6 +49,7 @@ class World:
 
     def push_files(self, _files, nodes, _stage):
         self.steps.append(f"inventory to {' '.join(node.name for node in nodes)}")
+        return {node.name: Outcome(node.name, 0.0) for node in nodes}
 
     def begin(self):
         up_run = SimpleNamespace(apply_after_moves=lambda _new: self.steps.append("up") or Report((), 0.0))

@@ -138,11 +138,13 @@ def play(stage):
     await_addresses(stage, NEW)
     black_out(stage)
     await_addresses(stage, NEW)
+    assert "fixed by hand" not in stage.picluster("doctor", code=None, most_s=200.0).text
     assert len({stage.host_key_at(address) for address in OLD.values()}) == len(OLD)
 
-    for name in ("pi1", "pi2"):
-        print(stage.picluster("float", OLD[name], "--undo", "--yes", most_s=200.0).screen)
-    print(stage.picluster("reset", "pi3", "--yes", most_s=200.0).screen)
+    print(stage.picluster("float", OLD["pi1"], "--undo", "--yes", most_s=200.0).screen)
+    for name in ("pi2", "pi3"):
+        assert "is as it was before, after" in stage.picluster("reset", name, "--force", "--yes", most_s=200.0).text
+    assert not stage.pi("pi2").host_path_of("/opt/picluster/bin").exists()
     await_addresses(stage, OLD)
     assert list(tomllib.loads(inventory.read_text())["addresses"]) == ["web"]
     for name in stage.names:

@@ -131,7 +131,7 @@ def move_in(stage, device):
 
 def lose_the_old_pi(stage, device):
     type_command(stage, f"move house --to {OLD_PI}")
-    stage.settled("mqtt", most_s=120.0)
+    stage.settled("mqtt-mosquitto", most_s=120.0)
     with device.living_through("the old Pi is unplugged", added_s=HANDOVER_S):
         stage.world.cut(OLD_PI)
     with device.living_through("it is back", added_s=HANDOVER_S):
@@ -154,10 +154,10 @@ def renumber(stage, device):
         for name in stage.names:
             stage.world.cut(name)
         stage.world.plug_all()
-        stage.settled("mqtt", most_s=240.0)
+        stage.settled("mqtt-mosquitto", most_s=240.0)
     doctor = type_command(stage, "doctor", code=None)
     assert [name for name in ("pi2", "pi3") if f"it has {RENUMBERED[name]} now" not in doctor] == []
-    assert "does not fail over" not in doctor
+    assert [text for text in ("does not fail over", "✗") if text in doctor] == []
     assert "nothing to do" in type_command(stage, "up")
     assert stage.picluster("ssh", "pi3", "hostname").text.split()[-1] == "pi3"
 

@@ -156,6 +156,8 @@ def test_databases_are_found_by_what_they_are_and_not_by_their_names(node: Prete
         ("/etc/dhcpcd.conf", "# static ip_address=10.77.0.5/24\n", False),
         ("/etc/dhcpcd.conf", "static ip_address=10.77.0.55/24\n", False),
         ("/etc/netplan/50-cloud.yaml", 'addresses: ["10.77.0.9/24", "10.77.0.5/32"]\n', True),
+        ("/etc/netplan/50-cloud.yaml", "nameservers:\n  addresses: [10.77.0.5]\n", False),
+        ("/etc/NetworkManager/system-connections/a.nmconnection", "address1=10.77.0.9/24\ndns=10.77.0.5;\n", False),
         ("/etc/network/interfaces.d/web", "address 10.77.0.5\n", True),
         ("/etc/NetworkManager/system-connections/a.nmconnection", "psk=secret\naddress1=10.77.0.5/24,10.77.0.1\n", True),
     ],

@@ -35,7 +35,7 @@ def test_the_record_is_read_as_it_was_written():
     ],
 )
 def test_networkd_gets_all_of_the_owners_settings_but_the_address(text, kept, added):
-    change = replace(CHANGE, earlier={"source": "a.network", "text": f"[Match]\nName=eth0\n{text}"})
+    change = replace(CHANGE, earlier={"source": "a.network", "text": f"[Match]\nName=e*\n{text}"})
     lines = [line for line in format_network_file(change, change.list_addresses(NEW, OLD)).splitlines() if line[:1] != "#"]
     addresses = f"Address={NEW}/24 Address=10.0.0.2/8 Address={OLD}/32"
     assert " ".join(filter(None, lines)) == f"[Match] Name=eth0 {kept} [Network] {added.format(addresses)} DNS=9.9.9.9"

@@ -71,7 +71,9 @@ def test_giving_the_address_back_restores_the_inventory(tmp_path):
 
 def test_the_old_address_stays_when_its_pi_is_removed(tmp_path):
     text = let_float(tmp_path, HOME + APP).replace("[nodes.pi1]", "[nodes.pi4]")
-    assert "192.168.1.21" not in format_rules_file(read(tmp_path, text), "pi2")
+    rules = format_rules_file(read(tmp_path, text), "pi2")
+    assert "192.168.1.21" not in rules
+    assert rules.endswith("th dport != { 9, 7654 } drop\n")
 
 
 @pytest.mark.parametrize(

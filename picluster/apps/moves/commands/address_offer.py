@@ -7,8 +7,7 @@ from picluster.apps.moves.commands.survey import Proposal
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.recipes.commands.answers import find_free_floating_address
 from picluster.core.console.dialogue import confirm, show_lines
-from picluster.core.model.inventory import Role
-from picluster.services.old_addresses.ports import find_floating, list_passed_ports
+from picluster.services.old_addresses.ports import can_do_without, find_floating, list_passed_ports
 
 FIND_MANAGER = "systemctl is-active --quiet NetworkManager.service systemd-networkd.service && echo found || :"
 
@@ -25,8 +24,8 @@ def offer_floating(proposal: Proposal, host: DockerHost, old: str, *, asks: bool
         return proposal.text
     if node.address is not None and str(node.address) != old:
         return proposal.text
-    has_successor = sum(other.role is Role.MEMBER for other in inventory.nodes) > 1
-    new = find_free_floating_address(inventory) if asks and has_successor and host.run_script(FIND_MANAGER) else ""
+    is_offered = asks and can_do_without(inventory, node) and host.run_script(FIND_MANAGER)
+    new = find_free_floating_address(inventory) if is_offered else ""
     if new:
         show_lines(*describe_floating(node.name, old, new))
     is_agreed = new and confirm(f"Let {old} float after the move?", yes=False)

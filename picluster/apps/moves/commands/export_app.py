@@ -161,6 +161,7 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
         session.ask_for_password(inventory.nodes)
     if returning:
         give_back(session, returning)
+        show_lines(f"  For apps that stay on the Pis, let it float again: picluster float {returning.address}")
         session = replace(session, inventory=read_inventory(session.path))
     with MovingGroup(session, host, project_names, to_docker=True) as group:
         _run_export(group, DockerDelivery(group, folders), Consent(options.yes, options.accept_differences))

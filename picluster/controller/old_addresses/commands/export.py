@@ -8,7 +8,7 @@ from picluster.core.console.command import Command
 
 
 def run(options: ExportOptions) -> int:
-    return export_apps(options, lambda session, floating: Handover(session).give_back_or_fail(floating))
+    return export_apps(options, lambda session, floating: Handover(session).give_back_alone(floating))
 
 
 COMMAND = Command(ExportOptions, run)

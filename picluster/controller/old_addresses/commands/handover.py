@@ -27,12 +27,14 @@ from picluster.core.system.network.tcp_check import find_listening_hosts, probe_
 from picluster.errors import AccessError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.files import read_document, read_for_nodes, read_inventory
+from picluster.inventory.loader import load_for_nodes
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.facts import FactsQuery
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import ask_facts
 from picluster.provision.nodes.shell import Shell
-from picluster.services.old_addresses.ports import DISCARD_PORT, WEB_PORTS, list_passed_ports
+from picluster.services.links.peers import get_links
+from picluster.services.old_addresses.ports import DISCARD_PORT, WEB_PORTS, find_owner, list_passed_ports
 from picluster.services.old_addresses.record import TRIAL_S
 from picluster.services.old_addresses.requests import ChangeOwnAddress, GetLoginAddress
 from picluster.sites.taken_ports import find_rivals
@@ -71,7 +73,7 @@ class Handover:
         renumbered = replace(node, address=node.new_address)
         self._log_in_at_new_address(renumbered)
         self._ask(renumbered, "keep")
-        leads_to_sites = self._has_free_web_ports(renumbered)
+        leads_to_sites = self._has_free_web_ports(old, renumbered)
         inventory = self._edit(
             lambda text, inventory: add_floating(text, inventory, old, node, leads_to_sites=leads_to_sites)
         )
@@ -83,7 +85,7 @@ class Handover:
     def take_from_absent_machine(self, address: str) -> Report:
         if probe_host_by_tcp(IPv4Address(address), DISCARD_PORT, KNOCK_S):
             raise PiclusterError(f"a machine still answers at {address}. Switch it off, or give it another address")
-        has_sites = self._has_free_web_ports(None)
+        has_sites = self._has_free_web_ports(address, None)
         inventory = self._edit(
             lambda text, inventory: add_floating(text, inventory, address, None, leads_to_sites=has_sites)
         )
@@ -96,7 +98,7 @@ class Handover:
 
     def finish(self, floating: FloatingAddress) -> Report:
         """Finish an interrupted handover, and give ports 80 and 443 to the sites if the old Pi has freed them since."""
-        leads_to_sites = self._has_free_web_ports(self._session.inventory.node(floating.was))
+        leads_to_sites = self._has_free_web_ports(str(floating.address), self._session.inventory.node(floating.was))
         self._edit(lambda text, _: set_sites(text, floating.name, leads_to_sites=leads_to_sites))
         return self._conclude(self._apply(), str(floating.address), (), f"✓ {floating.address} floats")
 
@@ -107,25 +109,46 @@ class Handover:
         if node is None:
             self._edit(lambda text, inventory: remove_floating(text, inventory, floating))
             return self._conclude(self._apply(), old, (), f"✓ the Pis no longer answer at {old}")
-        self._say(f"giving {old} back to {node.name}")
-        self._ask(node, "recall")
         ports = self._list_answering_ports(old, node)
-        self._edit(lambda text, inventory: remove_floating(text, inventory, floating))
-        self._push([node])
-        self._ask(node, "share")
+        self._share(node, floating)
         report = self._apply()
         self._ask(node, "announce", old)
-        success = f"✓ {node.name} has {old} again. If it got that by DHCP, the router has to offer it at the next boot"
-        return self._conclude(report, old, ports, success)
+        return self._conclude(report, old, ports, _describe_return(node, old))
 
-    def give_back_or_fail(self, floating: FloatingAddress) -> None:
-        """Do so as a step of another command, for which Pis that are off are no obstacle."""
-        self.require_applied_inventory()
-        report = self.give_back(floating)
-        self._session.watcher.clear_display()
-        for failed in (node for node in report.failed if node.node == floating.was):
-            raise PiclusterError(f"{failed.node} does not have {floating.address} back: {failed.text}. Run picluster up")
-        show_lines(*report.updates, *(f"! {trouble}" for trouble in report.troubles))
+    def give_back_alone(self, floating: FloatingAddress) -> None:
+        """Do so as a step of another command: nothing else is installed, and other Pis may be off or reset."""
+        [node] = (node for node in self._session.inventory.nodes if node.name == floating.was)
+        inventory = self._share(node, floating)
+        others = self._push([other for other in inventory.nodes if other.name != node.name])
+        failures = self._up_run.apply_network_part([node.name, *others])
+        if node.name in failures:
+            raise PiclusterError(f"{node.name} does not have {floating.address} back: {failures[node.name]}")
+        self._ask(node, "announce", str(floating.address))
+        show_lines(_describe_return(node, str(floating.address)))
+
+    def find_node_at(self, address: str) -> Node | None:
+        """Ask the nodes who has the address. Raises PiclusterError if one that might have it does not answer."""
+        nodes = self._session.inventory.nodes
+        if owner := find_owner(self._session.inventory, address):
+            return owner
+        for node in (node for node in nodes if node.address is None):
+            links = self._run_on(node, lambda shell: ask_facts(shell, FactsQuery())).interfaces
+            if any(own.startswith(f"{address}/") for link in links for own in link.addresses):
+                return node
+        return None
+
+    def _share(self, node: Node, floating: FloatingAddress) -> Inventory:
+        """Let the node answer at its old address beside the holder. Only then the inventory ends the floating."""
+        self._say(f"giving {floating.address} back to {node.name}")
+        self._ask(node, "recall")
+        path = self._session.path
+        text = remove_floating(read_document(path).text, read_inventory(path), floating)
+        files = PushedFiles(*load_for_nodes(text, str(path)), self._session.secrets.read_cluster_key())
+        outcome = ConfigPusher(self._session.pool, identify_controller()).push_files(files, [node], "inventory")[node.name]
+        if outcome.failure:
+            raise PiclusterError(f"{node.name}: {outcome.failure}")
+        self._ask(node, "share")
+        return self._edit(lambda text, inventory: remove_floating(text, inventory, floating))
 
     def _say(self, text: str) -> None:
         self._session.watcher.clear_display()
@@ -154,14 +177,15 @@ class Handover:
             f"Look for a firewall, or for a ListenAddress of its SSH server"
         )
 
-    def _has_free_web_ports(self, node: Node | None) -> bool:
-        """Tell whether there are sites, and no program of the old Pi has their ports."""
+    def _has_free_web_ports(self, address: str, node: Node | None) -> bool:
+        """Tell whether the old machine has served sites, and has no program of its own at their ports any more."""
         inventory = read_inventory(self._session.path)
         if not any(service.answers_at for service in inventory.services):
             return False
+        if node is None:
+            return any(service.sites and get_links(service).old_address == address for service in inventory.services)
         question = FactsQuery(ports=tuple(map(str, WEB_PORTS)))
-        listeners = self._run_on(node, lambda shell: ask_facts(shell, question)).listeners if node else ()
-        return not find_rivals(listeners, inventory)
+        return not find_rivals(self._run_on(node, lambda shell: ask_facts(shell, question)).listeners, inventory)
 
     def _edit(self, change: Callable[[str, Inventory], str]) -> Inventory:
         path = self._session.path
@@ -171,10 +195,11 @@ class Handover:
         replace_file_without_backup(path, document.encode(text))
         return inventory
 
-    def _push(self, nodes: Collection[Node]) -> None:
-        """Give these agents the inventory first: those that are to answer at the address. `_apply` reports failures."""
+    def _push(self, nodes: Collection[Node]) -> list[str]:
+        """Give these agents the inventory, and return the nodes that have it now. The next `up` reaches the others."""
         files = PushedFiles(*read_for_nodes(self._session.path), self._session.secrets.read_cluster_key())
-        ConfigPusher(self._session.pool, identify_controller()).push_files(files, nodes, "inventory")
+        outcomes = ConfigPusher(self._session.pool, identify_controller()).push_files(files, nodes, "inventory")
+        return [name for name, outcome in outcomes.items() if outcome.value and outcome.value.set_up]
 
     def _apply(self) -> Report:
         return self._up_run.apply_after_moves(())
@@ -196,3 +221,7 @@ class Handover:
 
 def _is_listening(address: str, port: int) -> bool:
     return bool(find_listening_hosts([address], port, KNOCK_S))
+
+
+def _describe_return(node: Node, address: str) -> str:
+    return f"✓ {node.name} has {address} again. If it got that by DHCP, the router has to offer it at the next boot"

@@ -50,10 +50,13 @@ def format_network_file(change: AddressChange, addresses: Sequence[str]) -> str:
     kept = [
         section for section in sections if not (section.strip().startswith("[Address]") and IPV4_ADDRESS.search(section))
     ]
+    kept = [section for section in kept if not section.strip().startswith("[Match]")]  # it may match other links too
     dhcp = "".join(DHCP.findall(change.earlier["text"])[-1:]).lower()
     has_leased = dhcp in (*BOTH_FAMILIES, "ipv4", "v4")
     lines = [
         HEADING.format(source=change.earlier["source"]),
+        "[Match]",
+        f"Name={change.interface}",
         IPV4_ADDRESS.sub("", "".join(kept)),
         "[Network]",
         f"DHCP={'ipv6' if dhcp in (*BOTH_FAMILIES, 'ipv6', 'v6') else 'no'}",
