@@ -233,8 +233,8 @@ def _is_power_saving_on(node: Node, interface: str) -> bool | None:
 
 
 def _find_static_addresses(node: Node, floating: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Yield the path of each network configuration file that gives this machine a floating address, with that address. Nothing else of
-    the files is sent, since they may contain Wi-Fi secrets."""
+    """Yield the path of each network configuration file that gives this machine a floating address, with that
+    address. Nothing else of the files is sent, since they may contain Wi-Fi secrets."""
     for path in map(node.locate, NETWORK_FILES):
         for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
             try:

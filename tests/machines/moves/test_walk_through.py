@@ -3,10 +3,10 @@
 import json
 import re
 import time
-import tomllib
 
-from picluster.lab.booted.stock_system import read_card_from_secrets
+from picluster.lab.booted.stock_system import Card, read_card_from_secrets
 from tests.docker_home.docker_pi import OLD_PI, WorldWithDocker
+from tests.docker_home.files import OLD_ADDRESS
 from tests.docker_home.house import House
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
 from tests.machines.moves import test_one_pi_becomes_three as home
@@ -52,7 +52,7 @@ def find_holder(stage, address):
     return next(floating["holder"] for floating in status["cluster"]["addresses"] if floating["name"] == address)
 
 
-@fresh(3, powered=False, world_type=WorldWithDocker, most_s=2_400.0)
+@fresh(3, powered=False, world_type=WorldWithDocker, cards={OLD_PI: Card(network_manager=True)}, most_s=2_400.0)
 def test_the_page_leads_from_one_docker_pi_to_a_tested_backup(stage):
     moving_in, power_cut, backup = re.split(r"## \d\. (?:Pull the plug|Back up)", PAGE.read_text(encoding="utf-8"))
     house = House(stage)
@@ -61,19 +61,18 @@ def test_the_page_leads_from_one_docker_pi_to_a_tested_backup(stage):
     with home.serving_nas(stage), logs_after_a_failure(stage):
         home.live_with_docker(stage, house)
         missing = follow_section(stage, moving_in)
-        web = tomllib.loads((stage.desk / "home.toml").read_text())["addresses"]["web"]["address"].partition("/")[0]
-        house.write(web, "summer")
+        house.write(OLD_ADDRESS, "summer")
         copied_s = time.monotonic() + home.KEEP_S
         stage.until(lambda: time.monotonic() > copied_s, "the last words are copied", 2 * home.KEEP_S)
 
         holder = find_holder(stage, "notes")
         stage.world.cut(holder)
-        house.notices_nothing(web, most_s=180.0)
+        house.notices_nothing(OLD_ADDRESS, most_s=180.0)
         missing += follow_section(stage, power_cut, code=None)
         stage.world.plug(holder)
         stage.world.wait_for_ssh(holder)
         stage.until(lambda: stage.picluster("status", code=None).code == 0, "the Pi has rejoined", 240.0)
 
         missing += follow_section(stage, backup)
-        house.notices_nothing(web)
+        house.notices_nothing(OLD_ADDRESS)
     assert missing == [], "the page shows output that the commands do not print"
