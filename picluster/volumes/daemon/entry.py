@@ -94,9 +94,8 @@ def run_replicator(path: Path) -> None:
         stale_note.unlink()
     journal = LineWriter()  # the threads that watch leases must not wait for it
     served_volumes = ServedVolumes(daemon, path, place, journal.write, has_booted=has_booted)
-    server = ReplicationServer(
-        place.node.port + PORT_OFFSET, key, partial(answer_peer_request, served_volumes.replicator, served_volumes.storage)
-    )
+    answer = partial(answer_peer_request, served_volumes.replicator, served_volumes.storage)
+    server = ReplicationServer(place.node.port + PORT_OFFSET, key, answer, place.node.name)
     daemon.serve(request_socket, requests.KINDS, partial(handle_local_request, served_volumes))
     agent = ExecutorEnd(REPLICATOR_SOCKET)
     daemon.watch(agent, partial(dispatch_handover_requests, agent, Handovers(served_volumes.replicator.send_to, agent.say)))
@@ -338,7 +337,7 @@ def build_local_node(
         is_after_lease = isinstance(request, REQUESTS_AFTER_LEASE) and read_lease_end_ns(request.volume) <= clock.now_ns()
         endpoint = endpoints.find_last_known(node) if is_after_lease else endpoints.find(node)
         try:
-            answer = call(endpoint, key, messages.encode(request), pieces, answer_s)
+            answer = call(endpoint, key, messages.encode(request), pieces, answer_s, node=node)
         except VolumeError:
             endpoints.note_call(node, endpoint, has_answered=False)
             raise

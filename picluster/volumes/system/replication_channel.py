@@ -1,7 +1,8 @@
 """Requests between the replicators, or the certificate daemons, of two nodes: a line of JSON each way, over TLS.
 
 All nodes of a cluster have the same key and certificate, which `picluster up` brings: whoever has it belongs to the cluster.
-No name and no date is checked, since boards without a battery begin in 1970.
+No name and no date is checked, since boards without a battery begin in 1970. So a request says which node it is for: a router
+may have given that node's address to another one, or to the caller itself.
 
 A request may be followed by data, in pieces with their length (4 bytes, big-endian); a length of 0 ends it.
 """
@@ -36,6 +37,7 @@ UNSENT_MS = 60_000
 """How long data may wait to be sent."""
 SEND_BUFFER_BYTES = 200_000
 """The most that a large transfer can put into the queues of the link, in which small rounds wait too."""
+ADDRESSEE = "addressee"
 MOST_CALLERS = 128
 """The most connections that are served at once. In a takeover, each volume asks at the same moment."""
 
@@ -51,12 +53,13 @@ def call(
     pieces: Iterable[bytes] = (),
     answer_s: float = ANSWER_S,
     error: type[PiclusterError] = VolumeError,
+    node: str = "",
 ) -> Answer:
     """Send a request and its data over TLS to another node, and return the answer.
 
     `place` is that node's address and port, and `key` the file with the nodes' key and certificate. Raises `error` if the
     node does not answer, or refuses. `pieces` is the data that follows the request. `answer_s` is the timeout for each send
-    and for the answer.
+    and for the answer. With `node`, any other one refuses.
     """
     try:
         context = _load_client_context(key, key.read_bytes())
@@ -65,7 +68,7 @@ def call(
             _set_tcp_options(channel)
             channel.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNSENT_MS)
             channel.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
-            channel.sendall(json.dumps(request).encode() + b"\n")
+            channel.sendall(json.dumps({**request, ADDRESSEE: node} if node else request).encode() + b"\n")
             for piece in pieces:
                 channel.sendall(LENGTH.pack(len(piece)) + piece)
             channel.sendall(LENGTH.pack(0))
@@ -103,7 +106,7 @@ def find_source_address(peer_address: str) -> str:
 class ReplicationServer:
     """Answers requests, each in a thread."""
 
-    def __init__(self, port: int, key: Path, handle: Handle) -> None:
+    def __init__(self, port: int, key: Path, handle: Handle, node: str = "") -> None:
         """Listen on the port, and start accepting requests in the background. Raises OSError if the port is taken, or the
         key cannot be read."""
         self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -111,6 +114,7 @@ class ReplicationServer:
         self._context.load_verify_locations(key)
         self._context.verify_mode = ssl.CERT_REQUIRED
         self._handle = handle
+        self._node = node
         self._free_slots = threading.Semaphore(MOST_CALLERS)
         has_ipv6 = socket.has_dualstack_ipv6()
         family = socket.AF_INET6 if has_ipv6 else socket.AF_INET
@@ -158,6 +162,8 @@ class ReplicationServer:
             channel.settimeout(TRANSFER_S)
             _set_tcp_options(channel)
             try:
+                if (addressee := request.pop(ADDRESSEE, self._node)) != self._node:
+                    raise VolumeError(f"{self._node} has the address at which {addressee} was called")
                 answer = self._handle(request, pieces)
             except PiclusterError as error:
                 answer = {"error": str(error)}

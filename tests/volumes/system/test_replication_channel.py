@@ -20,8 +20,8 @@ def key(tmp_path):
 
 
 @contextlib.contextmanager
-def serving(key, handle):
-    server = ReplicationServer(0, key, handle)
+def serving(key, handle, node=""):
+    server = ReplicationServer(0, key, handle, node)
     try:
         yield "127.0.0.1", server.port
     finally:
@@ -50,6 +50,16 @@ def test_a_kernel_without_ipv6_is_served_too(key, monkeypatch):
     monkeypatch.setattr(socket, "has_dualstack_ipv6", lambda: False)
     with serving(key, lambda request, _pieces: request) as place:
         assert call(place, key, {"do": "read"}) == {"do": "read"}
+
+
+def test_a_node_does_not_answer_for_another_whose_address_it_has_got(key):
+    handled = []
+    with serving(key, lambda request, _pieces: handled.append(request) or {}, "pi2") as place:
+        with pytest.raises(VolumeError, match="pi2 has the address at which pi3 was called"):
+            call(place, key, {"do": "vote"}, [b"x" * 100_000], node="pi3")
+        call(place, key, {"do": "named"}, node="pi2")
+        call(place, key, {"do": "of an earlier release"})
+    assert handled == [{"do": "named"}, {"do": "of an earlier release"}]
 
 
 def test_a_refusal_comes_as_an_error(key):
