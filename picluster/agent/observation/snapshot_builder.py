@@ -108,7 +108,7 @@ def collect_peer_reports(messenger: Messenger, now_ns: int) -> dict[str, PeerRep
             now_ns - link.heartbeat_ns,
             not link.is_heard(now_ns),
             heard_age_ns,
-            str(link.endpoint) if link.endpoint else "",
+            str(link.public_endpoint or ""),
             link.round_trip_ns,
             link.jitter_ns,
             link.services,

@@ -109,6 +109,14 @@ class PeerLink:
         """Store the peer's endpoints that mDNS has announced. They are tried while the peer is silent."""
         self._hints = tuple(endpoints)[:MOST_HINTS]
 
+    @property
+    def public_endpoint(self) -> Endpoint | None:
+        """Where other programs should call the peer. Agents that have found each other by mDNS often stay at link-local
+        IPv6 addresses, which few programs can use. Then this is the IPv4 endpoint that mDNS has announced last."""
+        if self.endpoint is None or "%" not in self.endpoint.host:
+            return self.endpoint
+        return next((hint for hint in self._hints if ":" not in hint.host), self.endpoint)
+
     def choose_endpoints(self, now_ns: int, *, search: bool) -> tuple[Endpoint, ...]:
         """Return where to send: the peer's known endpoint, if any. With `search`, return all endpoints at which a silent
         peer may be."""

@@ -1,8 +1,8 @@
 """Requests between the replicators, or the certificate daemons, of two nodes: a line of JSON each way, over TLS.
 
 All nodes of a cluster have the same key and certificate, which `picluster up` brings: whoever has it belongs to the cluster.
-No name and no date is checked, since boards without a battery begin in 1970. So a request says which node it is for: a router
-may have given that node's address to another one, or to the caller itself.
+No name and no date is checked, since boards without a battery begin in 1970. So a request says which node it is for: a
+router may have given that node's address to another one, or to the caller itself.
 
 A request may be followed by data, in pieces with their length (4 bytes, big-endian); a length of 0 ends it.
 """

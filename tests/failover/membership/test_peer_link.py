@@ -204,6 +204,17 @@ def test_a_peer_is_followed_with_its_first_datagram_from_elsewhere() -> None:
     assert pair.pi1.link.choose_endpoints(pair.now_ns, search=True) == (ELSEWHERE,)
 
 
+def test_other_programs_get_an_ipv4_address_of_a_peer_that_is_heard_at_a_link_local_one() -> None:
+    link = acquainted().pi1.link
+    link.set_endpoint_hints([ELSEWHERE])
+    assert link.public_endpoint == link.endpoint != ELSEWHERE
+    link.endpoint = Endpoint("fe80::2%eth0", 7654)
+    link.set_endpoint_hints([link.endpoint])
+    assert link.public_endpoint == link.endpoint
+    link.set_endpoint_hints([link.endpoint, ELSEWHERE, STRANGER])
+    assert link.public_endpoint == ELSEWHERE
+
+
 def test_a_forged_hint_redirects_nobody() -> None:
     pair = acquainted()
     link = pair.pi1.link
