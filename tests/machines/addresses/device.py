@@ -17,6 +17,8 @@ GUEST = "10.77.0.51"
 MQTT_CONNECT = b"\x10\x0c\0\x04MQTT\x04\x02\0\x3c\0\0"
 MQTT_ACCEPTED = b"\x20\x02\0\0"
 MQTT_DISCONNECT = b"\xe0\0"
+RESTART_S = 1.0
+"""A server that is silent for so long does not run. It may answer just before and just after such a gap."""
 PAUSE_S = 0.2
 DNS_USES = ("DNS", "DNS of a guest")
 
@@ -106,7 +108,8 @@ class Device(ExitStack):
             for use in DNS_USES
             for begin_s, end_s in self._list_gaps(use, since_s)
         ]
-        return max((span[-1] - span[0] for span in spans if span), default=0.0)
+        steps = ([later - earlier for earlier, later in pairwise(span)] for span in spans)
+        return max((sum(step_s for step_s in span if step_s < RESTART_S) for span in steps), default=0.0)
 
     @contextmanager
     def living_through(self, event, *, added_s, most_s=180.0):

@@ -163,8 +163,11 @@ def renumber(stage, device):
 
 
 def move_back(stage, device):
-    apps = list(read_keys(stage)["apps"])
-    with device.living_through("the export", added_s=HANDOVER_S):
+    apps = [app for app in read_keys(stage)["apps"] if app != "dns"]
+    assert "export dns alone" in type_command(stage, f"services export dns {apps[0]} --to {OLD_PI} --dry-run")
+    with device.living_through("the export of the DNS server", added_s=HANDOVER_S):
+        assert f"✓ dns runs on {OLD_PI}" in type_command(stage, f"services export dns --to {OLD_PI}")
+    with device.living_through("the export of the rest", added_s=HANDOVER_S):
         report = type_command(stage, f"services export {' '.join(apps)} --to {OLD_PI}")
     assert [app for app in apps if f"✓ {app} runs on {OLD_PI}" not in report] == []
     assert f"replace them by {OLD_ADDRESS}" in report

@@ -153,6 +153,7 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
             "What is replaced there is kept.",
             *(f"! {warning}" for warning in describe_cut_links(inventory, names)),
             *_describe_left_timers(inventory, names),
+            *_warn_of_stopped_name_servers(inventory, names),
             *proxy_lines,
             *([f"{host.node} first gets {returning.address} back as its own address."] if returning else []),
         )
@@ -186,6 +187,12 @@ def _describe_left_timers(inventory: Inventory, apps: Sequence[str]) -> Iterator
     for app in apps:
         if timers := ", ".join(timer.name for timer in apps_of(inventory)[app].timers):
             yield f"! Docker does not get the timers of {app}: {timers}. The lines that it has in crontabs work again"
+
+
+def _warn_of_stopped_name_servers(inventory: Inventory, apps: Sequence[str]) -> Iterator[str]:
+    for service in inventory.services:
+        if len(apps) > 1 and service.app in apps and "53/udp" in map(str, service.ports):
+            yield f"! {service.app} answers no names until all data is copied. To shorten that, export {service.app} alone"
 
 
 def _find_project(projects: Sequence[OldProject], app: AppSource, folder: str) -> OldProject | None:
