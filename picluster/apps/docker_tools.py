@@ -4,14 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from picluster.apps.compose.app_sections import DOCKER_TOOLS
+from picluster.apps.compose.app_sections import explain_docker_tool
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.compose.section import ConversionNotes, Section
-from picluster.inventory.survival import program_of
-
-SOCKET_PROXIES = ("docker-socket-proxy", "socket-proxy")
-COMPANIONS = (*SOCKET_PROXIES, "acme-companion", "letsencrypt-nginx-proxy-companion")
-"""These programs serve a tool, and are left out with it."""
+from picluster.inventory.known_images import ImageRole, find_known_image
 
 
 def find_tools(images: Mapping[str, str], parts_with_socket: Collection[str]) -> dict[str, str]:
@@ -19,16 +15,17 @@ def find_tools(images: Mapping[str, str], parts_with_socket: Collection[str]) ->
 
     The keys of both the result and `images` are service names of the Compose file. A known tool counts only if it is in
     `parts_with_socket`, the services that mount Docker's socket, or if the file has a socket proxy. If any counts, the
-    `COMPANIONS` of tools are returned too.
+    companions of tools are returned too.
     """
-    programs = {part: program_of(image) for part, image in images.items()}
-    has_socket_proxy = any(program in SOCKET_PROXIES for program in programs.values())
+    roles = {part: find_known_image(image).role for part, image in images.items()}
+    has_socket_proxy = ImageRole.SOCKET_PROXY in roles.values()
     tools = {
-        part: f"{program} needs Docker's socket, and nodes have none. Instead, use {DOCKER_TOOLS[program]}"
-        for part, program in programs.items()
-        if program in DOCKER_TOOLS and (has_socket_proxy or part in parts_with_socket)
+        part: explain_docker_tool(images[part])
+        for part, role in roles.items()
+        if role is ImageRole.DOCKER_TOOL and (has_socket_proxy or part in parts_with_socket)
     }
-    return tools | {part: f"it serves {min(tools)}" for part, program in programs.items() if tools and program in COMPANIONS}
+    companions = [part for part, role in roles.items() if tools and role in (ImageRole.SOCKET_PROXY, ImageRole.COMPANION)]
+    return tools | {part: f"it serves {min(tools)}" for part in companions}
 
 
 def leave_out_tools(project: ComposeProject) -> tuple[ComposeProject, list[str]]:

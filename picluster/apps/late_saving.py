@@ -9,12 +9,11 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from picluster.inventory.survival import program_of
+from picluster.inventory.known_images import find_known_image, program_of
 
 LONGEST_SAVE_INTERVAL_S = 60
 """A program that saves at least this often gets no warning."""
 MOSQUITTO_FILE = "/mosquitto/config/mosquitto.conf"
-REDIS_IMAGES = ("redis", "redis-stack", "redis-stack-server", "valkey", "redict", "keydb")
 FLAG_VARIABLES = ("_ARGS", "_EXTRA_FLAGS")
 """The endings of the variables from which the images of Redis and its forks take options."""
 
@@ -33,10 +32,10 @@ class ProgramSettings:
 def describe_late_saving(program: ProgramSettings) -> str:
     """Describe how rarely the program saves its data and which setting cures that; or return "" if no such risk is
     known."""
-    name = program_of(program.image)
-    if name in ("eclipse-mosquitto", "mosquitto"):
+    name = find_known_image(program.image).section or program_of(program.image)
+    if name == "mosquitto":
         return _describe_mosquitto_saving(program)
-    if name in REDIS_IMAGES and "bitnami" not in program.image:  # those images log each change by default
+    if name == "redis" and "bitnami" not in program.image:  # those images log each change by default
         return _describe_redis_saving(program)
     if name == "dragonfly" and "snapshot_cron" not in " ".join([*program.command, *program.environment]):
         return 'saves only when it stops. Unless it is a cache, add to its command: --snapshot_cron "* * * * *"'

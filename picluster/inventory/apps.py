@@ -44,6 +44,8 @@ class DataFolder:
     volume: str
     path: str
     """The path within the volume; empty for the whole volume."""
+    may_begin_empty: bool = False
+    """Whether the owner has said that it continues no earlier folder."""
 
 
 @dataclass(frozen=True, slots=True)

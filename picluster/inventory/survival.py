@@ -4,24 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from picluster.core.model.containers import Container, Volume
+from picluster.core.model.containers import COMMON_DEVICES, STICKS, Container, Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import RunMode, Service
 from picluster.core.units import MEGABYTE
 from picluster.inventory.apps import Weight, apps_of
+from picluster.inventory.known_images import ImageRole, find_known_image
 
-DATABASES = ("postgres", "postgis", "pgvector", "timescaledb", "mariadb", "mysql", "mongo", "influxdb", "couchdb")
-"""The names of the images of database servers."""
-PROXIES = ("caddy", "nginx-proxy-manager", "npmplus", "swag", "nginx", "haproxy")
-TUNNELS = ("cloudflared", "tailscale", "newt", "ngrok", "frpc", "rathole", "zrok")
-"""These programs bring visitors over a connection that they open themselves."""
-FREE_MB = {"jellyfin": 2_148}
-"""Programs that do not start with less free space: jellyfin/jellyfin, StorageHelper.cs."""
-COMMON_DEVICES = ("", "disk", "fuse", "kmsg", "log", "net", "null", "random", "shm", "stderr", "stdout", "urandom", "zero")
-"""Every node has these in /dev."""
 SPARE_MB = 1_000
-"""The least space that a program in `FREE_MB` needs for its data, besides the free space that it demands."""
+"""The least space that a program needs for its data, if it demands some free space besides."""
 
 
 def list_possible_hosts(inventory: Inventory, service: Service) -> list[str]:
@@ -36,17 +28,13 @@ def list_possible_hosts(inventory: Inventory, service: Service) -> list[str]:
 
 def is_database_without_storage(container: Container) -> bool:
     """Return whether a container, which has no volume, is a database with neither a tmpfs nor another mount."""
-    return program_of(container.image) in DATABASES and not container.tmpfs and not container.unmanaged_mounts
-
-
-def program_of(image: str) -> str:
-    """Return the name of an image without registry, owner and version, such as `postgres`."""
-    return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
+    is_database = find_known_image(container.image).role is ImageRole.DATABASE
+    return is_database and not container.tmpfs and not container.unmanaged_mounts
 
 
 def required_free_space_mb(images: Iterable[str]) -> int:
     """Return the most free space that any of these images needs in order to start, or 0 if none is known to."""
-    return max((FREE_MB.get(program_of(image), 0) for image in images), default=0)
+    return max((find_known_image(image).free_mb for image in images), default=0)
 
 
 def can_survive_node_failure(inventory: Inventory, name: str, services: Sequence[Service]) -> bool:
@@ -104,7 +92,9 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
     if cause:
         return f"does not survive a dead Pi: {cause}"
     if app and not is_reached(inventory, services):
-        return "has no port and no site, so nobody can reach it. If it should answer, publish a port or add a site"
+        shared_networks = sorted({network for network, _ in app.hosts if not network.startswith(f"{app.project}_")})
+        proxy = f"add the proxy of its network {' or '.join(shared_networks)}, " if shared_networks else ""
+        return f"has no port and no site, so nobody can reach it. If it should answer, {proxy}publish a port or add a site"
     return ""
 
 
@@ -132,7 +122,8 @@ def _is_reachable_by_clients(service: Service) -> bool:
     if service.is_used_by_clients or service.container is None:
         return service.is_used_by_clients
     published = service.container.network.unmanaged_ports
-    return any(not ports.is_loopback for ports in published) or program_of(service.container.image) in TUNNELS
+    is_tunnel = find_known_image(service.container.image).role is ImageRole.TUNNEL
+    return is_tunnel or any(not ports.is_loopback for ports in published)
 
 
 def _may_call(caller: Service, callee: Service) -> bool:
@@ -147,7 +138,8 @@ def _may_call(caller: Service, callee: Service) -> bool:
     networks = {network_name for network_name, _ in network.links.names}
     names = {name for network_name, name in callee.container.network.links.names if network_name in networks}
     is_neighbour = bool(names) or any(host.address == callee.container.network.address for host in network.hosts)
-    may_forward = caller.address == callee.address or program_of(caller.container.image) in (*PROXIES, *TUNNELS)
+    known = find_known_image(caller.container.image)
+    may_forward = caller.address == callee.address or known.may_be_proxy or known.role is ImageRole.TUNNEL
     return (is_neighbour and may_forward and _is_reachable_by_clients(caller)) or any(
         host in names for host, _ in network.links.calls
     )
@@ -155,14 +147,16 @@ def _may_call(caller: Service, callee: Service) -> bool:
 
 def _find_failover_obstacle(inventory: Inventory, services: Sequence[Service]) -> str:
     """Return why these services cannot fail over and how to cure that, or an empty string if they can. The obstacles are
-    voters that cannot lose one, a service with fewer than two possible hosts, and a database without a volume; only the
-    first is named."""
+    voters that cannot lose one, a service with fewer than two possible hosts, a USB stick, and a database without a volume;
+    only the first is named."""
     configuration = inventory.configuration
     if any(service.address for service in services) and not configuration.has_quorum(configuration.voters[1:]):
         return "without it the voters have no majority. Add a third Pi, or a witness: picluster node add"
     for service in services:
         if len(homes := list_possible_hosts(inventory, service)) < 2:
             return _explain_single_host(inventory, service, homes)
+        if sticks := [path for path in service.devices if path.startswith(STICKS)]:
+            return f"it runs only where {sticks[0]} is plugged in. That has to be one of {', '.join(homes)}"
         if service.container and not service.volumes and is_database_without_storage(service.container):
             return f"the database {service.name} has no volume, so it would start empty. Give it one"
     return ""

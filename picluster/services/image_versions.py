@@ -15,17 +15,12 @@ from itertools import islice
 
 from picluster.core.model.inventory import Inventory
 from picluster.errors import ImageError
-from picluster.inventory.survival import DATABASES, program_of
+from picluster.inventory.known_images import ImageRole, find_related_image, program_of
 from picluster.services.containers.image import Reference
 
 NUMBER = re.compile(r"[0-9]+")
+VERSION = re.compile(r"[0-9]+(?:\.[0-9]+)*")
 FIRST_YEAR = 2000
-DATABASES_WITH_TWO_PART_MAJOR = ("mariadb", "mysql", "mongo")
-"""The databases whose data changes its format with the second number of the version too."""
-SECOND_IS_MAJOR = re.compile(r"/(?:jellyfin|goauthentik/|gitlab-[ce]e)")
-ONE_AT_A_TIME = re.compile(r"/(?:nextcloud|goauthentik/|gitlab-[ce]e)")
-"""Matches the images whose makers forbid skipping a major version."""
-LAST_FOR_A_PI_4 = {"mongo": (4, 4, 18)}
 EXTENSION = re.compile(r"(?:vectorchord|pgvectors)([0-9]+)\.([0-9]+)")
 """Matches the versions of extensions in the tags of Immich's database. Immich accepts only some of them."""
 OLDER_DAYS = 365
@@ -48,7 +43,7 @@ class NewerTags:
 
 def is_database(image: str) -> bool:
     """Tell whether the image's name is that of a known database server."""
-    return program_of(image).startswith((*DATABASES, "pgvecto"))
+    return find_related_image(image).role is ImageRole.DATABASE
 
 
 def find_newer_tags(image: str, tags: Iterable[str], built: Callable[[str], date | None] = lambda _tag: None) -> NewerTags:
@@ -61,9 +56,7 @@ def find_newer_tags(image: str, tags: Iterable[str], built: Callable[[str], date
     numbers = _extract_numbers(current_tag)
     if not numbers:
         return NewerTags()
-    similar_tags = (
-        tag for tag in tags if NUMBER.sub("0", tag) == NUMBER.sub("0", current_tag) and _extract_numbers(tag) > numbers
-    )
+    similar_tags = (tag for tag in tags if _has_same_shape(image, tag) and _extract_numbers(tag) > numbers)
     # Some makers also tag by date or by the number of the build.
     newer = sorted((tag for tag in similar_tags if _extract_numbers(tag)[0] <= 2 * numbers[0] + 20), key=_extract_numbers)
     newest_by_major = {_extract_major_version(image, tag): tag for tag in newer}
@@ -81,6 +74,19 @@ def find_newer_tags(image: str, tags: Iterable[str], built: Callable[[str], date
     return NewerTags(same_major, next((tag for tag in islice(later_majors, 5) if not is_older(tag)), ""))
 
 
+def _has_same_shape(image: str, tag: str) -> bool:
+    """Tell whether `tag` differs from the image's own only by its numbers. Where makers have begun to count with one part
+    fewer, as from 10.11.11 to 12.1, the later tags have one number fewer."""
+    current_tag = Reference.read(image).tag
+    if VERSION.sub("0", tag) != VERSION.sub("0", current_tag):
+        return False
+    numbers = _extract_numbers(tag)
+    current_numbers = _extract_numbers(current_tag)
+    if 0 < current_numbers[0] < find_related_image(image).two_part_majors_below <= numbers[0] and "." in current_tag:
+        return len(numbers) == len(current_numbers) - 1
+    return NUMBER.sub("0", tag) == NUMBER.sub("0", current_tag)
+
+
 def is_risky_step(image: str, old: str, new: str) -> bool:
     """Tell whether it is unsafe to follow the image's tag automatically from version `old` to `new`.
 
@@ -93,11 +99,12 @@ def is_risky_step(image: str, old: str, new: str) -> bool:
             have_numbers and len(_extract_major_version(image, current_tag)) < len(_extract_major_version(image, old))
         )
         return not tag_pins_major and is_other_major(image, old, new)
-    if not (have_numbers and ONE_AT_A_TIME.search(image)):
+    known = find_related_image(image)
+    if not (have_numbers and known.one_major_at_a_time):
         return False
     return (
         is_other_major(image, old, new)
-        if SECOND_IS_MAJOR.search(image)
+        if _extract_numbers(old)[0] < known.two_part_majors_below
         else _extract_numbers(new)[0] > _extract_numbers(old)[0] + 1
     )
 
@@ -126,17 +133,16 @@ def _extract_numbers(tag: str) -> tuple[int, ...]:
 def _extract_major_version(image: str, tag: str) -> tuple[int, ...]:
     """Return the numbers in a tag that make up this image's major version. A year counts as none, and gives ()."""
     numbers = _extract_numbers(tag)
-    program = program_of(image)
+    known = find_related_image(image)
+    has_two_parts = numbers[0] < known.two_part_majors_below
     if is_database(image) and (postgres_match := re.search(r"pg([0-9]+)", tag)):
         return (int(postgres_match[1]),)
     if extensions := EXTENSION.findall(tag):
         return numbers[0], *(int(number) for pair in extensions for number in pair)
-    if (last_for_pi_4 := LAST_FOR_A_PI_4.get(program)) and numbers[:2] == last_for_pi_4[:2] and numbers > last_for_pi_4:
+    if (last_for_pi_4 := tuple(known.last_for_a_pi_4)) and numbers[:2] == last_for_pi_4[:2] and numbers > last_for_pi_4:
         return numbers[0], numbers[1], 1
-    if numbers[0] >= FIRST_YEAR and not SECOND_IS_MAJOR.search(image):
+    if numbers[0] >= FIRST_YEAR and not has_two_parts:
         return ()
-    has_two_parts = program.startswith(DATABASES_WITH_TWO_PART_MAJOR) or (program == "postgres" and numbers[0] < 10)
-    has_two_parts = has_two_parts or numbers[0] == 0 or bool(SECOND_IS_MAJOR.search(image))
     return numbers[:2] if has_two_parts and re.match(r"v?[0-9]+\.[0-9]", tag) else numbers[:1]
 
 

@@ -19,6 +19,7 @@ from picluster.apps.compose.conversion import ConvertedProject, propose_stack_na
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
 from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.mounts import DOCKER_VOLUMES, USUAL_MOUNT_POINT
+from picluster.apps.compose.ports import ADD_A_SITE
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
 from picluster.apps.compose.site_ports import find_home_network
@@ -31,16 +32,17 @@ from picluster.apps.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion,
 from picluster.apps.recipes.recipe import SSD_KEEP_S, ServiceRecipe
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
-from picluster.core.model.containers import is_within
+from picluster.core.model.containers import STICKS, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.node_files import format_relative_path
-from picluster.errors import Mistake, PiclusterError
+from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
-from picluster.inventory.apps import apps_of, part_name, services_named
+from picluster.inventory.apps import AppSource, apps_of, part_name, services_named
+from picluster.inventory.known_images import find_known_image, program_of
 from picluster.inventory.loader import list_inventory_warnings
-from picluster.inventory.survival import PROXIES, is_reached, program_of
+from picluster.inventory.survival import is_reached
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.writer import write_section
 from picluster.provision.secrets import locate_secrets
@@ -127,11 +129,9 @@ def plan_app(
     project, tool_notes = leave_out_tools(whole_project)
     _refuse_existing_app(inventory, name, project, path)
     target = ConversionTarget(name, "", is_app=True, part_images=facts.images, home=_guess_home(inventory, presets))
-    replaced = (
-        {} if facts.origin else find_earlier_import(inventory, project.convert_to_services(ConversionTarget(name, ""), path))
-    )
-    main = next((part for part, service in replaced.items() if service.name == name != part_name(name, part)), "")
     without_shares = project.convert_to_services(target, path)
+    replaced = {} if facts.origin else _find_replaced_services(inventory, project, name, path)
+    main = next((part for part, service in replaced.items() if service.name == name != part_name(name, part)), "")
     settled = _locate_imported_data(without_shares, replaced)
     named_shares = _parse_shares_answer(presets)
     named_address = presets.get("address", "")
@@ -146,7 +146,7 @@ def plan_app(
     keys |= {"from": facts.origin} if facts.origin else {}
     address = next((service.address for service in replaced.values() if service.address), "")
     answers = _propose_address_and_nodes(inventory, imported, presets, facts, folders)
-    keys |= {"address": address} if address else _choose_address_and_nodes(inventory, path, answers, asks=asks)
+    keys |= {"address": address} if address else _choose_address_and_nodes(inventory, path, answers, imported, asks=asks)
     data_bytes = folders.data_bytes if facts.origin else _measure_local_data(project, imported, places)
     has_volume = bool(facts.origin) or any(volume.folder not in places for volume in imported.volumes)
     if has_volume or not replaced:  # `up` may find a volume in an image
@@ -166,16 +166,36 @@ def plan_app(
     sites.add_to_plan(is_reached=is_reached(without_sites, services_named(without_sites, name)))
     notes = [*tool_notes, *sites.list_warnings(is_proxy_known=bool(facts.origin))]
     notes += () if facts.origin else _describe_local_data(inventory, imported, replaced, shares, places)
-    notes += warn_of_much_data(data_bytes or 0)
+    notes += (*warn_of_much_data(data_bytes or 0), *_list_image_notes(name, imported))
     notes += warn_of_late_saving(name, project, imported, ProjectFolder(path.parent), facts.read_file)
     after = load(plan.text, str(path))
     notes += (*(() if facts.origin else describe_links(after, name)), *warn_of_open_links(after, name))
     seed_notes = _list_seed_notes(services_named(after, name), path, str(keys["compose"]))
-    imported = replace(imported, changed=(*imported.changed, *seed_notes))
+    imported = replace(imported, changed=(*_drop_cured_notes(imported.changed, apps_of(after)[name]), *seed_notes))
     is_keep_chosen = "keep" not in presets and not _find_earlier_keep(replaced)
     return PlannedApp(
         name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders, is_keep_chosen
     )
+
+
+def _find_replaced_services(inventory: Inventory, project: ComposeProject, name: str, path: Path) -> dict[str, Service]:
+    """Return the services that `services import` has made of this project, by their names in the Compose file."""
+    with suppress(InventoryError):  # it refuses some files that an app may have
+        return find_earlier_import(inventory, project.convert_to_services(ConversionTarget(name, ""), path))
+    return {}
+
+
+def _list_image_notes(app: str, imported: ConvertedProject) -> Iterator[str]:
+    for part, draft in zip(imported.names, imported.services, strict=True):
+        known = find_known_image(draft.image)
+        if known.note and known.note_if_set in ("", *draft.environment):
+            yield f"! {app}/{part} {known.note}."
+
+
+def _drop_cured_notes(notes: Iterable[Mistake], app: AppSource) -> Iterator[Mistake]:
+    """Yield the notes, without the advice to add a site that `app` has got meanwhile."""
+    remaining_advice = {note.mend for note in app.changed}
+    return (note for note in notes if not note.mend.startswith(ADD_A_SITE) or note.mend in remaining_advice)
 
 
 def _guess_home(inventory: Inventory, presets: Mapping[str, str]) -> IPv4Network | None:
@@ -272,7 +292,7 @@ def _find_proxy_address(inventory: Inventory, imported: ConvertedProject) -> str
         hosts = {alias for network, alias in app.hosts if network in imported.networks}
         parts = services_named(inventory, app.name)
         is_proxy = any(port.inside in (80, 443) and port.number == port.inside for part in parts for port in part.ports)
-        is_proxy &= any(program_of(part.container.image) in PROXIES for part in parts if part.container)
+        is_proxy &= any(find_known_image(part.container.image).may_be_proxy for part in parts if part.container)
         if hosts and is_proxy and is_closed:
             return parts[0].address or ""
     return ""
@@ -368,16 +388,20 @@ def _propose_address_and_nodes(
 
 
 def _choose_address_and_nodes(
-    inventory: Inventory, path: Path, preset_answers: Mapping[str, str], *, asks: bool
+    inventory: Inventory, path: Path, preset_answers: Mapping[str, str], imported: ConvertedProject, *, asks: bool
 ) -> dict[str, object]:
     """Return the app's keys `address` and `nodes`. Those that are not preset are asked for if `asks`, or get defaults.
 
     An app at an existing address that is limited to certain nodes gets these, unless `nodes` is preset. `path` is the
     inventory's file. Of `preset_answers`, only `address` and `nodes` are used.
     """
+    sticks = [device for service in imported.services for device in service.devices if device.startswith(STICKS)]
+    which_nodes = (
+        f"Pi that has {sticks[0]}, and one for a copy of its data" if sticks else "Pis that run it and keep its data"
+    )
     questions = (
         RecipeQuestion("address", "Floating address for it, a new one or one of the inventory", FREE_ADDRESS),
-        RecipeQuestion("nodes", "Pis that run it and keep its data", NODES),
+        RecipeQuestion("nodes", which_nodes, NODES),
     )
 
     def collect_answer(question: RecipeQuestion) -> str:

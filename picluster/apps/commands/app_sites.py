@@ -12,13 +12,11 @@ from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import TRAEFIK, ContainerTarget, Route
 from picluster.core.console.dialogue import ask_at_terminal
 from picluster.errors import PiclusterError
+from picluster.inventory.known_images import ImageRole, find_known_image
 from picluster.inventory.site_paths import split_site_key
-from picluster.inventory.survival import DATABASES, program_of
 from picluster.inventory.value_reader import DOMAIN
 
-PROGRAMS_WITHOUT_WEB_PAGES = (*DATABASES, "redis", "valkey", "memcached", "rabbitmq", "mosquitto", "eclipse-mosquitto")
 NO_SITE = "none"
-HOME_ASSISTANT = ("home-assistant", "homeassistant")
 
 
 @dataclass
@@ -81,7 +79,7 @@ class AppSites:
             route = fate.route
             if not is_proxy_known and route.target and "site" not in self.given:
                 yield warn_of_unread_proxy([route])
-            if program_of(images[fate.destination.partition("/")[2]]) in HOME_ASSISTANT:
+            if find_known_image(images[fate.destination.partition("/")[2]]).section == "home-assistant":
                 yield f"! {route.key}: {HOME_ASSISTANT_ADVICE}"
 
     def _collect_app_routes(self) -> list[Route]:
@@ -144,7 +142,8 @@ class AppSites:
 
         def rank_service(name: str) -> tuple[bool, ...]:
             """Return a sort key that is lowest for the service that most likely serves web pages."""
-            is_helper = program_of(parts[name].image) in PROGRAMS_WITHOUT_WEB_PAGES or parts[name].oneshot
+            role = find_known_image(parts[name].image).role
+            is_helper = role in (ImageRole.DATABASE, ImageRole.STORE) or parts[name].oneshot
             return is_helper, not self.imported.exposed[name], name != self.app
 
         return min(parts, key=rank_service)

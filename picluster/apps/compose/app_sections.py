@@ -33,9 +33,9 @@ from picluster.core.model.containers import (
 )
 from picluster.errors import InventoryError
 from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight
+from picluster.inventory.known_images import find_known_image, program_of
 from picluster.inventory.section import Expansion
 from picluster.inventory.service_spec import ServiceSpec
-from picluster.inventory.survival import program_of
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.services.containers.inventory import IMAGE
@@ -50,13 +50,6 @@ FIRST_ADDRESS = ipaddress.IPv4Address("10.88.144.0")
 """The lowest address for containers of apps. It is in Podman's default network, above those of `services import`."""
 ADDRESS_COUNT = 111 * 256
 VOLUME_KEYS = ("nodes", "keep", "size", "disks", "was")
-DOCKER_TOOLS = {
-    **dict.fromkeys(("traefik", "nginx-proxy", "caddy-docker-proxy"), "sites"),
-    **dict.fromkeys(("portainer", "portainer-ce", "portainer-ee", "dockge", "dozzle"), "picluster watch"),
-    **dict.fromkeys(("watchtower", "diun", "ouroboros", "wud"), "picluster services update"),
-    "autoheal": "picluster's health checks",
-}
-"""Programs that are of no use without Docker, and what does their job here."""
 
 Sections = dict[KeyPath, Mapping[str, Any]]
 
@@ -76,6 +69,8 @@ class _Draft:
     """The name of its floating address."""
     ip_address: str
     folders: AppFolders
+    system_zone: str
+    """The time zone of the Pis; empty if the inventory names none."""
 
 
 class _ContainerAddresses:
@@ -189,7 +184,8 @@ def _read_app(
             table.add("main", wrong, suggest_option(target.main, imported.names))
         address_name = name if build_address_keys(keys) else address
         folders = read_folders(table, keys, address_name, imported, shares)
-        return _Draft(name, table, keys, project, target, imported, address_name, ip_address, folders)
+        zone = str(system.get("time_zone", "")) if isinstance(system := content.get("system"), dict) else ""
+        return _Draft(name, table, keys, project, target, imported, address_name, ip_address, folders, zone)
     return None
 
 
@@ -310,16 +306,18 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
     yield from draft.imported.weighed
     yield from warn_of_single_node_folders(draft.folders)
     for service in draft.imported.services:
-        program = program_of(service.image)
         added_mounts = str(sections["services", service.name].get("volumes"))
         if service.name not in draft.imported.without_socket or "docker.sock" in added_mounts:
             continue
-        if program in DOCKER_TOOLS:
-            yield (
-                Weight.DOES_NOT_WORK,
-                f"{program} needs Docker's socket, and nodes have none. Instead, use {DOCKER_TOOLS[program]}",
-            )
+        if problem := explain_docker_tool(service.image):
+            yield Weight.DOES_NOT_WORK, problem
         yield Weight.DOUBTFUL, f"{service.name} has no socket of Docker here. Look whether it works without"
+
+
+def explain_docker_tool(image: str) -> str:
+    """Return why the image is of no use on the Pis and what does its job, or "" unless it is a known tool for Docker."""
+    instead = find_known_image(image).instead
+    return instead and f"{program_of(image)} needs Docker's socket, and nodes have none. Instead, use {instead}"
 
 
 def build_address_keys(app: Mapping[str, Any]) -> dict[str, Any]:
@@ -481,7 +479,7 @@ def _build_app_source(
         posixpath.normpath(draft.keys["compose"]),
         {path: keys for path, keys in sections.items() if path[0] != "services"},
         imported.exports,
-        timers=read_timers(draft.table, dict(zip(imported.names, specs, strict=True))),
+        timers=read_timers(draft.table, dict(zip(imported.names, specs, strict=True)), draft.system_zone),
         log_allowances_mb={
             service.name: service.log_allowance_mb for service in imported.services if service.log_allowance_mb is not None
         },

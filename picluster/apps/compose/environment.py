@@ -30,6 +30,7 @@ LOGIN = re.compile(
     re.IGNORECASE,
 )
 """A password in a URL, or in the connection string of a database; or the address of a webhook."""
+SYSTEMD_VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 UNREADABLE_FILE_ADVICE = "Save it as text in UTF-8, of at most 64 kB, that you may read"
 UNSET_VARIABLE_PROBLEM = "uses a variable that has no value, which Compose replaces with nothing"
 UNSET_VARIABLE_ADVICE = "If a $ is part of a password, put the password in single quotes"
@@ -81,9 +82,10 @@ def collect_variables(section: Section, stack: Stack) -> dict[str, str | None]:
         if stack.files.is_file(path):
             variables |= _read_env_file(section, stack, path, variables, raw=raw)
         elif is_required:
-            stack.notes.add_mistake(
-                section.path_of("env_file"), f"there is no file {path}", f"Put it beside {stack.notes.document.source}"
-            )
+            fix = f"Put it beside {stack.notes.document.source}"
+            if path.startswith(("/", "~", "..")):
+                fix = f"Copy it into the folder of {stack.notes.document.source}, and write only its name here"
+            stack.notes.add_mistake(section.path_of("env_file"), f"there is no file {path}", fix)
     for name, value in section.read_pairs("environment").items():
         # Compose looks into the .env of an included file only for the names in a list.
         variables[name] = section.variables.get(name) if value is None and section.is_list("environment") else value
@@ -128,9 +130,11 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
     """Put ordinary variables into the draft's environment and passwords into a secret file, and report unusable ones.
 
     The file is only planned, in `stack.secret_files`, and becomes the container's environment file. `draft.passwords` is
-    replaced. Fixed container addresses in the environment and the file are changed to the new ones.
+    replaced. Fixed container addresses in the environment and the file are changed to the new ones. Podman's file cannot
+    hold a secret of several lines, so that is only in `draft.passwords`.
     """
     secrets: dict[str, str] = {}
+    long_secrets: dict[str, str] = {}
     for name, value in variables.items():
         path = (*section.path_of("environment"), name)
         if value is None:
@@ -144,15 +148,17 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
             )
         elif not (is_secret(name, value) or (stack.target.is_app and has_secret(value, section.variables))):
             draft.environment[name] = replace_fixed_addresses(value, stack.new_addresses)
-        elif "\n" in value.removesuffix("\n"):
-            stack.notes.add_mistake(path, "this secret has several lines", "Put it into a file, if the program can read one")
-        else:
+        elif "\n" not in value.removesuffix("\n"):
             secrets[name] = value.removesuffix("\n")
             if secrets[name] != value:
                 stack.notes.add_difference(
                     path, "this secret loses the line end after it", "Write >- for a value without one"
                 )
-    draft.passwords = secrets
+        elif stack.target.is_app and SYSTEMD_VARIABLE.fullmatch(name):
+            long_secrets[name] = replace_fixed_addresses(value, stack.new_addresses)
+        else:
+            stack.notes.add_mistake(path, "this secret has several lines", "Put it into a file, if the program can read one")
+    draft.passwords = secrets | long_secrets
     if secrets:
         file = f"{draft.name}.env"
         stack.secret_files[file] = "".join(

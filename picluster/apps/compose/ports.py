@@ -33,6 +33,7 @@ DISCOVERY_PORTS = {
 }
 """UDP ports at which programs listen for broadcasts."""
 SSH = 22
+ADD_A_SITE = "Add a site"
 MOST_SINGLE_PORTS = 32
 """The most ports of a range that are written one by one. More stay one `PortRange`."""
 EXAMPLE = 'Write the port of the host and the one in the container, "8080:80"'
@@ -105,7 +106,7 @@ def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports:
         draft.private_ports.add(ports.number)
         return
     if host in LOOPBACK or is_private:
-        site = f'Add a site with service = "{target.name}" and port = {ports.number}, or remove {host} from it'
+        site = f'{ADD_A_SITE} with service = "{target.name}" and port = {ports.number}, or remove {host} from it'
         fix = site if target.is_app else f"For a site, or for other machines, remove {host} from it"
         callers = "containers on the same Pi" if is_private else "programs on the Pi itself"
         stack.notes.add_difference(path, f"it is open only to {callers}, and not at the floating address", fix)

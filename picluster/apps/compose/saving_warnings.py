@@ -11,6 +11,7 @@ from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
 from picluster.apps.late_saving import ProgramSettings, describe_late_saving
 from picluster.core.model.containers import is_within
+from picluster.inventory.known_images import find_known_image
 
 
 def warn_of_late_saving(
@@ -39,7 +40,10 @@ def warn_of_late_saving(
         source = f"{origins[mount.volume]}/{mount.path}/{path.removeprefix(mount.target)}"
         return ProjectFolder(project.folder).read_text(posixpath.normpath(source)) or ""
 
+    named_volumes = {volume.name for volume in imported.volumes if volume.origin}
     for part, draft in zip(imported.names, imported.services, strict=True):
+        if find_known_image(draft.image).section == "redis" and named_volumes.isdisjoint(one.volume for one in draft.mounts):
+            continue  # it is a cache, since the file gives it no place for data
         reader = partial(read_file, part) if read_file else partial(read_mounted_file, draft)
         program = ProgramSettings(draft.image, draft.plain_command, draft.environment | draft.passwords, reader)
         if warning := describe_late_saving(program):

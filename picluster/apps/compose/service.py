@@ -26,6 +26,7 @@ from picluster.core.model.containers import (
     Host,
     Network,
     NetworkMode,
+    PodmanOption,
 )
 from picluster.inventory.survival import is_database_without_storage
 from picluster.inventory.value_reader import quote_value
@@ -174,11 +175,14 @@ def _hide_passwords(section: Section, draft: ServiceDraft, stack: Stack) -> None
     lines: list[str] = []
     variables = {**section.variables, **draft.passwords}
 
+    def add_variable(name: str, value: str) -> None:
+        escaped = re.sub(r'["\\`$]', r"\\\g<0>", value)
+        lines.append(f'{name}="{escaped}"\n')
+
     def hide_argument(argument: str) -> str:
         """Add the argument to the secret file as a variable, and return a reference to that variable."""
         name = f"PICLUSTER_WORD_{len(lines)}"
-        escaped = re.sub(r'["\\`$]', r"\\\g<0>", argument)
-        lines.append(f'{name}="{escaped}"\n')
+        add_variable(name, argument)
         return f"${{{name}}}"
 
     def is_private_command(command: Sequence[str]) -> bool:
@@ -207,6 +211,11 @@ def _hide_passwords(section: Section, draft: ServiceDraft, stack: Stack) -> None
         annotations=tuple(pair for pair in container.annotations if pair not in secret_settings.annotations),
         secret_options=tuple(map(hide_argument, format_podman_options(secret_settings))),
     )
+    for name, value in draft.passwords.items():
+        if "\n" in value:  # Podman takes it from its own environment
+            add_variable(name, value)
+            options = (*draft.container.unknown_options, PodmanOption("--env", name))
+            draft.container = replace(draft.container, unknown_options=options)
     if lines:
         pairs = enumerate((*container.labels, *container.annotations))
         positions = tuple(position for position, pair in pairs if is_private_label(*pair))

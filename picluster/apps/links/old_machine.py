@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from picluster.apps.compose.app_sections import DOCKER_TOOLS
 from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.core.model.containers import Port
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.inventory.apps import apps_of
-from picluster.inventory.survival import program_of
+from picluster.inventory.known_images import find_known_image
 from picluster.services.links.peers import get_links
 
 
@@ -59,7 +58,7 @@ class PlacedContainer:
     def is_proxy(self) -> bool:
         """Whether the container is a reverse proxy that sites replace. Its links are routes, which have fates of their
         own."""
-        return not self.service and DOCKER_TOOLS.get(program_of(self.old.image)) == "sites"
+        return not self.service and find_known_image(self.old.image).instead == "sites"
 
 
 def place_containers(machine: OldMachine, inventory: Inventory) -> Iterator[PlacedContainer]:

@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import permutations
 
-from picluster.apps.compose.app_sections import DOCKER_TOOLS
 from picluster.apps.compose.mounts import DATA_IN_SYSTEM, SYSTEM_PATH
 from picluster.apps.moves.projects import OldContainer, OldMount, OldProject
 from picluster.core.model.containers import Volume, is_within
@@ -15,7 +14,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, apps_of, services_named
-from picluster.inventory.survival import program_of
+from picluster.inventory.known_images import ImageRole, find_known_image
 
 MovingApps = Sequence[tuple[AppSource, OldProject]]
 """Apps that move together, each with its containers under Docker."""
@@ -65,7 +64,7 @@ def list_data_mounts(container: OldContainer) -> list[OldMount]:
 
     This leaves out the system's folders, and all mounts of a tool such as Dockge, which has no use for an app's data.
     """
-    if program_of(container.image) in DOCKER_TOOLS:
+    if find_known_image(container.image).role is ImageRole.DOCKER_TOOL:
         return []
     mounts = (mount for mount in container.mounts if mount.source)
     return [mount for mount in mounts if not SYSTEM_PATH.fullmatch(mount.source) or DATA_IN_SYSTEM.fullmatch(mount.source)]

@@ -29,6 +29,13 @@ WORDS_FILE = "/run/secrets/picluster-words"
 SECRET_WORD = re.compile(r"\$\{PICLUSTER_WORD_[0-9]+\}")
 """Stands for a word of a command with a password. systemd takes it from the secret at `WORDS_FILE`, since every user of a
 node can read its inventory and its units."""
+COMMON_DEVICES = (
+    *("", "console", "disk", "full", "fuse", "kmsg", "log", "mqueue", "net", "null", "ptmx", "pts", "random", "shm"),
+    *("stderr", "stdout", "tty", "urandom", "zero"),
+)
+"""Every node has these in /dev."""
+STICKS = "/dev/serial/by-id/"
+"""Each name in this folder is that of one piece of hardware."""
 INITIAL_MB = 300
 """The least space that a growing volume takes from a card."""
 

@@ -11,6 +11,7 @@ from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.model.containers import Container, Port, Seed, Volume
 
 STOP_S = 20
+WATCH_S = 15
 
 
 class RunMode(enum.Enum):
@@ -48,6 +49,13 @@ class Check:
     """The number of failed checks in a row that counts as a failure of the service."""
     at: str = ""
     """The address to connect to, where the port is not open on the loopback."""
+
+
+@dataclass(frozen=True, slots=True)
+class StartingPage(Check):
+    """An HTTP check that fails only while the page matches a regular expression. The owner may have moved that page."""
+
+    text: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +104,7 @@ class Service:
     dump: str = ""
     """A shell line that writes its data to a file in a volume before each backup; empty where a copy of its files is
     enough."""
-    watch_s: int = 15
+    watch_s: int = WATCH_S
     """How long a new version has to keep answering before its update counts as done."""
     app: str = ""
     """The name of the app that it is a part of."""

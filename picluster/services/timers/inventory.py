@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import time
 import zoneinfo
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from picluster.core.timed_commands import TIMEOUT_S, TimedCommand
 from picluster.inventory.service_spec import ServiceSpec
@@ -13,12 +15,14 @@ from picluster.services.containers.inventory import is_argument
 from picluster.services.timers.schedule import parse_schedule
 
 SCHEDULE_EXAMPLE = '"30 3 * * *"'
+SHELL_OPERATORS = (">", ">>", "<", "|", "||", "&&", ";", "2>", "2>&1")
 LONGEST_TIMEOUT_S = 7 * 86_400
 
 
-def read_timers(app: Table, parts: Mapping[str, ServiceSpec]) -> tuple[TimedCommand, ...]:
+def read_timers(app: Table, parts: Mapping[str, ServiceSpec], system_zone: str) -> tuple[TimedCommand, ...]:
     """Read the timed commands from an app's section. `parts` has the app's services by their names in the Compose file."""
-    return tuple(
+    sections = app.named_sections("timers", "cron")
+    timers = tuple(
         TimedCommand(
             app.path[-1],
             name,
@@ -31,8 +35,29 @@ def read_timers(app: Table, parts: Mapping[str, ServiceSpec]) -> tuple[TimedComm
             _read_time_zone(section),
             section.read_integer("timeout_s", 1, LONGEST_TIMEOUT_S, TIMEOUT_S),
         )
-        for name, section in app.named_sections("timers", "cron").items()
+        for name, section in sections.items()
     )
+    for timer, section in zip(timers, sections.values(), strict=True):
+        _warn_of_shell_syntax(section, timer.command)
+        _warn_of_skipped_time(section, timer.schedule, timer.time_zone or system_zone)
+    return timers
+
+
+def _warn_of_shell_syntax(section: Table, command: Sequence[str]) -> None:
+    if len(command) == 1 and " " in command[0].strip():
+        problem = f"no program is called {quote_value(command[0])}"
+    elif (operators := [word for word in command if word in SHELL_OPERATORS]) and command[0] != "find":
+        problem = f"no shell reads it, so the program gets {operators[0]} as an argument"
+    else:
+        return
+    section.warn("command", problem, f'Write ["sh", "-c", {quote_value(" ".join(command))}]')
+
+
+def _warn_of_skipped_time(section: Table, schedule: str, zone: str) -> None:
+    with suppress(ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):  # these are mistakes of their own keys
+        if zone and (moment := parse_schedule(schedule).find_skipped_run(zoneinfo.ZoneInfo(zone), time.time())):
+            problem = f"summer time skips {moment:%H:%M} in {zone}, so it does not run on {moment:%Y-%m-%d}"
+            section.warn("schedule", problem, "Choose another hour")
 
 
 def _read_service(section: Table, parts: Mapping[str, ServiceSpec]) -> str:

@@ -352,3 +352,12 @@ def test_an_image_without_its_tag_is_found_by_its_id_in_containerds_store(old):
 def test_variables_are_read_as_they_were_set(values):
     text = "A=1\nexport B='x\ny' # two lines\nC\nA=2"
     assert parse_environment_file(set_variables(text, values), {}) == parse_environment_file(text, {}) | values
+
+
+def test_an_image_whose_record_docker_has_dropped_gets_a_cure():
+    class Host(DockerHost):
+        def run_script(self, *_arguments):
+            raise PiclusterError("Error response from daemon: No such image: sha256:00")
+
+    with pytest.raises(PiclusterError, match="docker compose up -d --force-recreate"):
+        Host("old", ()).inspect_image("sha256:00")

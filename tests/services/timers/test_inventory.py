@@ -3,7 +3,7 @@
 import pytest
 
 from picluster.inventory.apps import apps_of
-from picluster.inventory.files import read_for_nodes, read_inventory
+from picluster.inventory.files import read_for_nodes, read_inventory, read_with_warnings
 from tests.apps.compose.test_apps import Desk
 
 TIMER = '[apps.news.timers.cron]\nschedule = "@daily"\nservice = "web"\ncommand = ["php", "cron.php"]\n'
@@ -31,6 +31,24 @@ def test_a_timer_changes_no_service_and_stays_out_of_the_inventory_of_nodes(tmp_
 )
 def test_a_mistake_in_a_timer_is_named(tmp_path, text, message):
     assert message in Desk(tmp_path).keys(text).mistake()
+
+
+@pytest.mark.parametrize(
+    ("text", "warning"),
+    [
+        (TIMER.replace('"php", "', '"php '), 'no program is called "php cron.php". Write ["sh", "-c", "php cron.php"]'),
+        (TIMER.replace('.php"', '.php", ">", "log"'), "gets > as an argument"),
+        (TIMER.replace('"php", "cron.php"', '"sh", "-c", "php cron.php >log"'), ""),
+        (TIMER.replace('"php", "cron.php"', '"find", "-exec", "rm", "{}", ";"'), ""),
+        (TIMER.replace("@daily", "0 2 * * 0") + 'time_zone = "Europe/Berlin"', "summer time skips 02:00"),
+        (TIMER.replace("@daily", "30 2 * * *") + '[system]\ntime_zone = "America/New_York"', "summer time skips 02:30"),
+        (TIMER.replace("@daily", "0 2 * * 1") + 'time_zone = "Europe/Berlin"', ""),
+        (TIMER.replace("@daily", "@hourly") + 'time_zone = "Europe/Berlin"', ""),
+    ],
+)
+def test_a_timer_that_would_not_run_as_it_reads_gets_a_warning(tmp_path, text, warning):
+    warnings = [str(one) for one in read_with_warnings(Desk(tmp_path).keys(text).path).warnings if "timers" in one.key]
+    assert [warning in one for one in warnings] == [True] * bool(warning)
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,7 @@ from picluster.apps.moves.system.old_layers import read_layer
 from picluster.apps.moves.system.old_scripts import read_host_files
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
-from picluster.inventory.survival import PROXIES, program_of
+from picluster.inventory.known_images import ImageRole, find_known_image
 from picluster.services.containers.limits import parse_megabytes
 
 PRINT_MEMORY_USE = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"
@@ -122,7 +122,7 @@ class DockerSurvey(Survey):
 
     def _rank_project(self, project: OldProject) -> tuple[bool, int]:
         """Return a sort key that puts reverse proxies first, and then the projects that use the most memory."""
-        is_proxy = any(program_of(container.image) in PROXIES[:4] for container in project.containers)
+        is_proxy = any(find_known_image(container.image).role is ImageRole.PROXY for container in project.containers)
         return not is_proxy, -self._memory_mb.get(join_name_parts(project.name, ""), 0)
 
     def _describe_skipped_projects(self) -> list[str]:

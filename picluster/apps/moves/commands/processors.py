@@ -13,13 +13,12 @@ from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.apps import AppSource
-from picluster.inventory.survival import program_of
+from picluster.inventory.known_images import find_known_image
 from picluster.provision.node_context import list_planned_services
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.containers.image import ARCHITECTURES, Reference, choose_manifest, read_architecture, read_layers
 from picluster.services.containers.image_choice import ContainerImages
 
-POSTGRES_IMAGES = ("postgres", "postgresql", "postgis", "pgvector", "pgvecto-rs", "timescaledb")
 ARCHITECTURES_32_BIT = ("arm", "armhf", "386", "i386")
 ARCHITECTURES_X86 = ("amd64", "386", "i386")
 """Both lists have the names of Docker and of Debian."""
@@ -32,13 +31,13 @@ def _is_postgres(container: OldContainer) -> bool:
     An image that is built on the official one has its variables, whatever its name is.
     """
     is_server = "PG_MAJOR" in container.variables and "postgres" in container.arguments[:1]
-    return is_server or program_of(container.image) in POSTGRES_IMAGES
+    return is_server or find_known_image(container.image).section == "postgres"
 
 
 def is_database_incompatible(container: OldContainer, old_architecture: str, new_architecture: str) -> bool:
     """Return whether the container is PostgreSQL or MongoDB and moves between 32 and 64 bits, so its files would not
     open."""
-    depends_on_word_size = _is_postgres(container) or program_of(container.image) == "mongo"
+    depends_on_word_size = _is_postgres(container) or find_known_image(container.image).needs_same_word_size
     return depends_on_word_size and (old_architecture in ARCHITECTURES_32_BIT) != (new_architecture in ARCHITECTURES_32_BIT)
 
 

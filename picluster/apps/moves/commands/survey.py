@@ -21,7 +21,7 @@ from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import Weight, apps_of
-from picluster.inventory.survival import PROXIES
+from picluster.inventory.known_images import read_known_images
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,7 +170,8 @@ class FolderSurvey(Survey):
         super().__init__(path, text, answers)
         self._folder = folder
         names = [stack.name for stack in list_stack_folders(folder)]
-        self.project_names = sorted(names, key=lambda name: not any(word in name for word in ("proxy", "npm", *PROXIES)))
+        proxies = ("proxy", "npm", *(name for name, known in read_known_images().items() if known.may_be_proxy))
+        self.project_names = sorted(names, key=lambda name: not any(word in name for word in proxies))
         containers = []
         for name in names:  # the labels of all stacks are read together, since one can define the login of another
             with suppress(PiclusterError):  # the table names the mistake

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from picluster.apps.commands.app_plan import PlannedApp, find_new_warnings
 from picluster.apps.commands.shared_notes import GroupedNotes
-from picluster.apps.compose.app_sections import DOCKER_TOOLS
 from picluster.apps.mounts.fates import describe_mounts
 from picluster.apps.moves.commands.survey import Candidate, Proposal
 from picluster.apps.recipes.commands.keep_choice import describe_keep
@@ -14,6 +13,7 @@ from picluster.apps.routes.fates import RouteOutcome, describe_route_fates, qual
 from picluster.core.model.readable_sizes import format_size
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import format_up_command
+from picluster.inventory.known_images import find_known_image
 from picluster.inventory.survival import can_survive_node_failure, describe_survival
 
 
@@ -57,7 +57,7 @@ def _list_paragraphs(proposal: Proposal) -> Iterator[list[str]]:
 def _describe_refusal(candidate: Candidate, proposal: Proposal) -> str:
     """Return the table's text for a project that becomes no app: why it stays, or that sites replace this proxy."""
     program, needs_socket, _ = candidate.why_not.partition(" needs Docker's socket")
-    if not needs_socket or DOCKER_TOOLS.get(program) != "sites":
+    if not needs_socket or find_known_image(program).instead != "sites":
         return f"stays: {candidate.why_not}"
     if any(fate.outcome is RouteOutcome.CLOSED and not fate.route.is_internal for fate in proposal.sites.fates):
         return "stays: some of its routes become no sites"

@@ -155,8 +155,15 @@ class DockerHost:
         return next((project for project in self.read_projects() if project.name == name), None)
 
     def inspect_image(self, image: str) -> dict[str, Any]:
-        """Return what `docker image inspect` says about an image on the host."""
-        return dict(json.loads(self.run_script('docker image inspect "$1"', image))[0])
+        """Return what `docker image inspect` says about the image of a container on the host. Raises PiclusterError."""
+        try:
+            return dict(json.loads(self.run_script('docker image inspect "$1"', image))[0])
+        except PiclusterError as error:
+            if "No such image" not in str(error):
+                raise
+            # With containerd's store, another build drops the record of the image that a container still runs.
+            problem = f"Docker on {self.name} no longer has the image that one of its containers runs"
+            raise PiclusterError(f"{problem}. Run there: docker compose up -d --force-recreate") from error
 
     def read_files(self, container: str, path: str) -> dict[str, bytes]:
         """Read a file of a container, or all files in a folder of it, by name. There are none if the path is missing."""
