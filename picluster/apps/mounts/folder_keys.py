@@ -86,16 +86,19 @@ def _place_folders(table: Table, volumes: Sequence[Volume]) -> dict[str, DataFol
             if folder not in known_folders and not any(folder == volume.origin != "" for volume in volumes):
                 fix = suggest_option(folder, known_folders) if known_folders else "Delete it"
                 table.add(key, f"the Compose file mounts no folder {quote_value(folder)}", fix)
+            elif (key, place) == ("folders", ""):
+                continue
             elif not is_path(f"/{relative}") or {"", "."} & set(relative.split("/")):
                 table.add(
                     key, f"{quote_value(place)} is not a name of a {key[:-1]}", "Write it without dots or slashes around it"
                 )
     places = {}
     for volume in volumes:
-        folder = renamed_folders.get(volume.origin) or renamed_folders.get(volume.folder, volume.folder)
+        earlier_name = renamed_folders.get(volume.origin, renamed_folders.get(volume.folder))
+        folder = earlier_name or volume.folder
         place = explicit_places.get(volume.origin) or explicit_places.get(volume.folder, f"{own_volume}/{folder}")
         name, _, path = place.partition("/")
-        places[volume.name] = DataFolder(volume.origin, name, path if name else place)
+        places[volume.name] = DataFolder(volume.origin, name, path if name else place, may_begin_empty=earlier_name == "")
     separate_places = [
         places[volume.name]
         for volume in volumes

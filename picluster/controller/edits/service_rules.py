@@ -9,6 +9,7 @@ from picluster.controller.edits.holdings import EditSituation, FirstStart, runne
 from picluster.controller.edits.renames import list_data_mounts, map_mounted_folders
 from picluster.core.model.containers import LOCAL_DATA, image_folder, is_within
 from picluster.core.model.services import RunMode, Service
+from picluster.inventory.apps import apps_of
 from picluster.provision.plan import Refusal
 from picluster.sites.settings import HTTP_PORTS, Sites
 
@@ -107,6 +108,8 @@ def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -
     after = map_mounted_folders(new)
     still_mounted = {place.key for service in situation.asked.services for place in map_mounted_folders(service).values()}
     volume_names = {volume.name for service in situation.asked.services for volume in service.volumes}
+    app = apps_of(situation.asked).get(new.app)
+    new_beginnings = {(one.volume, f"/{one.path}") for one in (app.data if app else ()) if one.may_begin_empty}
     for mount in list_data_mounts(old):
         volume, folder = before[mount.target].key
         new_volume, new_folder = after[mount.target].key if mount.target in after else ("", "")
@@ -117,11 +120,15 @@ def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -
         if (volume, folder) in still_mounted or (volume and (volume not in volume_names or new_volume not in ("", volume))):
             continue
         place = next((f"{volume.path}{new_folder}" for volume in old.volumes if volume.name == new_volume), "")
-        if volume and volume == new_volume and not any(holdings.has_data(place) for holdings in situation.seen.values()):
+        is_empty = volume == new_volume and not any(holdings.has_data(place) for holdings in situation.seen.values())
+        if volume and is_empty and (new_volume, new_folder) in new_beginnings:
+            yield Notice(f"{new.name} begins with an empty {mount.target}. Its files so far stay in {mount.source}")
+        elif volume and is_empty:
             reason = f"{new.name} would find an empty folder at {mount.target}, while its data is in {mount.source}"
             advice = f"Keep the folder, or first copy it on the Pi that runs {old.name}: sudo cp -a {mount.source} {place}"
             if new.app:
                 advice = f'Write folders = {{ "{new_folder[1:]}" = "{folder[1:]}" }} in [apps.{new.app}]'
+                advice += f'. To begin empty, write {{ "{new_folder[1:]}" = "" }} instead'
             yield Refusal(RefusalCode.FOLDER_CHANGED, new.name, reason, advice)
         elif not mount.read_only:
             yield Notice(f"{new.name} no longer has {mount.source} at {mount.target}. The files stay where they are")
