@@ -18,6 +18,7 @@ from picluster.core.model.snapshot import CHANGING_STATES, ClusterSnapshot, Serv
 from picluster.core.texts.services import describe_place
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
+from picluster.services.known_checks import advise_on_setup
 from picluster.services.logs.places import LOGS
 from picluster.services.logs.remote.reader import Query
 from picluster.services.logs.requests import format_reader_command
@@ -115,10 +116,15 @@ def wait_until_services_answer(
                 silent.append(_build_silent_service(service, view, failure))
         if not waiting:
             break
-        names = list(dict.fromkeys(service.app_name for service in services if service.name in waiting))
-        count = f"{len(names)} of {len({service.app_name for service in services})} apps and services"
-        report(f"waiting until {' and '.join(names) if len(names) <= 3 else count} answer{'s' * (len(names) == 1)}")
+        report(_describe_wait([service for service in services if service.name in waiting], services))
     return silent
+
+
+def _describe_wait(awaited: Sequence[Service], services: Sequence[Service]) -> str:
+    names = list(dict.fromkeys(service.app_name for service in awaited))
+    count = f"{len(names)} of {len({service.app_name for service in services})} apps and services"
+    text = f"waiting until {' and '.join(names) if len(names) <= 3 else count} answer{'s' * (len(names) == 1)}"
+    return "; ".join((text, *filter(None, map(advise_on_setup, awaited))))
 
 
 @dataclass
@@ -205,6 +211,8 @@ def _build_silent_service(service: Service, view: ServiceView, failure: Conditio
     ]
     last_attempt = min(attempts, key=lambda node_view: node_view.for_s, default=None)
     cure = f". {failure.cure}" if failure and failure.cure and failure.advice != SEE_LOG_CURE[0] else ""
+    if any(node_view.find_reason(Code.PORT_PENDING) for node_view in view.nodes) and (advice := advise_on_setup(service)):
+        cure += f"; {advice}"
     return SilentService(service, f"{service.name} {describe_place(view)}{cure}", last_attempt.node if last_attempt else "")
 
 

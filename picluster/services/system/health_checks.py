@@ -14,7 +14,7 @@ from pathlib import Path
 from urllib.parse import quote, urlsplit
 
 from picluster.core.model.containers import health_file
-from picluster.core.model.services import Check, CheckKind
+from picluster.core.model.services import Check, CheckKind, StartingPage
 
 LOOPBACK = "127.0.0.1"
 DNS_PORT = 53
@@ -27,6 +27,7 @@ CLASS_IN = 1
 LONGEST_NOTE = 90
 SEPARATORS = re.compile(r"""[\s=:@/?&;,'"]+""")
 SHORTEST_SECRET = 4
+PAGE_BYTES = 16_384
 
 
 def run_health_check(check: Check, *, quotes_output: bool = True) -> str:
@@ -35,6 +36,8 @@ def run_health_check(check: Check, *, quotes_output: bool = True) -> str:
 
     With `quotes_output`, the sentence ends with the last line that the command of the check has printed.
     """
+    if isinstance(check, StartingPage):
+        return _look_for_starting_page(check)
     command = partial(_check_command, quotes_output=quotes_output)
     checkers: dict[CheckKind, Callable[[Check], str]] = {
         CheckKind.TCP: _check_tcp,
@@ -81,7 +84,20 @@ def _check_tcp(check: Check) -> str:
 
 
 def _check_http(check: Check) -> str:
-    """Request the check's URL, and return the problem, or an empty string for a status below 400. Raises OSError.
+    """Request the check's URL, and return the problem, or an empty string for a status below 400. Raises OSError."""
+    status, _ = _request_page(check)
+    return "" if status < 400 else f"{_describe_target(check)} answers {status}"
+
+
+def _look_for_starting_page(page: StartingPage) -> str:
+    with suppress(OSError):  # the service's own check judges that
+        if match := re.search(page.text, _request_page(page, PAGE_BYTES)[1].decode(errors="replace")):
+            return f"its page {urlsplit(page.target[0]).path} says {match[0]}"
+    return ""
+
+
+def _request_page(check: Check, most_bytes: int = 0) -> tuple[int, bytes]:
+    """Return the status of the check's URL, and the beginning of its page. Raises OSError.
 
     The connection goes to `check.at` if that is set. Certificates are not verified, and redirects are not followed.
     """
@@ -105,10 +121,10 @@ def _check_http(check: Check) -> str:
         page = f"{url.path or '/'}{'?' if url.query else ''}{url.query}"
         try:
             connection.request("GET", quote(page, safe=string.punctuation), headers=headers)
-            status = connection.getresponse().status
+            response = connection.getresponse()
+            return response.status, response.read(most_bytes) if most_bytes else b""
         except http.client.HTTPException as error:
             raise OSError("no valid HTTP answer") from error  # its text may quote the request
-    return "" if status < 400 else f"{_describe_target(check)} answers {status}"
 
 
 def _check_dns(check: Check) -> str:

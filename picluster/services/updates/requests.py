@@ -1,6 +1,6 @@
 """The requests to a node's program for updates (`picluster.services.updates.system.program`)."""
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, TypeVar, cast
 
 from picluster.core.model.serialization import from_plain
@@ -129,3 +129,23 @@ class GetLastUpdate(UpdateRequest[LastUpdate | None]):
         fields = {"name": self.group, **result}
         images = fields.pop("images")
         return replace(from_plain(LastUpdate, fields), images=images)
+
+
+@dataclass(frozen=True, slots=True)
+class FreshHealth:
+    starting: tuple[str, ...] = ()
+    """The services whose pages say that they are starting."""
+    failing: tuple[str, ...] = ()
+
+
+class CheckNow(SoftwareRequest[FreshHealth]):
+    """Have the health checks of these containers repeated at once."""
+
+    program = (PROGRAM[0], "-m", "picluster.services.system.fresh_health")
+    services: tuple[str, ...]
+
+    def arguments(self) -> tuple[str, ...]:
+        return self.services
+
+    def read(self, reply: Reply) -> FreshHealth:
+        return reply.read(FreshHealth)

@@ -14,6 +14,8 @@ CHECKED_S = 2
 """A database may still refuse clients for this long after its port has opened."""
 UNCHECKED_S = 10
 """A database without a check may still refuse clients for this long after its start."""
+FRESH_S = 2
+"""How often a trial has a health check repeated, whatever its interval is."""
 NOTICING_S = 5
 """How long a program may take to end, after it did not reach its database."""
 
@@ -61,6 +63,8 @@ class Trial:
     ready. Any other crash counts, since a second start may skip the migration that has failed."""
     is_working: Callable[[float, float], bool] = lambda _waited_s, _limit_s: False
     """The function that decides whether a late service gets as long again, from the seconds waited and the limit."""
+    renew_result: Callable[[float], float] = lambda _most_age_s: 0.0
+    """For a check that runs by itself: asks for a new result if the last one is older than this, and returns its age."""
     crashes_allowed: int = 0
     ending: str = ""
     """The note of an ending that is known already."""
@@ -145,7 +149,11 @@ class Trial:
         self._active_s = now_s if self._active_s is None else self._active_s
         if self.is_ready_when_active:
             self.ready_s = self._active_s
-        return self._judge_answer(now_s, self._active_s, self.ask() if self.ask else "")
+        overdue_s = -1.0 if self.answers_s is None else now_s - self.answers_s - self.watch_s
+        age_s = self.renew_result(overdue_s if 0 <= overdue_s < FRESH_S and self.watch_s else FRESH_S)
+        failure = self._judge_answer(now_s, self._active_s, self.ask() if self.ask else "")
+        self.has_passed &= age_s <= overdue_s or not self.watch_s  # the result is from the end of the watch
+        return failure
 
     def _judge_exit(self, now_s: float, code: int, invocation: str) -> str:
         """Note that an app's container has exited. Return why that fails the trial, or an empty string if it is excused.

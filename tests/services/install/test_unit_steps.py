@@ -24,6 +24,7 @@ from tests.patience import until
 from tests.support.python import PYTHON_WORD
 from tests.support.step_script import StepScript
 
+TC_LOG = b"\xfe\x23\x05\x74"
 AWKWARD = 'a "word", “quoted” \\n \\ $HOME 100% \t-e ä \x01 "error": "x"'
 WITHOUT_ROOTS_RIGHTS = "setpriv --bounding-set=-dac_override,-dac_read_search"
 
@@ -334,3 +335,15 @@ def test_python_prepares_a_start_only_while_an_update_is_open(script):
     assert script.take_calls() == ["python3 -m picluster.services.updates.system.program prepare wiki web.service"]
     marker.write_text("")
     assert script.run("prepare-update", "web.service").returncode == 255
+
+
+@pytest.mark.parametrize("folder", [".", "data", "databases"])
+@pytest.mark.parametrize(
+    ("beginning", "size", "new_size"), [(TC_LOG, 24_576, 98_304), (TC_LOG, 98_304, 98_304), (b"text", 100, 100)]
+)
+def test_only_a_commit_log_for_small_pages_is_lengthened(script, folder, beginning, size, new_size):
+    log = script.write(f"srv/db/{folder}/tc.log")
+    log.write_bytes(beginning.ljust(size, b"x"))
+    script.stand_in("podman")
+    result = script.run("start", "db", "image", "", "create", f"{script.root}/srv/./db", "--", "podman", "run")
+    assert (result.stderr, log.read_bytes()) == ("", beginning.ljust(size, b"x").ljust(new_size, b"\0"))

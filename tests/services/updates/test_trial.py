@@ -172,3 +172,23 @@ def test_a_service_is_starting_from_its_new_run_until_its_first_answer():
 @pytest.mark.parametrize("unit", [NEW, UnitState("activating", "start", "new")])
 def test_the_stop_of_the_old_version_takes_no_time_from_the_start(unit):
     assert outcome((20, OLD, ""), (99, unit, "refused"))[1] == 20 + 31
+
+
+@pytest.mark.parametrize(
+    ("breaks_s", "verdict"), [(4, "stopped answering (503)"), (9.9, "stopped answering (503)"), (99, "passed")]
+)
+def test_a_check_with_a_long_interval_is_repeated_and_the_last_result_is_from_the_end(breaks_s, verdict):
+    checked_s = now_s = 0.0
+    is_asked = False
+
+    def renew(most_age_s):
+        nonlocal is_asked
+        is_asked = now_s - checked_s > most_age_s
+        return now_s - checked_s
+
+    trial = Trial(HOME, lambda: "503" if checked_s >= breaks_s else "", 10, "old", renew_result=renew)
+    while not ((reason := trial.observe(now_s, NEW)) or trial.has_passed):
+        now_s += 0.5
+        checked_s = now_s if is_asked else checked_s
+    assert (reason or "passed") == verdict
+    assert now_s < (12 if verdict == "passed" else breaks_s + 10)

@@ -15,9 +15,11 @@ from picluster.core.model.service_notes import end_note_name, note_path
 from picluster.core.model.services import Check, Service
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
+from picluster.services.known_checks import apply_known_times, find_port_check, find_starting_page
 from picluster.services.logs.places import log_path
 from picluster.services.logs.remote.reader import read_program_lines
 from picluster.services.program_log import COPY_LOGS, LINES, SEARCHED_LINES, extract_program_lines
+from picluster.services.system.fresh_health import renew_health
 from picluster.services.system.health_checks import run_health_check
 from picluster.services.updates.system.data import list_files_written_since
 from picluster.services.updates.trial import Trial, UnitState
@@ -127,22 +129,27 @@ def create_trials(
     problem, or an empty string if the check passes.
     """
     trials: dict[str, Trial] = {}
-    for service in services:
-        port = service.port_check
+    for service in map(apply_known_times, services):
+        port = find_port_check(service)
+        page = find_starting_page(service)
         check = service.check or (port if port and (has_port(service) if has_port else not run_health_check(port)) else None)
 
-        def is_listening(service: Service = service, port: Check | None = port) -> bool:
+        def find_problem(check: Check, service: Service = service, page: Check | None = page) -> str:
+            return ask(service, check) or (ask(service, page) if page else "")
+
+        def is_listening(port: Check | None = port, find_problem: Callable[[Check], str] = find_problem) -> bool:
             """Return whether the service has a port to check, and answers there."""
-            return port is not None and not ask(service, port)
+            return port is not None and not find_problem(port)
 
         state = read_unit_state(service.unit)
         trials[service.unit] = Trial(
             service,
-            partial(ask, service, check) if check else None,
+            partial(find_problem, check) if check else None,
             service.watch_s if max_watch_s is None else min(max_watch_s, service.watch_s),
             state.invocation if restarts else "",
             [trial for trial in trials.values() if trial.service.name in service.after],
             partial(progress.deserves_more_time, is_listening),
+            partial(renew_health, service_of_unit(service.unit) or service.unit.removesuffix(".service")),
             ending=state.ending,
         )
     return trials

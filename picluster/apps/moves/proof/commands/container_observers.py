@@ -26,6 +26,8 @@ from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.shell import Shell
 from picluster.services.control import get_service_view
+from picluster.services.known_checks import find_starting_page
+from picluster.services.updates.requests import CheckNow, FreshHealth
 
 OBSERVE_TIMEOUT_S = 600.0
 Views = dict[Part, ContainerView | Unknown]
@@ -102,14 +104,37 @@ def observe_pis(session: Session, searches: Mapping[Part, Search]) -> Views:
     nodes = [node for node in session.inventory.nodes if node.name in holders.values()]
     outcomes = session.pool.run_on_each(nodes, look_into_containers, OBSERVE_TIMEOUT_S, quietly=True)
     working = observe_containers(services.values())
+    health = _check_now(session, {services[part].name: holder for part, holder in holders.items()})
+    working = {name: works and name not in (*health.starting, *health.failing) for name, works in working.items()}
     views: Views = {}
     for part, service in services.items():
         inside: InsideView | Unknown | None = None
         if outcome := outcomes.get(holders.get(part, "")):
             inside = outcome.value[service.name] if outcome.value else Unknown(f"{holders[part]} fails: {outcome.failure}")
         is_starting = not service.runs_on and not any(report.state.is_trouble for report in service.nodes)
-        views[part] = ContainerView(working[service.name], is_starting, inside)
+        views[part] = ContainerView(working[service.name], is_starting or service.name in health.starting, inside)
     return views
+
+
+def _check_now(session: Session, holders: Mapping[str, str]) -> FreshHealth:
+    """Have the nodes repeat the health checks of these services. The reports of a node may be half a minute old, and stand
+    alone only if it does not answer, as with an earlier release."""
+    checked = [
+        service.name
+        for service in session.inventory.services
+        if service.name in holders and service.container and (service.container.health or find_starting_page(service))
+    ]
+
+    def check_on_node(node: Node, shell: Shell) -> FreshHealth:
+        return send(shell, CheckNow(tuple(name for name in checked if holders[name] == node.name)))
+
+    nodes = [node for node in session.inventory.nodes if node.name in map(holders.get, checked)]
+    outcomes = session.pool.run_on_each(nodes, check_on_node, OBSERVE_TIMEOUT_S, quietly=True)
+    answers = [outcome.value for outcome in outcomes.values() if outcome.value]
+    return FreshHealth(
+        tuple(name for answer in answers for name in answer.starting),
+        tuple(name for answer in answers for name in answer.failing),
+    )
 
 
 def read_pi_layers(session: Session, parts: Collection[Part]) -> dict[Part, Layer]:
