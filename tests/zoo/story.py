@@ -67,13 +67,7 @@ class Story:
         assert self.verdict in " ".join(self.owner.asks("up --yes", 0).split())
 
     @property
-    def is_privileged(self):
-        return "privileged: true" in (self.folder / "compose.yml").read_text()
-
-    @property
     def verdict(self):
-        if self.is_privileged:
-            return "is privileged; apart from that, a copy has worked there"
         return f"✓ {self.name}: pi2 takes over: tried"
 
     def use(self):
@@ -90,8 +84,9 @@ class Story:
         time.sleep(KEEP_S)
         self.settled()
         before = self.written_mb("pi2")
-        assert self.verdict in " ".join(self.owner.asks(f"services rehearse {self.name}", int(self.is_privileged)).split())
+        assert self.verdict in " ".join(self.owner.asks(f"services rehearse {self.name}", 0).split())
         assert self.look_at_layers() == ""
+        assert "SAFE" in self.owner.asks("watch --once")
         return f"✓ {self.written_mb('pi2') - before:.0f} MB"
 
     def power_cut(self):

@@ -31,6 +31,7 @@ from picluster.services.system.memory_watch import watch_memory
 from picluster.services.system.reported_version import read_reported_version
 from picluster.services.system.shares import Shares
 from picluster.services.system.systemd_bus import Systemd
+from picluster.services.system.used_devices import UsedDevices
 from picluster.volumes.system.drbd_kernel import release_suspended_writes
 from picluster.volumes.system.replicator_socket import read_note
 
@@ -78,6 +79,7 @@ def run_executor() -> None:
             emit=log,
             volume_note=read_note,
             own_note=read_service_note,
+            used_devices=partial(card.ask, UsedDevices(ServiceProcesses().pids).list_devices, unknown=tuple[str, ...]()),
             detail=systemd.detail,
             end_wait=partial(release_suspended_writes, log=log),
             has_left_ports=partial(card.ask, has_left_ports, unknown=False),

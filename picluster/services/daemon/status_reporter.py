@@ -22,6 +22,7 @@ from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.pauses import KillCause
 from picluster.services.rules.unit_view import UnitView
 
+MOST_DEVICES = 4
 KILL_NOTE_NS = 30_000_000_000
 """How long a service's report says why it was killed, unless it is started again."""
 
@@ -152,7 +153,9 @@ class StatusReporter:
         if report.state is ServiceState.RUNNING:
             work_done = Reason(Code.WORK_DONE) if self._monitor.restarts[name].is_resting else None
             own_reasons = (*parse_reasons(self._world.own_note(name)), *self._read_layer_reasons(name))
-            return [work_done, *warnings, *own_reasons, *self._monitor.list_card_damage(name)[:1]]
+            devices = self._world.used_devices(name)[:MOST_DEVICES] if self._tasks[name].image else ()
+            device_reasons = (make_reason(Code.USES_DEVICE, path) for path in devices)
+            return [work_done, *warnings, *own_reasons, *self._monitor.list_card_damage(name)[:1], *device_reasons]
         needed_sigkill = (
             Reason(Code.NEEDED_SIGKILL) if self._monitor.endings[name].was_killed and name not in self._kills else None
         )

@@ -102,6 +102,8 @@ class ExecutorDependencies:
     """Returns a property of a unit, or None until systemd has answered."""
     own_note: Callable[[str], str] = lambda _service: ""
     """Returns the note that a service has written about itself."""
+    used_devices: Callable[[str], tuple[str, ...]] = lambda _service: ()
+    """Returns the devices that a privileged container has opened."""
     has_left_ports: Callable[[str], bool] = lambda _service: False
     """Whether a service that runs everywhere leaves its ports here to another program."""
     is_card_full: Callable[[], bool] = lambda: False

@@ -81,17 +81,16 @@ def list_node_mounts(service: Service) -> list[Mount]:
 
 
 def list_rehearsal_gaps(service: Service) -> Iterator[str]:
-    """Yield a sentence for each thing that the service needs and its rehearsal copy lacks, such as a device or a privilege.
+    """Yield a sentence for each thing that the service needs and its rehearsal copy lacks, such as a device or a capability.
 
-    No check can make up for these. Each sentence is published, so it quotes no value.
+    No check can make up for these. The devices of a privileged container are judged by those that it really uses. Each
+    sentence is published, so it quotes no value.
     """
     container = service.container
     if service.devices or (container and container.devices):
         yield f"{service.name} needs a device"
     if container is None:
         return
-    if container.is_privileged:
-        yield f"{service.name} is privileged"
     for capability in map(normalize_capability, container.added_capabilities):
         if capability not in (*CAPABILITIES, *NEUTRAL_CAPABILITIES):
             yield f"{service.name} needs the capability {capability}"
@@ -125,6 +124,8 @@ def _list_needs(service: Service) -> Iterator[str]:
         if not is_within(mount.source, MOUNTS):
             yield f"{service.name} {'reads' if mount.read_only else 'writes'} {mount.source}"
     if container := service.container:
+        if container.is_privileged:
+            yield f"{service.name} is privileged"
         withheld = [name for name in container.added_capabilities if normalize_capability(name) in NEUTRAL_CAPABILITIES]
         withheld += [option for option in container.security_options if not _is_restriction(option)]
         yield from (f"{service.name} needs {privilege}" for privilege in withheld)

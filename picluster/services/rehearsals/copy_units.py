@@ -45,6 +45,7 @@ def confine_unit(unit: UnitFile, network: str = "") -> UnitFile:
         f"Slice={SLICE}",
         "OOMScoreAdjust=1000",
         "Nice=10",
+        "IOSchedulingClass=idle",  # the scheduler of a Pi's card ignores weights
         "Restart=no",
         "TimeoutStartSec=1h",
         "RuntimeMaxSec=2h",

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 
 from picluster.core.conditions.fitness import ServiceFitness, judge_fitness
+from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import (
     Proof,
     find_control_rehearsal,
@@ -92,6 +93,17 @@ def _explain_unready_app(parts: Sequence[ServiceView]) -> str:
     if _is_starting(parts, holder):
         return f"it is starting on {holder}"
     return "" if _is_copied_since_start(parts) else "its data has not been copied since its start"
+
+
+def list_missing_devices(snapshot: ClusterSnapshot, exists: Callable[[str], bool]) -> dict[str, str]:
+    """Return by app which device it uses where it runs, and would not find on this node."""
+    return {
+        view.app_name: f"{view.name} uses {path}, which is missing there"
+        for view in snapshot.services
+        for reason in view.running_reasons
+        for path in reason.values[:1]
+        if reason.code is Code.USES_DEVICE and not exists(path)
+    }
 
 
 def has_pending_verdict(parts: Sequence[ServiceView]) -> bool:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import math
+import os
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from picluster.agent.companion.agent_client import CACHE_S, AgentClient
 from picluster.agent.requests import Rehearsed, Rehearsing
+from picluster.core.model.services import RehearsalOutcome
 from picluster.errors import ControlError
 from picluster.services.rehearsals.records import PAUSE_S, REQUEST, MachineState, RehearsalRecords
 from picluster.services.rehearsals.schedule import (
@@ -17,6 +20,7 @@ from picluster.services.rehearsals.schedule import (
     group_rehearsed_services,
     has_pending_verdict,
     list_apps_left_to_others,
+    list_missing_devices,
 )
 
 BUSY_S = 1.0
@@ -41,6 +45,7 @@ class RehearsalWorker:
         self._read_machine = machine
         self._request = request
         self._records = RehearsalRecords()
+        self._lacks: dict[str, str] = {}
         self._reported_s = -math.inf
         self._next_request_s = 0.0
         """The earliest time for the next request."""
@@ -69,7 +74,9 @@ class RehearsalWorker:
         snapshot = self._agent.get_snapshot()
         uptime_s = next((node.uptime_s or 0.0 for node in snapshot.nodes if node.name == self._node), 0.0)
         records = self._records if current_app else self._read_records()
-        if records != self._records or now_s - self._reported_s > min(REPORT_S, uptime_s):
+        lacks = list_missing_devices(snapshot, os.path.exists)
+        if (records, lacks) != (self._records, self._lacks) or now_s - self._reported_s > min(REPORT_S, uptime_s):
+            self._lacks = lacks
             self._report_records(records, now_s, wall_s)
         is_report_visible = now_s > self._reported_s + CACHE_S
         resting = [record for record in records.records if record.is_paused(wall_s)]
@@ -102,7 +109,10 @@ class RehearsalWorker:
         """
         machine = self._read_machine()
         for record in records.records:
-            self._agent.ask(Rehearsed(record.build_report(wall_s, machine)))
+            report = record.build_report(wall_s, machine)
+            if report.outcome is RehearsalOutcome.PASSED and report.subject in self._lacks:
+                report = replace(report, outcome=RehearsalOutcome.SKIPPED, cause=self._lacks[report.subject])
+            self._agent.ask(Rehearsed(report))
         if records != self._records:
             self._fruitless_requests = 0
             self._next_request_s = 0.0

@@ -58,6 +58,7 @@ class Pi:
 
 class Home:
     is_rehearsed, is_stopped = True, False
+    holder_reasons = ()
 
     def __init__(self, folder, nodes=NAMES[:2]):
         self.now_s, self.started_s, self.holder, self.version, self.copy_age_s = 1e6, 1e6, "pi1", "one", 3
@@ -74,7 +75,12 @@ class Home:
         for_s = int(self.now_s - self.started_s)
         view = once(
             app="wiki",
-            nodes=tuple(ServiceNodeView(name, RUNNING if name == self.holder else STOPPED, for_s) for name in self.pis),
+            nodes=tuple(
+                ServiceNodeView(name, RUNNING, for_s, reasons=self.holder_reasons)
+                if name == self.holder
+                else ServiceNodeView(name, STOPPED, for_s)
+                for name in self.pis
+            ),
             data=DataView(copied=True, copy_age_s=self.copy_age_s),
             is_rehearsed=self.is_rehearsed,
             stopped=self.is_stopped,

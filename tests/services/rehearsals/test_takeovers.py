@@ -7,6 +7,7 @@ import pytest
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.requests import Rehearsed
+from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.events import Severity
 from picluster.core.requests import encode_answer_line
 from picluster.core.system.request_socket import LONGEST_REQUEST
@@ -235,3 +236,11 @@ def test_the_longest_report_fits_into_a_request():
     text = redact_line('"\U0001f600\\' * 300, ())
     longest = replace(FAILS, cause=text, lines=(text,) * 3, cure="c" * 300, answered=("n" * 32,) * 20)
     assert len(encode_answer_line(dict(Rehearsed(longest)))) < LONGEST_REQUEST
+
+
+def test_a_takeover_counts_as_tried_only_while_the_successor_has_the_devices_in_use(home, tmp_path):
+    assert home.run(120) == "tried"
+    home.holder_reasons = (make_reason(Code.USES_DEVICE, tmp_path / "stick"),)
+    assert (home.run(20), "stick, which is missing there" in home.verdict.text) == ("not-tried", True)
+    (tmp_path / "stick").touch()
+    assert home.run(20) == "tried"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 import sys
 import time
@@ -27,6 +28,7 @@ from picluster.core.model.status import read_status
 from picluster.core.system.programs import space_of
 from picluster.errors import ControlError, CopyTooLargeError, GaveWayError, PiclusterError
 from picluster.inventory.groups import ServiceGroup, group_of
+from picluster.services.known_checks import find_port_check
 from picluster.services.rehearsals.copy_settings import list_rehearsal_gaps
 from picluster.services.rehearsals.records import REQUEST, RehearsalRecord, record_rehearsal, record_setup_error, redact_line
 from picluster.services.rehearsals.results import CopyResult, judge_failure, judge_success
@@ -44,12 +46,15 @@ from picluster.services.rehearsals.system.record_file import read_machine_state,
 from picluster.services.rehearsals.system.rehearsal_slot import RESERVE_BYTES, RehearsalSlot, reserve_rehearsal_slot
 from picluster.services.rehearsals.system.second_copy import SecondCopy, describe_memory_shortage
 from picluster.services.rehearsals.system.snapshots import create_temporary_snapshots, find_rehearsal_obstacle
+from picluster.services.system.health_checks import run_health_check
 from picluster.services.system.reported_version import read_reported_version
 from picluster.volumes.system.btrfs import PLACE
 
 CONFIGURATION = Path("/etc/picluster/agent.toml")
 INVENTORY = Path("/etc/picluster/cluster.toml")
 WATCH_S = 3
+RELEASE_WITHOUT_DEVICES = re.compile(r"0\.[1-6]\.")
+"""These releases do not report which devices a privileged container uses."""
 
 
 def main() -> int:
@@ -148,10 +153,12 @@ class TakeoverRehearsal:
         group = replace(group, services=choose_copies(required, views))
         if obstacle := find_rehearsal_obstacle(group) or describe_memory_shortage(group.services, RESERVE_BYTES):
             return replace(self._blank, cause=obstacle)
+        gaps = [gap for part in required for gap in list_rehearsal_gaps(part)]
+        holder = find_app_holder(list(views.values()))
+        if any(node.name == holder and RELEASE_WITHOUT_DEVICES.match(node.version) for node in snapshot.nodes):
+            gaps += [f"{part.name} is privileged" for part in required if part.container and part.container.is_privileged]
         try:
-            return self._judge_copies(
-                group, snapshot, works_on_holder, [gap for part in required for gap in list_rehearsal_gaps(part)]
-            )
+            return self._judge_copies(group, snapshot, works_on_holder, gaps)
         except CopyTooLargeError as error:
             return replace(self._blank, cause=str(error))
 
@@ -186,9 +193,16 @@ class TakeoverRehearsal:
             for view in snapshot.services
             if any(reason.code is Code.PORT_SILENT for reason in view.running_reasons)
         }
+        silent_services.update(part.name for part in group.services if self._has_moved_its_known_port(part))
         with create_temporary_snapshots(group.volumes) as place:
             copy = SecondCopy(self._slot, self._inventory, group.services, place)
             return copy.simulate_takeover(WATCH_S, silent_services, _make_guard(self._slot, group, snapshot), taken_ports)
+
+    def _has_moved_its_known_port(self, service: Service) -> bool:
+        """Tell whether the running service is silent at a port that its settings do not name, and its image usually has."""
+        check = None if service.port_check else find_port_check(service)
+        floating = self._inventory.configuration.find_address(service.address or "")
+        return bool(check and floating and run_health_check(replace(check, at=str(floating.address))))
 
     def _blame_node(self, need: UnmetNeed) -> Rehearsal:
         """Return a failed rehearsal whose cause is that this node cannot meet the need. Raises if the rehearsal was

@@ -160,7 +160,8 @@ def _remove_copies() -> None:
             with suppress(BackupError):
                 _run("systemctl", verb, *(file.name for file in files))
     for file in files:
-        for path in (file, Path(health_file(file.stem)), Path(f"/run/picluster-container.{file.stem}")):
+        health = health_file(file.stem)
+        for path in (file, Path(health), Path(f"{health}.pause"), Path(f"/run/picluster-container.{file.stem}")):
             path.unlink(missing_ok=True)
     for notes in Path(note_path(NAME)).parents[1].glob(f"{NAME}*"):
         shutil.rmtree(notes)
