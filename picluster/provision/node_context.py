@@ -225,7 +225,7 @@ class NodeImage:
     """Podman's ID of it: the SHA-256 of its configuration, hexadecimal."""
     manifest: bytes
     digest: str
-    """The manifest's SHA-256, hexadecimal."""
+    """The SHA-256 of its original manifest, hexadecimal. An image that a node has given is sent with another one."""
     parts: tuple[Blob, ...]
     """The image's configuration and layers."""
     volumes: tuple[str, ...] = ()

@@ -20,13 +20,15 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from email.message import Message
-from typing import Protocol
+from typing import Protocol, TypeVar
 from urllib.parse import urljoin, urlsplit
 
 from picluster import __version__
 from picluster.cards.catalogue import check_address, is_plain_http
 from picluster.core.texts.amounts import format_duration
 from picluster.errors import ImageError
+
+Value = TypeVar("Value")
 
 PATIENCE_S = 20.0
 """Seconds with fewer than `FEWEST_BYTES` bytes after which the connection counts as broken."""
@@ -36,6 +38,9 @@ MOST_REDIRECTIONS = 5
 TRIES = 4
 """Attempts in a row without data; any received data resets the count."""
 PAUSES_S = (1.0, 3.0, 9.0)
+BUSY_PAUSES_S = (0.2, 1.0)
+LONGEST_WAIT_S = 15
+NEXT_PAGE = re.compile(r'<([^>]+)>[^,]*;\s*rel="?next\b')
 REDIRECTIONS = frozenset({301, 302, 303, 307, 308})
 TEMPORARY_STATUSES = frozenset({408, 425, 429, 500, 502, 503, 504})
 """Temporary errors of a server."""
@@ -90,6 +95,14 @@ class _TemporaryError(Exception):
     """A failure after which the download can be resumed."""
 
 
+class _BusyError(_TemporaryError):
+    """The server has answered that it cannot serve this now."""
+
+    def __init__(self, text: str, wait_s: int) -> None:
+        super().__init__(text)
+        self.wait_s = wait_s
+
+
 @dataclass(frozen=True, slots=True)
 class Web:
     """Requests to web servers."""
@@ -104,26 +117,46 @@ class Web:
 
     def get(self, url: str, most_bytes: int) -> bytes:
         """Download a short document. Raises ImageError if it is not available, or is longer than `most_bytes`."""
+        return self.get_page(url, most_bytes)[0]
+
+    def get_page(self, url: str, most_bytes: int) -> tuple[bytes, str]:
+        """Like `get`, and also return the address of the next page, or an empty string (RFC 8288, section 3)."""
+
+        def read(response: http.client.HTTPResponse) -> tuple[bytes, str]:
+            data = self._read_body(response, most_bytes)
+            if len(data) > most_bytes:
+                raise ImageError(f"{url} has more than the expected {most_bytes} bytes")
+            if len(data) < (_read_content_length(response) or 0):
+                raise _TemporaryError("the connection ended too early")
+            link = NEXT_PAGE.search(response.getheader("Link") or "")
+            return data, urljoin(url, link[1]) if link else ""
+
         try:
-            with self._open_response(url, {}) as response:
-                data = self._read_body(response, most_bytes)
-                announced_length = _read_content_length(response)
+            return self._ask_while_busy(url, "GET", read)
         except _TemporaryError as error:
             raise ImageError(f"cannot download {url}: {error}") from None
-        if len(data) > most_bytes:
-            raise ImageError(f"{url} has more than the expected {most_bytes} bytes")
-        if len(data) < (announced_length or 0):
-            raise ImageError(f"cannot download {url}: the connection ended too early")
-        return data
 
     def fetch_header(self, url: str, name: str) -> str:
         """Return one header of a document by a HEAD request, or an empty string if it has no such header. Raises
         ImageError."""
         try:
-            with self._open_response(url, {}, "HEAD") as response:
-                return response.getheader(name) or ""
+            return self._ask_while_busy(url, "HEAD", lambda response: response.getheader(name) or "")
         except _TemporaryError as error:
             raise ImageError(f"cannot ask for {url}: {error}") from None
+
+    def _ask_while_busy(self, url: str, method: str, read: Callable[[http.client.HTTPResponse], Value]) -> Value:
+        """Repeat a request that the server is too busy for, unless it asks for a long wait. A machine without a network
+        learns that at once."""
+        for pause_s in BUSY_PAUSES_S:
+            try:
+                with self._open_response(url, {}, method) as response:
+                    return read(response)
+            except _BusyError as error:
+                if error.wait_s > LONGEST_WAIT_S:
+                    raise
+                self.pause(max(pause_s, error.wait_s))
+        with self._open_response(url, {}, method) as response:
+            return read(response)
 
     def fetch(self, url: str, part: Part, size: int, emit: Callable[[int], None]) -> None:
         """Download a file of that size, or the rest of it. `emit` receives the number of bytes so far.
@@ -303,12 +336,13 @@ def _raise_for_status(response: http.client.HTTPResponse, url: str, *, ranged: b
     message = (
         f"the server answered with HTTP status {response.status} ({http.client.responses.get(response.status, 'unknown')})"
     )
+    seconds = response.headers.get("Retry-After", "")
+    wait_s = int(seconds) if re.fullmatch(r"\d{1,7}", seconds) else 0
     if response.status == http.client.TOO_MANY_REQUESTS:
-        seconds = response.headers.get("Retry-After", "")
-        when = f"in {format_duration(int(seconds))}" if re.fullmatch(r"\d{1,7}", seconds) else "later"
-        raise _TemporaryError(f"{message}. Try again {when}; a registry allows more downloads after `docker login`")
+        when = f"in {format_duration(wait_s)}" if wait_s else "later"
+        raise _BusyError(f"{message}. Try again {when}; a registry allows more downloads after `docker login`", wait_s)
     if response.status in TEMPORARY_STATUSES:
-        raise _TemporaryError(message)
+        raise _BusyError(message, wait_s)
     challenge = response.headers.get("WWW-Authenticate", "")
     raise RefusedError(f"cannot download {url}: {message}. Try again later", response.status, challenge)
 

@@ -13,8 +13,8 @@ If a node fails, the others continue. After an interruption, run it again. Runni
 a time. It ends when all services answer, and undoes an update of a service that fails. See docs/guides/up.md and
 docs/guides/updates.md.
 
-Exit code 0: done and healthy (with --dry-run: all nodes were planned); 1: some nodes failed, or the cluster
-has problems; 2: all nodes failed, an edit was refused, or the command line was wrong.
+Exit code 0: as the inventory says, and healthy (with --dry-run: all nodes were planned); 1: something is left, or
+the cluster has problems; 2: all nodes failed, an edit was refused, or the command line was wrong.
 """
 
 from __future__ import annotations

@@ -57,8 +57,10 @@ from picluster.provision.software.agent_wheels import collect_agent_wheels
 from picluster.provision.software.unit_files import read_unit_files
 from picluster.provision.steps import Blob, MakeEnvironment
 from picluster.services.commands.container_images import open_container_images
+from picluster.services.commands.node_images import NodeImages
 from picluster.services.commands.rollback import new_update_id
 from picluster.services.install.service_files import read_service_files
+from picluster.services.system.image_registry import layer_directory
 from picluster.services.updates.planner import UpdatePlanner
 from picluster.services.updates.rollout import Rollout
 from picluster.services.updates.update import UpdateContext
@@ -167,6 +169,7 @@ class UpRun:
         self._names: Sequence[str] = settings.names
         self._expects_data = self._settings.expects_data or (session.path.with_suffix(".secrets") / HAD_DATA).exists()
         self._images = open_container_images(session.path, self._show_message)
+        self._images.holders = NodeImages(session.pool, session.inventory, layer_directory())
         self._erasure = DiskErasureConsent(session.path, settings.erase, yes=settings.yes)
         self.architectures: dict[str, str] = {}
         """The processor architecture of each node, known after a round."""
@@ -226,19 +229,25 @@ class UpRun:
                 show_message("nothing was done")
                 return UpRound(survey.plan)
             if self._read_inventory() == (inventory, content):
-                self._images.fetch(survey.plan)
-                is_awaited = self._offers and self._settings.rehearses
-                awaited = find_new_apps(inventory, survey.facts) if is_awaited else {}
-                notes_before = dict(self._images.notes)
-                report = self._apply(up, survey, awaited)
-                if inventory.backup and self._images.notes != notes_before and "agent" in (survey.only or PARTS):
-                    report = _refresh_recovery_archive(self._create_provisioner(inventory, content), report)
-                has_data = inventory.backup and any(service.volumes for service in inventory.services)
-                if has_data and report.exit_code == 0:
-                    record_that_cluster_had_data(self._session.path)
-                return UpRound(survey.plan, report)
+                if not self._images.fetch(survey.plan):
+                    up = self._create_provisioner(inventory, content)
+                    survey = up.survey(select_nodes(inventory, limit), self._settings.only)
+                return UpRound(survey.plan, self._apply_and_record(up, survey, inventory, content))
             show_message(f"{self._session.path} has been edited since it was read; planning again")
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
+
+    def _apply_and_record(self, up: ClusterProvisioner, survey: Survey, inventory: Inventory, content: bytes) -> Report:
+        """Apply a confirmed plan, and bring up to date what a recovery would need."""
+        is_awaited = self._offers and self._settings.rehearses
+        awaited = find_new_apps(inventory, survey.facts) if is_awaited else {}
+        notes_before = dict(self._images.notes)
+        report = self._apply(up, survey, awaited)
+        if inventory.backup and self._images.notes != notes_before and "agent" in (survey.only or PARTS):
+            report = _refresh_recovery_archive(self._create_provisioner(inventory, content), report)
+        has_data = inventory.backup and any(service.volumes for service in inventory.services)
+        if has_data and report.exit_code == 0:
+            record_that_cluster_had_data(self._session.path)
+        return report
 
     def apply_after_moves(self, new: Collection[str]) -> Report:
         """Apply the inventory after the `new` apps have moved in, and wait for their first rehearsal.

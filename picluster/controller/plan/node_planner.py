@@ -61,7 +61,8 @@ def build_node_plan(
     plan = compare_resources(node.name, resources, facts)
     if problem := describe_lack_of_space(context, plan.changes):
         return NodePlan(node.name, problem=problem, notes=node_notes)
-    return replace(plan, notes=node_notes, unable=desired_services.list_unrunnable_services(context))
+    changes = (*plan.changes, *desired_services.list_services_left_behind(context))
+    return replace(plan, changes=changes, notes=node_notes, unable=desired_services.list_unrunnable_services(context))
 
 
 class NodePlanning(Protocol):

@@ -19,7 +19,8 @@ def build_initial_report(plan: NodePlan, took_s: float) -> NodeReport:
         return NodeReport(plan.node, State.FAILED, took_s, text=plan.problem)
     state = State.CHANGED if plan.steps else State.NOTHING
     changes = sum(bool(change.steps) for change in plan.changes)
-    return NodeReport(plan.node, state, took_s, changes, "; ".join(plan.notes), awaits_reboot=plan.needs_reboot)
+    unmet = tuple(change.unmet for change in plan.changes if change.unmet and not change.steps)
+    return NodeReport(plan.node, state, took_s, changes, "; ".join(plan.notes), awaits_reboot=plan.needs_reboot, unmet=unmet)
 
 
 def subtract_skipped_changes(report: NodeReport, left_out: int) -> NodeReport:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from pathlib import Path
 
 from picluster.provision.secrets import locate_secrets
@@ -19,7 +19,7 @@ def image_notes_path(inventory: Path) -> Path:
 def open_container_images(inventory: Path, say: Callable[[str], None]) -> ContainerImages:
     """Return the `ContainerImages` of this inventory, with its pinned digests and its logins for registries.
 
-    Old downloads are deleted from the cache. `say` receives progress messages. Raises PiclusterError if the file of pinned
+    `say` receives progress messages. Raises PiclusterError if the file of pinned
     digests is damaged.
     """
     path = image_notes_path(inventory)
@@ -33,5 +33,9 @@ def open_container_images(inventory: Path, say: Callable[[str], None]) -> Contai
     logins = Logins(locate_secrets(inventory))
     registry = ImageRegistry(layer_directory(), lambda: say("waiting for another download of the same image"), logins)
     registry.saved = inventory.with_suffix(".images")
-    registry.forget_old()
-    return ContainerImages(registry, dict(notes), save_notes, say)
+
+    def keep_cached(digests: Collection[str]) -> None:
+        registry.keep_for(inventory, digests)
+        registry.forget_old()
+
+    return ContainerImages(registry, dict(notes), save_notes, say, keep_cached)

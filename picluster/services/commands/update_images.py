@@ -88,15 +88,16 @@ class UpdateOptions(OptionalServiceArgument, YesOption, DryRunOption, JsonOption
 
 
 def run(options: UpdateOptions) -> int:
-    """Run `picluster update`: list newer images and tags, and note the chosen ones for the next `up`. Return 0.
+    """Run `picluster update`: list newer images and tags, and note the chosen ones for the next `up`.
 
-    New tags are written to the inventory or the Compose files, and new digests are pinned. Nothing changes on the nodes.
+    Returns 1 if some image could not be looked up. New tags are written to the inventory or the Compose files, and new
+    digests are pinned. Nothing changes on the nodes.
     """
     path = find_inventory(options.inventory)
     inventory = read_inventory(path)
     images = open_container_images(path, show_message)
     services = _select_services(inventory, path, options.service, options.to)
-    findings = [_look_up_updates(service, service.container.image, images) for service in services if service.container]
+    findings, failures = _look_up_all(services, images)
     for finding in findings:
         if not options.json:
             show_lines(*_describe_finding(finding))
@@ -126,7 +127,25 @@ def run(options: UpdateOptions) -> int:
             "Next:",
             f"  {format_up_command(path)}     brings them to the Pis",
         )
-    return 0
+    for failure in failures:
+        show_message(f"✗ {failure}")
+    return 1 if failures else 0
+
+
+def _look_up_all(services: Sequence[Service], images: ContainerImages) -> tuple[list[ImageUpdates], list[str]]:
+    """Return what the registries have for each service, and a sentence for each that they have failed for. Raises
+    ImageError if they have failed for all."""
+    findings = []
+    failures = []
+    for service in services:
+        try:
+            if service.container:
+                findings.append(_look_up_updates(service, service.container.image, images))
+        except ImageError as error:
+            failures.append(f"{service.name} was not looked up: {error}")
+    if failures and not findings:
+        raise ImageError("\n".join(failures))
+    return findings, failures
 
 
 def _select_services(inventory: Inventory, path: Path, name: str | None, target_tag: str | None) -> Sequence[Service]:

@@ -35,6 +35,7 @@ RELEASE_LINE = "# The digest of its tag was "
 """The start of the comment that ends the unit of an app's container, which every user of a node may read."""
 OLD_BOARDS = re.compile(r"Raspberry Pi (Zero(?! 2)|Model|Compute Module Rev)")
 """Pis with an ARMv6 processor, whose distribution is called armhf as well."""
+WRONG_BOARD = "it is not made for this board"
 PAGE_SIZE_CURE = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt, and reboot it"
 
 
@@ -95,7 +96,7 @@ def choose_manifest(document: bytes, platforms: Sequence[tuple[str, str]]) -> st
     digest = next((digests_by_platform[platform] for platform in platforms if platform in digests_by_platform), None)
     if digest is None:
         names = ", ".join(sorted({architecture for architecture, _ in digests_by_platform})) or "none"
-        raise ProvisionError(f"it is not made for this board: {platforms[0][0]} is needed, and there is {names}")
+        raise ProvisionError(f"{WRONG_BOARD}: {platforms[0][0]} is needed, and there is {names}")
     return digest
 
 

@@ -7,6 +7,8 @@ inventory, and every node gets that one, also nodes that come later:
 
 `picluster services update` looks for newer ones. Those that they replace are noted under the key `REFERENCE earlier`, for an
 update that is undone. `picluster.services.containers.image_facts` has two more kinds of keys.
+
+An image that its registry no longer gives is taken from a node that has it.
 """
 
 from __future__ import annotations
@@ -14,8 +16,9 @@ from __future__ import annotations
 import hashlib
 import json
 import time
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 from picluster.core.model.file_format import describe_newer_format
@@ -26,7 +29,9 @@ from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage, list_planned_services
 from picluster.provision.plan import Plan
 from picluster.provision.steps import LoadImage, StoredBlob
+from picluster.provision.versions import PartKind, Version, VersionPart, compute_part_digest, stamp_name
 from picluster.services.containers.image import (
+    WRONG_BOARD,
     Layer,
     Reference,
     choose_manifest,
@@ -37,10 +42,13 @@ from picluster.services.containers.image import (
     read_volumes,
 )
 from picluster.services.containers.image_facts import add_image_facts
+from picluster.services.containers.install import find_installed_image_id
 
 REPORT_S = 10.0
 EARLIER = " earlier"
 MOST_EARLIER = 5
+
+Platforms = tuple[tuple[str, str], ...]
 
 
 class Registry(Protocol):
@@ -57,8 +65,44 @@ class Registry(Protocol):
         """Return whether the layer with this digest is in this machine's cache."""
         ...
 
+    def add(self, content: bytes) -> None:
+        """Put a document into this machine's cache."""
+
     def fetch(self, reference: Reference, layer: Layer, emit: Callable[[int], None]) -> None:
         """Download the layer into this machine's cache. `emit` receives the number of bytes so far. Raises ImageError."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class InstalledImage:
+    """The image that a service has on a node."""
+
+    node: str
+    service: str
+    number: str
+    """The image's ID."""
+    platforms: Platforms
+    """The variants that this node can run."""
+    version: Version
+
+    def is_release(self, digest: str) -> bool:
+        """Tell whether the node has got it while its tag was pinned to this digest."""
+        return VersionPart(self.service, compute_part_digest(digest), PartKind.IMAGE) in self.version.parts
+
+
+class ImageHolders(Protocol):
+    """The nodes, as a source of images. The methods about one image raise ImageError."""
+
+    def survey_others(self, surveyed: Collection[str]) -> Iterable[InstalledImage]:
+        """Return the images of the other nodes that answer. Each node is asked only once."""
+        ...
+
+    def fetch_documents(self, image: InstalledImage) -> tuple[bytes, bytes]:
+        """Return the image's manifest and configuration."""
+        ...
+
+    def download(self, image: InstalledImage) -> str:
+        """Put the image into this machine's cache, and return the digest of its manifest there."""
         ...
 
 
@@ -96,12 +140,24 @@ class ContainerImages:
     """The function that writes the notes to their file."""
     emit: Callable[[str], None]
     """The function that shows a progress message."""
+    keep_cached: Callable[[Collection[str]], None] = lambda _digests: None
+    """The function that deletes old downloads, except those of the images with these digests."""
+    holders: ImageHolders | None = None
+    _installed: dict[str, list[InstalledImage]] = field(default_factory=dict)
+    """The images of the surveyed nodes."""
+    _given: dict[str, bytes] = field(default_factory=dict)
+    """The manifests of the images that nodes have given, by their IDs."""
+    _documents: dict[str, tuple[bytes, bytes]] = field(default_factory=dict)
+    _refusals: dict[tuple[str, str], ImageError] = field(default_factory=dict)
+    """The documents that a registry has not given, so that it is not asked again for each node."""
 
     def for_nodes(self, inventory: Inventory, facts: Mapping[str, Facts]) -> Mapping[str, Mapping[str, NodeImage | str]]:
         """Look up the images of the services that may run on each node in `facts`, and return them by node and reference.
 
         A string in place of an image is the reason why it is missing.
         """
+        self._refusals.clear()
+        self._installed |= {node: [*list_installed_images(inventory, node, one)] for node, one in facts.items()}
         images_by_node: dict[str, dict[str, NodeImage | str]] = {}
         for name, node_facts in facts.items():
             node = inventory.node(name)
@@ -110,6 +166,8 @@ class ContainerImages:
             images_by_node[name] = {
                 reference: self._try_resolve_image(reference, node_facts) for reference in dict.fromkeys(references)
             }
+        references = [service.container.image for service in inventory.services if service.container]
+        self.keep_cached({Reference.read(image).digest or self.notes.get(image, "") for image in references} - {""})
         return images_by_node
 
     def fetch_latest_digest(self, reference: str) -> str:
@@ -142,26 +200,58 @@ class ContainerImages:
                 return True
         return False
 
-    def fetch(self, plan: Plan) -> None:
+    def fetch(self, plan: Plan) -> bool:
         """Download the missing layers of all images that the plan sends to nodes, reporting the progress. The pinned digests
         are saved first, unless the plan sends no image.
 
+        Returns False if an image has come from a node. Its layers are packed differently, so the plan has to be made again.
         Raises ImageError, and then nothing has changed on any node.
         """
         steps = [step for node in plan.nodes for step in node.steps if isinstance(step, LoadImage)]
         if steps:
             self.keep(self.notes)
+        given_before = len(self._given)
         for step in {step.number: step for step in steps}.values():
-            missing = [part for part in step.parts if not self.registry.has(part.digest)]
-            total_bytes = sum(part.size for part in missing)
-            progress = _DownloadProgress(step.reference, total_bytes, self.emit, told_s=time.monotonic())
-            if total_bytes >= MEGABYTE:
-                self.emit(f"fetching {step.reference}, {total_bytes // MEGABYTE} MB")
-            for part in missing:
-                self.registry.fetch(Reference.read(step.reference), Layer(part.digest, part.size), progress.report_bytes)
-                progress.before += part.size
-            if total_bytes >= MEGABYTE:
-                self.emit(f"✓ {step.reference} is fetched")
+            try:
+                self._download_layers(step)
+            except ImageError as error:
+                self._take_from_node(step, error)
+        return len(self._given) == given_before
+
+    def _download_layers(self, step: LoadImage) -> None:
+        missing = [part for part in step.parts if not self.registry.has(part.digest)]
+        total_bytes = sum(part.size for part in missing)
+        progress = _DownloadProgress(step.reference, total_bytes, self.emit, told_s=time.monotonic())
+        if total_bytes >= MEGABYTE:
+            self.emit(f"fetching {step.reference}, {total_bytes // MEGABYTE} MB")
+        for part in missing:
+            self.registry.fetch(Reference.read(step.reference), Layer(part.digest, part.size), progress.report_bytes)
+            progress.before += part.size
+        if total_bytes >= MEGABYTE:
+            self.emit(f"✓ {step.reference} is fetched")
+
+    def _take_from_node(self, step: LoadImage, refusal: ImageError) -> None:
+        problems = [str(refusal)]
+        for image in self._find_installed_images():
+            if self.holders is None or image.number != step.number:
+                continue
+            self.emit(f"its registry does not give {step.reference}, so it is taken from {image.node}")
+            try:
+                manifest = self.registry.document(Reference.read(step.reference), self.holders.download(image))
+            except ImageError as error:
+                problems.append(str(error))
+                continue
+            if read_layers(manifest)[0].digest == step.number:
+                self._given[step.number] = manifest
+                return
+            problems.append(f"{image.node} has given another image")
+        raise ImageError("; ".join(problems))
+
+    def _find_installed_images(self) -> Iterator[InstalledImage]:
+        """Yield the images of the surveyed nodes, and then those of the others: a new card is often set up alone."""
+        for images in self._installed.values():
+            yield from images
+        yield from self.holders.survey_others(self._installed) if self.holders else ()
 
     def _try_resolve_image(self, image_name: str, facts: Facts) -> NodeImage | str:
         """Return the variant of the image for a node with these facts, or the error message if it cannot be looked up.
@@ -183,25 +273,55 @@ class ContainerImages:
         if not reference.digest and image_name not in self.notes:
             self.notes[image_name] = self.fetch_latest_digest(image_name)
         digest = reference.digest or self.notes[image_name]
-        manifest = self.registry.document(reference, digest)
-        manifest_digest = choose_manifest(manifest, platforms)
-        if manifest_digest is not None:
-            manifest = self.registry.document(reference, f"sha256:{manifest_digest}")
+        try:
+            manifest, configuration = self._fetch_documents(reference, digest, platforms)
+        except ImageError as error:
+            manifest, configuration = self._fetch_documents_from_node(digest, platforms, error)
+        manifest_digest = hashlib.sha256(manifest).hexdigest()
+        manifest = self._given.get(read_layers(manifest)[0].digest, manifest)
         layers = read_layers(manifest)
-        self.registry.fetch(reference, layers[0], lambda _size: None)
-        configuration = b"".join(self.registry.blob(layers[0]).pieces())
-        if manifest_digest is None:
-            image_architecture = read_architecture(configuration)
-            if image_architecture not in {architecture for architecture, _ in platforms}:
-                raise ProvisionError(
-                    f"it is not made for this board: {platforms[0][0]} is needed, and it is for {image_architecture}"
-                )
         parts = tuple(map(self.registry.blob, layers))
         self.notes = add_image_facts(self.notes, image_name, configuration)
         declarations = (read_volumes(configuration), read_health_check(configuration))
-        return NodeImage(
-            image_name, layers[0].digest, manifest, hashlib.sha256(manifest).hexdigest(), parts, *declarations, digest
-        )
+        return NodeImage(image_name, layers[0].digest, manifest, manifest_digest, parts, *declarations, digest)
+
+    def _fetch_documents(self, reference: Reference, digest: str, platforms: Platforms) -> tuple[bytes, bytes]:
+        """Return the manifest and the configuration of the image's variant, from the cache or the registry."""
+        if refusal := self._refusals.get((reference.name, digest)):
+            raise refusal
+        try:
+            manifest = self.registry.document(reference, digest)
+        except ImageError as error:
+            self._refusals[reference.name, digest] = error
+            raise
+        manifest_digest = choose_manifest(manifest, platforms)
+        if manifest_digest is not None:
+            manifest = self.registry.document(reference, f"sha256:{manifest_digest}")
+        layer = read_layers(manifest)[0]
+        self.registry.fetch(reference, layer, lambda _size: None)
+        configuration = b"".join(self.registry.blob(layer).pieces())
+        if manifest_digest is None and (architecture := read_architecture(configuration)) not in dict(platforms):
+            raise ProvisionError(f"{WRONG_BOARD}: {platforms[0][0]} is needed, and it is for {architecture}")
+        return manifest, configuration
+
+    def _fetch_documents_from_node(self, digest: str, platforms: Platforms, refusal: ImageError) -> tuple[bytes, bytes]:
+        """Return the same from a node of this kind that has the pinned image. Without one, raise the registry's refusal."""
+        for image in self._find_installed_images():
+            if self.holders and image.platforms == platforms and image.is_release(digest):
+                with suppress(ImageError):  # another node may have it too
+                    if image.number not in self._documents:
+                        self._documents[image.number] = self.holders.fetch_documents(image)
+                    manifest, configuration = self._documents[image.number]
+                    self.registry.add(configuration)
+                    return manifest, configuration
+        raise refusal
+
+
+def list_installed_images(inventory: Inventory, node: str, facts: Facts) -> Iterator[InstalledImage]:
+    for service in inventory.services:
+        if number := find_installed_image_id(service.name, facts):
+            version = Version.from_stamp_text(facts.stamps.get(stamp_name(service.name), ""))
+            yield InstalledImage(node, service.name, number, list_node_platforms(facts), version)
 
 
 @dataclass

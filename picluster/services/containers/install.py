@@ -48,10 +48,21 @@ def unit_path(service: Service) -> str:
     return f"/etc/systemd/system/{service.unit}"
 
 
+def image_link_path(service: str) -> str:
+    """Return the path of the link on a node that leads to the service's image, whose folder is named by its ID."""
+    return f"{IMAGES}/{service}"
+
+
+def find_installed_image_id(service: str, facts: Facts) -> str:
+    """Return the ID of the service's image on the node, or an empty string if that is missing or damaged."""
+    is_sound = image_marker_path(service) in facts.files and image_link_path(service) not in facts.damaged
+    return facts.links.get(image_link_path(service), "").rpartition("/")[2] if is_sound else ""
+
+
 def image_marker_path(service: str) -> str:
     """Return the path of the file that exists on a node while it has the service's image. It contains the image's
     manifest."""
-    return f"{IMAGES}/{service}/manifest"
+    return f"{image_link_path(service)}/manifest"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,8 +75,8 @@ class ContainerImage:
 
     @property
     def question(self) -> FactsQuery:
-        """The facts that are needed from the node: the digest of the installed image's manifest."""
-        return FactsQuery(secrets=(image_marker_path(self.service),))
+        """The facts that are needed from the node: the ID of the installed image, and the digest of its manifest."""
+        return FactsQuery(secrets=(image_marker_path(self.service),), links=(image_link_path(self.service),))
 
     @property
     def mark(self) -> str:
@@ -75,9 +86,11 @@ class ContainerImage:
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         """Yield the change that loads the image on the node, unless the node has exactly this version."""
         file = facts.files.get(image_marker_path(self.service))
-        is_damaged = f"{IMAGES}/{self.service}" in facts.damaged
+        is_damaged = image_link_path(self.service) in facts.damaged
         if file is not None and file.digest == self.image.digest and not is_damaged:
             return
+        if self.image.number and self.image.number == find_installed_image_id(self.service, facts):
+            return  # it has come from another node, with another manifest
         image = self.image
         size_mb = sum(part.size for part in image.parts if part.digest not in facts.blobs) // 1_000_000
         state = "missing" if file is None else "another version"

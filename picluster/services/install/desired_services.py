@@ -18,15 +18,18 @@ from picluster.inventory.apps import apps_of
 from picluster.inventory.groups import group_services_by_data, sort_by_start_order
 from picluster.provision.facts import FactsQuery
 from picluster.provision.node_context import NodeContext, NodeImage, list_planned_services
+from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.settings import Packages
 from picluster.provision.versions import stamp_name
 from picluster.services.card.install import DamagedCard, list_verification
 from picluster.services.containers import docker_defaults
 from picluster.services.containers.container_mounts import plan_container_mounts
+from picluster.services.containers.image import WRONG_BOARD
 from picluster.services.containers.install import (
     UNKNOWN,
     DataDirectory,
+    image_link_path,
     image_marker_path,
     list_container_packages,
     plan_old_image_removal,
@@ -86,6 +89,7 @@ def build_fact_query(inventory: Inventory, node: Node) -> FactsQuery:
     images = (image_marker_path(service.name) for service in services if service.container)
     return FactsQuery(
         secrets=tuple(images),
+        links=tuple(image_link_path(service.name) for service in services if service.container),
         stamps=tuple(stamp_name(service.name) for service in services),
         devices=tuple(dict.fromkeys(devices)),
         sizes=volume_space.list_image_paths(inventory, node.name),
@@ -221,6 +225,27 @@ def list_unrunnable_services(context: NodeContext) -> tuple[tuple[str, str], ...
         (service.name, find_lack(service, context)) for service in list_planned_services(context.inventory, context.node)
     )
     return tuple((name, lack) for name, lack in lacks if lack)
+
+
+def list_services_left_behind(context: NodeContext) -> Iterator[Change]:
+    """Yield a change without steps for each app or service that this node should have as the inventory says, and cannot get.
+
+    A node that merely is not suited for a service is none of these, unless it holds the service's address, or has the
+    service with another image: then that would go on as it was.
+    """
+    services = NodeServices(context)
+    held_addresses = context.facts.agent.holds if context.facts.agent else ()
+    unmet = {}
+    for service in (service for service in services.all if service not in services.runnable):
+        lack = find_lack(service, context)
+        image = find_image(service, context)
+        if isinstance(image, str) and lack.endswith(image):
+            is_left = not image.startswith(WRONG_BOARD) or image_marker_path(service.name) in context.facts.files
+        else:
+            is_left = service in services.expected and service.address in held_addresses
+        if is_left:
+            unmet[service.app_name] = f"{service.app_name} is not as the inventory says, since {lack}"
+    return (Change(PART, name, "cannot be installed", (), unmet=text) for name, text in unmet.items())
 
 
 def _list_group_versions(services: NodeServices) -> Iterator[GroupVersion]:

@@ -14,7 +14,7 @@ import json
 import os
 import re
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from operator import methodcaller
 from pathlib import Path
@@ -41,7 +41,8 @@ TAG = re.compile(r"\w[\w.-]{0,127}", re.ASCII)
 CHALLENGE = re.compile(r'(\w+)="([^"]*)"')
 PIECE_BYTES = 1 << 18
 KEPT_S = 60 * 86_400
-"""Layers that no run has used for this long are deleted."""
+"""Layers that no run has used for this long are deleted, unless an inventory pins them."""
+PINS = ".pins"
 
 
 def layer_directory(environment: Mapping[str, str] = os.environ) -> Path:
@@ -80,10 +81,7 @@ class ImageRegistry:
         digest = hashlib.sha256(content).hexdigest()
         if expected_digest and expected_digest != digest:
             raise ImageError(f"{url} does not match its digest. Try again later")
-        with self._cache.lock_download(digest, url, self._waiting) as part:
-            part.restart("")
-            part.append(content)
-            part.finish(digest)
+        self.add(content)
         return content
 
     def fetch_tag_digest(self, reference: Reference) -> str:
@@ -118,21 +116,27 @@ class ImageRegistry:
     def fetch_tags(self, reference: Reference) -> list[str]:
         """Fetch all tags of the image from its registry. Raises ImageError.
 
-        A page may be shorter than was asked for, so only one without new tags is the last.
+        A registry that links its pages is followed. With any other, a page may be shorter than was asked for, so only one
+        without new tags is the last.
         """
         tags: dict[str, None] = {}
-        query = {"n": "1000"}
+        first_url = url = f"{_build_repository_url(reference)}/tags/list?n=1000"
+        has_links = False
         for _ in range(MOST_PAGES):
-            url = f"{_build_repository_url(reference)}/tags/list?{urlencode(query)}"
-            answer = self._request_with_login(reference, url, methodcaller("get", url, LONGEST_DOCUMENT), {})
+            answer, link = self._request_with_login(reference, url, methodcaller("get_page", url, LONGEST_DOCUMENT), {})
             try:
                 page = dict.fromkeys(tag for tag in json.loads(answer)["tags"] or () if TAG.fullmatch(tag))
             except (ValueError, LookupError, TypeError):
                 raise ImageError(f"{url} is no list of tags") from None
-            if page.keys() <= tags.keys():
-                return list(tags)
+            is_last = not link and (has_links or page.keys() <= tags.keys())
             tags |= page
-            query["last"] = next(reversed(page))
+            if is_last:
+                return list(tags)
+            has_links = bool(link)
+            # Only the link's query is taken, so that the login goes to no other server.
+            url = urlsplit(first_url)._replace(query=urlsplit(link).query).geturl()
+            if not link:
+                url = f"{first_url}&{urlencode({'last': next(reversed(page))})}"
         raise ImageError(f"{reference.name} has more than {len(tags)} tags")
 
     def blob(self, layer: Layer) -> StoredBlob:
@@ -168,12 +172,50 @@ class ImageRegistry:
                 raise ImageError(f"{url} does not match its digest. Try again later")
             part.finish(layer.digest)
 
+    def add(self, content: bytes) -> None:
+        """Put a document into the cache that has come from elsewhere."""
+        digest = hashlib.sha256(content).hexdigest()
+        with self._cache.lock_download(digest, "", self._waiting) as part:
+            part.restart("")
+            part.append(content)
+            part.finish(digest)
+
+    def keep_for(self, inventory: Path, digests: Collection[str]) -> None:
+        """Keep all parts of these images in the cache for as long as the inventory exists, in place of its earlier ones."""
+        text = json.dumps([str(inventory.resolve()), sorted(digests)])
+        file = self._cache.path(f"{hashlib.sha256(os.fsencode(inventory.resolve())).hexdigest()[:16]}{PINS}")
+        with suppress(OSError):  # from a cache that is missing or cannot be written, nothing is deleted either
+            if not file.exists() or file.read_bytes() != text.encode():
+                file.write_bytes(text.encode())
+
     def forget_old(self) -> None:
-        """Delete the cached files that have not been used for 60 days."""
+        """Delete the cached files that no inventory pins, and that have not been used for 60 days."""
         with suppress(OSError):
-            for path in self._cache.directory.iterdir():
-                if path.stat().st_mtime < time.time() - KEPT_S:
+            old = [path for path in self._cache.directory.iterdir() if path.stat().st_mtime < time.time() - KEPT_S]
+            pinned = set(self._list_pinned_files()) if old else ()
+            for path in old:
+                if path.name in pinned:
+                    os.utime(path)
+                else:
                     path.unlink(missing_ok=True)
+
+    def _list_pinned_files(self) -> Iterator[str]:
+        for file in self._cache.directory.glob(f"*{PINS}"):
+            with suppress(ValueError):  # a power cut has emptied it, and the next run writes it again
+                inventory, digests = json.loads(file.read_bytes())
+                if Path(inventory).exists():
+                    yield file.name
+                    yield from (part for digest in digests for part in self._list_parts(digest.removeprefix("sha256:")))
+
+    def _list_parts(self, digest: str) -> Iterator[str]:
+        """Yield the digest, and those of all that a cached index or manifest leads to."""
+        yield digest
+        with suppress(FileNotFoundError, ValueError):
+            document = json.loads(self._cache.path(digest).read_bytes())
+            for entry in document.get("manifests", ()):
+                yield from self._list_parts(entry["digest"].removeprefix("sha256:"))
+            if "config" in document:
+                yield from (entry["digest"].removeprefix("sha256:") for entry in (document["config"], *document["layers"]))
 
     def _request_with_login(
         self, reference: Reference, url: str, ask: Callable[[Web], Found], headers: Mapping[str, str]

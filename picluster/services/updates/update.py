@@ -11,7 +11,7 @@ from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restore, Stamp, Step, Write
 from picluster.provision.versions import AppVersion, Version
-from picluster.services.containers.install import image_marker_path
+from picluster.services.containers.install import find_installed_image_id, image_marker_path
 from picluster.services.image_tags import get_image_version
 from picluster.services.install.service_resources import LIST
 from picluster.services.updates.items import FileItem, ImageItem, Item, StampItem
@@ -230,7 +230,8 @@ class Update:
             marker = facts[node].files.get(image_marker_path(step.service))
             if marker is None or step.reference in shared_images:
                 return False
-            return context.keep_image(step.reference, marker.digest, facts[node])
+            old_image = find_installed_image_id(step.service, facts[node]) or marker.digest
+            return context.keep_image(step.reference, old_image, facts[node])
 
         are_pinned = [pin_old_image(step) for step in self.list_steps(node) if isinstance(step, LoadImage)]
         return bool(are_pinned) and all(are_pinned)

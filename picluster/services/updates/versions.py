@@ -25,6 +25,7 @@ from picluster.provision.versions import (
     Version,
     VersionChange,
     VersionPart,
+    compute_part_digest,
     stamp_name,
 )
 from picluster.services.containers.install import image_marker_path
@@ -123,7 +124,7 @@ class GroupVersion:
         has_all_images = all(self.contents[service.name].image for service in self.group.services if service.container)
         stamp = Version(
             number=max(int(self.context.now_s) if has_all_images else 0, recorded.number + 1),
-            digest=_compute_digest(tuple(part.to_stored() for part in parts)),
+            digest=compute_part_digest(tuple(part.to_stored() for part in parts)),
             services=tuple(service.name for service in self.group.services),
             volumes=tuple(volume.name for volume in self.group.volumes if volume.is_copied),
             parts=parts,
@@ -218,7 +219,7 @@ def can_exchange_containers(old: Sequence[Service], new: Sequence[Service]) -> b
 
 def has_settings_of(service: Service, version: Version) -> bool:
     """Return whether the service has the settings of that version. It is True if the version has recorded none."""
-    digest = _compute_digest(collect_version_settings(service))
+    digest = compute_part_digest(collect_version_settings(service))
     return all(part.digest == digest for part in version.parts_of(service.name) if part.kind is PartKind.SETTINGS)
 
 
@@ -265,8 +266,8 @@ def _make_parts(service: Service, image: str | None, files: Mapping[str, tuple[s
         PartKind.SETTINGS: collect_version_settings(service),
         PartKind.IMAGE: image,
     }
-    parts = [VersionPart(service.name, _compute_digest(value), kind) for kind, value in values.items()]
-    parts += [VersionPart(service.name, _compute_digest(value), PartKind.FILE, path) for path, value in files.items()]
+    parts = [VersionPart(service.name, compute_part_digest(value), kind) for kind, value in values.items()]
+    parts += [VersionPart(service.name, compute_part_digest(value), PartKind.FILE, path) for path, value in files.items()]
     return frozenset(parts)
 
 
@@ -277,8 +278,3 @@ def _select_image_parts(parts: Iterable[VersionPart]) -> set[VersionPart]:
 def _sort_parts(by_service: Mapping[str, Iterable[VersionPart]]) -> tuple[VersionPart, ...]:
     """Return the parts of all services in one tuple, sorted by their stored form."""
     return tuple(sorted((part for parts in by_service.values() for part in parts), key=VersionPart.to_stored))
-
-
-def _compute_digest(value: object) -> str:
-    """Return the first 16 hexadecimal digits of the SHA-256 of the value's `repr`."""
-    return hashlib.sha256(repr(value).encode()).hexdigest()[:16]

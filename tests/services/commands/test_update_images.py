@@ -121,6 +121,8 @@ def home(tmp_path, monkeypatch, capsys):
             "14-vectorchord0.5.3",
         ),
         ("frigate:0.14.1", "0.15.0 0.15.2 0.17.0", "", "0.15.2"),
+        ("jellyfin:10.11.11", "10.11 12 12.0 12.1 12.1.20261101", "", "12.1"),
+        ("jellyfin:12.0", "12.1 13.0", "12.1", "13.0"),
         ("jellyfin:10.10.6", "10.10.7 10.11.8", "10.10.7", "10.11.8"),
     ],
 )
@@ -263,3 +265,10 @@ def test_an_old_image_with_a_higher_number_is_no_next_version():
 )
 def test_which_new_image_behind_a_tag_stays_out(image, old, new, is_risky):
     assert is_risky_step(f"docker.io/library/{image}", old, new) is is_risky
+
+
+def test_one_image_that_its_registry_lacks_does_not_end_the_lookup_of_the_others(home):
+    home.write(gone="gone:1", notes="notes:1.9.0")
+    shown = home.update("--to", "newest", code=1)
+    assert ("✗ gone was not looked up" in shown, home.images) == (True, ["gone:1", "notes:1.10.1"])
+    assert "404" in home.update("gone", code=2)

@@ -3,6 +3,7 @@
 import base64
 import hashlib
 import json
+import os
 import threading
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -159,3 +160,66 @@ def test_a_wrong_login_does_not_hide_public_images(tmp_path, line):
     with serving() as (reference, _):
         (tmp_path / "registries").write_text(line.format(reference.registry))
         assert with_logins(tmp_path).document(reference, "1") == MANIFEST
+
+
+@contextmanager
+def answering(*answers):
+    """A registry that gives these statuses, headers and pages in turn."""
+    asked = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            status, headers, page = answers[len(asked)]
+            asked.append(self.path)
+            self.send_response(status)
+            for name, value in headers.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(page)
+
+        def log_message(self, *_words):
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield Reference(f"127.0.0.1:{server.server_address[1]}", "a/b", "1"), asked
+        finally:
+            server.shutdown()
+
+
+def test_a_busy_registry_is_asked_again_unless_it_wants_a_long_wait(tmp_path):
+    with answering((429, {}, b""), (200, {}, MANIFEST), (429, {"Retry-After": "3600"}, b"")) as (reference, asked):
+        assert ImageRegistry(tmp_path).document(reference, "1") == MANIFEST
+        with pytest.raises(ImageError, match="Try again in 60 min"):
+            ImageRegistry(tmp_path).document(reference, "1")
+    assert len(asked) == 3
+
+
+def test_the_links_between_pages_of_tags_are_followed_on_the_same_server(tmp_path):
+    link = {"Link": '<http://elsewhere.example/v2/a/b/tags/list?last=t0ken%3D&n=2>; rel="next"'}
+    with answering((200, link, b'{"tags": ["1", "2"]}'), (200, {}, b'{"tags": ["3"]}')) as (reference, asked):
+        assert ImageRegistry(tmp_path).fetch_tags(reference) == ["1", "2", "3"]
+    assert asked[1] == "/v2/a/b/tags/list?last=t0ken%3D&n=2"
+
+
+def test_old_downloads_stay_while_an_inventory_pins_them(tmp_path):
+    registry = ImageRegistry(tmp_path / "cache")
+    parts = {"config": {"digest": f"sha256:{digest(b'{}')}"}, "layers": [{"digest": f"sha256:{digest(LAYER)}"}]}
+    manifest = json.dumps(parts).encode()
+    index = json.dumps({"manifests": [{"digest": f"sha256:{digest(manifest)}"}, {"digest": f"sha256:{'0' * 64}"}]}).encode()
+    contents = (index, manifest, b"{}", LAYER, b"of an earlier version")
+    for content in contents:
+        registry.add(content)
+    (tmp_path / "home.toml").touch()
+    registry.keep_for(tmp_path / "home.toml", [f"sha256:{digest(index)}"])
+
+    def list_remains():
+        for file in (tmp_path / "cache").iterdir():
+            os.utime(file, (0, 0))
+        registry.forget_old()
+        return tuple(content for content in contents if registry.has(digest(content)))
+
+    assert list_remains() == contents[:4]
+    (tmp_path / "home.toml").unlink()
+    assert list_remains() == ()
