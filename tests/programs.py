@@ -69,6 +69,7 @@ FOR_LONGER_TARGETS = {
     "certutil": "libnss3-tools",
     "chromium": "chromium",
     "crun": "crun",
+    "gcc": "gcc",
     "strace": "strace",
     "mmdebstrap": "mmdebstrap",
     "mosquitto_pub": "mosquitto-clients",
