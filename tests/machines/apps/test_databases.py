@@ -1,5 +1,6 @@
 """Real databases get their next major version, and go to a Pi with larger memory pages."""
 
+import os
 import re
 import shlex
 import subprocess
@@ -53,6 +54,7 @@ SHOP = f"""services:
     environment: {{MYSQL_DATABASE: shop, MYSQL_USER: shop, MYSQL_PASSWORD: open-sesame, LD_PRELOAD: /processor/pages.so}}
     volumes: ["./db:/var/lib/mysql", "/usr/lib/processor:/processor:ro"]
 """
+PAGE_SIZE = os.sysconf_names["SC_PAGE_SIZE"]
 MANUAL = Path(__file__).parents[3] / "docs/guides/updates.md"
 
 
@@ -141,7 +143,7 @@ def test_mariadb_goes_from_pages_of_4_kib_to_16(stage):
         stage.world.wait_for_ssh(name)
         stage.pi(name).run("mkdir", "/usr/lib/processor")
         library = stage.pi(name).host_path_of("/usr/lib/processor/pages.so")
-        source = f"int getpagesize(void) {{ return {size}; }}"
+        source = f"long __sysconf(int); long sysconf(int name) {{ return name == {PAGE_SIZE} ? {size} : __sysconf(name); }}"
         subprocess.run(["gcc", "-shared", "-nostdlib", "-xc", "-o", library, "-"], input=source, text=True, check=True)
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
         assert "✓ shop: pi2 takes over: tried" in " ".join(owner.asks("up --yes", 0).split())
