@@ -64,6 +64,7 @@ OTHERS = {
     "provision/lock": {"pathlib", "time"},
     "provision/secrets": {"pathlib"},
     "inventory/files": {"pathlib"},
+    "inventory/images": {"pathlib"},
     "inventory/salvage": {"pathlib"},
     "apps/moves/commands": ROLES["commands"] | {"shutil", "threading"},
     "backup/secrets": {"pathlib"},

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator, Sequence
 from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.core.model.containers import database_folder, is_within
 from picluster.inventory.apps import Weight
-from picluster.inventory.known_images import program_of
+from picluster.inventory.images.known_images import program_of
 from picluster.inventory.service_spec import MountSpec
 from picluster.services.layers.file_kinds import DATABASE_NAME
 

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from picluster.apps.compose.app_sections import explain_docker_tool
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.compose.section import ConversionNotes, Section
-from picluster.inventory.known_images import ImageRole, find_known_image
+from picluster.inventory.images.known_images import ImageRole, find_known_image
 
 
 def find_tools(images: Mapping[str, str], parts_with_socket: Collection[str]) -> dict[str, str]:

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from picluster.inventory.known_images import find_known_image, program_of
+from picluster.inventory.images.known_images import find_known_image, program_of
 
 LONGEST_SAVE_INTERVAL_S = 60
 """A program that saves at least this often gets no warning."""

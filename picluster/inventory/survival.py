@@ -10,7 +10,7 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import RunMode, Service
 from picluster.core.units import MEGABYTE
 from picluster.inventory.apps import Weight, apps_of
-from picluster.inventory.known_images import ImageRole, find_known_image
+from picluster.inventory.images.known_images import ImageRole, find_known_image
 
 SPARE_MB = 1_000
 """The least space that a program needs for its data, if it demands some free space besides."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import enum
-import hashlib
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -182,11 +181,6 @@ class VersionChange:
     """The services that get a part which they had before."""
     has_other_layout: bool = False
     """Whether an app gets other containers or folders, so that all of it takes part."""
-
-
-def compute_part_digest(value: object) -> str:
-    """Return the first 16 hexadecimal digits of the SHA-256 of the value's `repr`."""
-    return hashlib.sha256(repr(value).encode()).hexdigest()[:16]
 
 
 def stamp_name(service: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from picluster.inventory.known_images import program_of
+from picluster.inventory.images.known_images import program_of
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.positions import KeyPath
 

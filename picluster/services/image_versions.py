@@ -15,7 +15,7 @@ from itertools import islice
 
 from picluster.core.model.inventory import Inventory
 from picluster.errors import ImageError
-from picluster.inventory.known_images import ImageRole, find_related_image, program_of
+from picluster.inventory.images.known_images import ImageRole, find_related_image, program_of
 from picluster.services.containers.image import Reference
 
 NUMBER = re.compile(r"[0-9]+")

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from picluster.core.model.containers import Port
 from picluster.core.model.services import WATCH_S, Check, CheckKind, Service, StartingPage
-from picluster.inventory.known_images import KnownImage, find_known_image
+from picluster.inventory.images.known_images import KnownImage, find_known_image
 
 
 def apply_known_times(service: Service) -> Service:

@@ -7,8 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from picluster.inventory import known_images
-from picluster.inventory.known_images import ImageRole, KnownImage, find_known_image, find_related_image, read_known_images
+from picluster.inventory.images import known_images
+from picluster.inventory.images.known_images import (
+    ImageRole,
+    KnownImage,
+    find_known_image,
+    find_related_image,
+    read_known_images,
+)
 
 TEXT = Path(known_images.__file__).with_suffix(".toml").read_text()
 SECTIONS = tomllib.loads(TEXT)

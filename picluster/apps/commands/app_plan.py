@@ -40,7 +40,7 @@ from picluster.core.portable.node_files import format_relative_path
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import AppSource, apps_of, part_name, services_named
-from picluster.inventory.known_images import find_known_image, program_of
+from picluster.inventory.images.known_images import find_known_image, program_of
 from picluster.inventory.loader import list_inventory_warnings
 from picluster.inventory.survival import is_reached
 from picluster.inventory.toml.editor import TomlEditor

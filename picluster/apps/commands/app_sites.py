@@ -12,7 +12,7 @@ from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import TRAEFIK, ContainerTarget, Route
 from picluster.core.console.dialogue import ask_at_terminal
 from picluster.errors import PiclusterError
-from picluster.inventory.known_images import ImageRole, find_known_image
+from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.inventory.site_paths import split_site_key
 from picluster.inventory.value_reader import DOMAIN
 

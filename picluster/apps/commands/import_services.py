@@ -27,7 +27,7 @@ from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
 from picluster.inventory.files import read_document
-from picluster.inventory.known_images import program_of
+from picluster.inventory.images.known_images import program_of
 from picluster.inventory.survival import describe_survival
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml

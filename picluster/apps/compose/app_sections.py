@@ -33,7 +33,7 @@ from picluster.core.model.containers import (
 )
 from picluster.errors import InventoryError
 from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight
-from picluster.inventory.known_images import find_known_image, program_of
+from picluster.inventory.images.known_images import find_known_image, program_of
 from picluster.inventory.section import Expansion
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.toml.positions import KeyPath

@@ -11,7 +11,7 @@ from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
 from picluster.apps.late_saving import ProgramSettings, describe_late_saving
 from picluster.core.model.containers import is_within
-from picluster.inventory.known_images import find_known_image
+from picluster.inventory.images.known_images import find_known_image
 
 
 def warn_of_late_saving(

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import groupby
 
 from picluster.apps.compose.ports import MOST_SINGLE_PORTS
-from picluster.inventory.known_images import program_of
+from picluster.inventory.images.known_images import program_of
 
 WORD = re.compile(r"(?:(?<=//)|(?<![\w./$-]))([\w.-]++)(?::(\d{1,5})\b(?!@)|(?![=:@]|[\"']\s*:))")
 """A word that is no key and no part of a path, with its port."""

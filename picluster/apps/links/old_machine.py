@@ -10,7 +10,7 @@ from picluster.core.model.containers import Port
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.inventory.apps import apps_of
-from picluster.inventory.known_images import find_known_image
+from picluster.inventory.images.known_images import find_known_image
 from picluster.services.links.peers import get_links
 
 

@@ -14,7 +14,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, apps_of, services_named
-from picluster.inventory.known_images import ImageRole, find_known_image
+from picluster.inventory.images.known_images import ImageRole, find_known_image
 
 MovingApps = Sequence[tuple[AppSource, OldProject]]
 """Apps that move together, each with its containers under Docker."""

@@ -13,7 +13,7 @@ from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import LabelledContainer, Route
 from picluster.apps.routes.traefik_settings import Traefik
 from picluster.core.model.inventory import Inventory
-from picluster.inventory.known_images import program_of
+from picluster.inventory.images.known_images import program_of
 
 NO_TRAEFIK = Traefik("Docker has no container of Traefik, whose settings may have a login")
 HARMLESS_FOR_NGINX = re.compile(

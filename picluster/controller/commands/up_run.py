@@ -57,10 +57,10 @@ from picluster.provision.software.agent_wheels import collect_agent_wheels
 from picluster.provision.software.unit_files import read_unit_files
 from picluster.provision.steps import Blob, MakeEnvironment
 from picluster.services.commands.container_images import open_container_images
-from picluster.services.commands.node_images import NodeImages
 from picluster.services.commands.rollback import new_update_id
 from picluster.services.install.service_files import read_service_files
 from picluster.services.system.image_registry import layer_directory
+from picluster.services.system.node_images import NodeImages
 from picluster.services.updates.planner import UpdatePlanner
 from picluster.services.updates.rollout import Rollout
 from picluster.services.updates.update import UpdateContext

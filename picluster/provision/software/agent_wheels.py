@@ -46,7 +46,7 @@ from picluster.provision.steps import Blob
 
 NAME = "picluster-toolkit"
 PROGRAMS = b"[console_scripts]\npicluster = picluster.cli.main:main\n"
-DATA = ("py.typed", "*/systemd/*", "inventory/*.toml", "monitoring/web/files/*")
+DATA = ("py.typed", "*/systemd/*", "inventory/images/*.toml", "monitoring/web/files/*")
 """Files of the package that are not Python, but needed on a node, as in pyproject.toml."""
 CONTROLLER_ONLY_PACKAGES = ("lab",)
 """Packages that no node needs."""

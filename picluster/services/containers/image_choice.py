@@ -29,7 +29,7 @@ from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage, list_planned_services
 from picluster.provision.plan import Plan
 from picluster.provision.steps import LoadImage, StoredBlob
-from picluster.provision.versions import PartKind, Version, VersionPart, compute_part_digest, stamp_name
+from picluster.provision.versions import PartKind, Version, VersionPart, stamp_name
 from picluster.services.containers.image import (
     WRONG_BOARD,
     Layer,
@@ -43,6 +43,7 @@ from picluster.services.containers.image import (
 )
 from picluster.services.containers.image_facts import add_image_facts
 from picluster.services.containers.install import find_installed_image_id
+from picluster.services.updates.versions import compute_part_digest
 
 REPORT_S = 10.0
 EARLIER = " earlier"

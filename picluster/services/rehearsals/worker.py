@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import os
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -74,7 +73,7 @@ class RehearsalWorker:
         snapshot = self._agent.get_snapshot()
         uptime_s = next((node.uptime_s or 0.0 for node in snapshot.nodes if node.name == self._node), 0.0)
         records = self._records if current_app else self._read_records()
-        lacks = list_missing_devices(snapshot, os.path.exists)
+        lacks = list_missing_devices(snapshot, lambda path: Path(path).exists())
         if (records, lacks) != (self._records, self._lacks) or now_s - self._reported_s > min(REPORT_S, uptime_s):
             self._lacks = lacks
             self._report_records(records, now_s, wall_s)

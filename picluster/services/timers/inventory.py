@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 import zoneinfo
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -55,8 +54,8 @@ def _warn_of_shell_syntax(section: Table, command: Sequence[str]) -> None:
 
 def _warn_of_skipped_time(section: Table, schedule: str, zone: str) -> None:
     with suppress(ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):  # these are mistakes of their own keys
-        if zone and (moment := parse_schedule(schedule).find_skipped_run(zoneinfo.ZoneInfo(zone), time.time())):
-            problem = f"summer time skips {moment:%H:%M} in {zone}, so it does not run on {moment:%Y-%m-%d}"
+        if zone and (moment := parse_schedule(schedule).find_skipped_run(zoneinfo.ZoneInfo(zone))):
+            problem = f"summer time skips {moment:%H:%M} in {zone}, so one run a year is left out"
             section.warn("schedule", problem, "Choose another hour")
 
 

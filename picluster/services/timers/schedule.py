@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta, tzinfo
 WEEKDAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 MONTH_LENGTHS = (31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
+SAMPLE_YEAR = 2027
 SHORTHANDS = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
@@ -41,13 +42,13 @@ class Schedule:
         is_the_day = all(day_matches) if self.needs_both_days else any(day_matches)
         return is_the_day and moment.month in self.months and moment.hour in self.hours and moment.minute in self.minutes
 
-    def find_skipped_run(self, zone: tzinfo, now_s: float) -> datetime | None:
-        """Return the first time within a year at which a run is due and the zone's clock jumps over it. Only schedules with
+    def find_skipped_run(self, zone: tzinfo) -> datetime | None:
+        """Return a time in `SAMPLE_YEAR` at which a run is due and the zone's clock jumps over it. Only schedules with
         one hour count, since the others still run on that day."""
         if len(self.hours) > 1:
             return None
-        first = datetime.fromtimestamp(now_s, zone).replace(hour=min(self.hours), minute=min(self.minutes))
-        moments = (first + timedelta(days=days) for days in range(372))
+        first = datetime(SAMPLE_YEAR, 1, 1, min(self.hours), min(self.minutes), tzinfo=zone)
+        moments = (first + timedelta(days=days) for days in range(365))
         return next((one for one in moments if self.includes(one) and one.astimezone(UTC).astimezone(zone) != one), None)
 
     def format_calendars(self, time_zone: str) -> tuple[str, ...]:

@@ -25,7 +25,6 @@ from picluster.provision.versions import (
     Version,
     VersionChange,
     VersionPart,
-    compute_part_digest,
     stamp_name,
 )
 from picluster.services.containers.install import image_marker_path
@@ -278,3 +277,8 @@ def _select_image_parts(parts: Iterable[VersionPart]) -> set[VersionPart]:
 def _sort_parts(by_service: Mapping[str, Iterable[VersionPart]]) -> tuple[VersionPart, ...]:
     """Return the parts of all services in one tuple, sorted by their stored form."""
     return tuple(sorted((part for parts in by_service.values() for part in parts), key=VersionPart.to_stored))
+
+
+def compute_part_digest(value: object) -> str:
+    """Return the first 16 hexadecimal digits of the SHA-256 of the value's `repr`."""
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:16]

@@ -121,6 +121,7 @@ def test_an_app_keeps_the_promise_of_the_import_that_it_replaces(desk):
     ],
 )
 def test_a_program_that_saves_rarely_is_named_unless_it_has_the_cure(desk, capsys, service, settings, cure):
+    service += "" if "volumes" in service else ", volumes: ['./data:/data']"
     desk.write({"news/compose.yml": f"services: {{news: {{{service}}}}}", "news/config/mosquitto.conf": settings})
     assert main(ADD) == 0
     warnings = [line for line in capsys.readouterr().out.splitlines() if "the memory of news/news" in line]

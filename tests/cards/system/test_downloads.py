@@ -172,7 +172,7 @@ def test_more_than_the_list_says_is_refused(server: Server, cache: ImageCache) -
 
 
 def test_a_limit_of_downloads_names_the_login(server: Server) -> None:
-    server.pages["/manifest"] = Page(statuses=[429])
+    server.pages["/manifest"] = Page(statuses=[429] * 3)
     with pytest.raises(ImageError, match=r"429.*Try again later.*docker login"):
         web().get(f"{server.base}/manifest", 100)
 

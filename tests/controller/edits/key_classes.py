@@ -14,7 +14,7 @@ JUDGED = {
 
 HARMLESS = {
     # The address keeps its name, and so its lease.
-    "addresses.*": ("address", "priorities", "failback", "interface", "lease_ms", "fence"),
+    "addresses.*": ("address", "priorities", "failback", "interface", "lease_ms", "fence", "was", "sites"),
     "services.*": (
         # A new version of the program, which is tried and undone with its data (`picluster.services.updates`).
         *("packages", "files", "node_files", "secrets", "command", "network", "environment", "options"),

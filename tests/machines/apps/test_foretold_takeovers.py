@@ -136,6 +136,6 @@ def test_each_verdict_foretells_its_takeover_and_what_failed_returns_to_its_pi(s
 
     stage.world.plug("pi1")
     stage.world.wait_for_ssh("pi1")
-    table.run("pi1", "\n".join(row.on_both for row in ROWS if "shares" in row.keys))
+    table.run("pi1", "\n".join(row.on_both for row in ROWS if "shares" in row.keys or "mknod" in row.on_both))
     table.until_each("is back", [row for row in ROWS if not row.works], table.works_at_home, 240)
     assert not table.wrong, "\n".join(table.wrong)

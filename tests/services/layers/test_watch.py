@@ -14,7 +14,7 @@ import pytest
 from picluster.core.conditions.notes import parse_reasons
 from picluster.provision.remote.layers import STORE
 from picluster.services.layers.places import DISPOSABLE, SET_ASIDE
-from picluster.services.layers.system import set_aside
+from picluster.services.layers.system import set_aside, watch
 from picluster.services.layers.system.merging import merge_folder
 from picluster.services.layers.system.program import note_brought, set_layer_aside
 from picluster.services.layers.system.set_aside import KeptLayers
@@ -66,7 +66,8 @@ class Pi:
 
 
 @pytest.fixture
-def pi(tmp_path):
+def pi(tmp_path, monkeypatch):
+    monkeypatch.setattr(watch, "_measure_age_s", lambda _pid: 1.0)
     pi = Pi(tmp_path)
     write(pi.layer / "www/diary.db", "1")
     return pi

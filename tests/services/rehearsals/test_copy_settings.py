@@ -67,8 +67,9 @@ def test_the_copy_has_no_address_port_or_device_of_its_service():
 KEPT = """--cap-add=cap_net_admin --security-opt=no-new-privileges --sysctl=kernel.shmmax=1 --umask=077
     --mount=type=tmpfs,destination=/a"""
 CHECKED_OR_NEUTRAL = """--cap-add=SYS_TIME --security-opt=unmask=ALL --security-opt=seccomp=unconfined --uts=host
-    --sysctl=net.ipv4.ip_forward=1 --publish=127.0.0.1:80:80 --ip=10.88.0.9 --log-driver=syslog --volume=/run:/run:rshared"""
-UNTRIED = """--cap-add=ALL --cap-add=SYS_MODULE --cap-add=MKNOD --privileged --device=/dev/video0 --ipc=host --pid=host
+    --sysctl=net.ipv4.ip_forward=1 --publish=127.0.0.1:80:80 --ip=10.88.0.9 --log-driver=syslog --volume=/run:/run:rshared
+    --privileged"""
+UNTRIED = """--cap-add=ALL --cap-add=SYS_MODULE --cap-add=MKNOD --device=/dev/video0 --ipc=host --pid=host
     --network=lan --volume=cache:/cache --volumes-from=sesame --cidfile=/etc/sesame --rootfs --of-a-later-podman=sesame"""
 
 

@@ -33,7 +33,7 @@ from picluster.apps.moves.system.old_layers import read_layer
 from picluster.apps.moves.system.old_scripts import read_host_files
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
-from picluster.inventory.known_images import ImageRole, find_known_image
+from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.services.containers.limits import parse_megabytes
 
 PRINT_MEMORY_USE = "docker stats --no-stream --format '{{.Name}} {{.MemUsage}}'"

@@ -13,7 +13,7 @@ from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.apps import AppSource
-from picluster.inventory.known_images import find_known_image
+from picluster.inventory.images.known_images import find_known_image
 from picluster.provision.node_context import list_planned_services
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.containers.image import ARCHITECTURES, Reference, choose_manifest, read_architecture, read_layers

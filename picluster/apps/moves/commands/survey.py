@@ -21,7 +21,7 @@ from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import Weight, apps_of
-from picluster.inventory.known_images import read_known_images
+from picluster.inventory.images.known_images import read_known_images
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from picluster.apps.routes.fates import RouteOutcome, describe_route_fates, qual
 from picluster.core.model.readable_sizes import format_size
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import format_up_command
-from picluster.inventory.known_images import find_known_image
+from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.survival import can_survive_node_failure, describe_survival
 
 

@@ -1,0 +1,1 @@
+"""What picluster knows of container images, as data."""
