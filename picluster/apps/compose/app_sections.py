@@ -13,6 +13,7 @@ from typing import Any
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import ConversionTarget, ServiceDraft
 from picluster.apps.compose.file_servers import find_mount_point_clashes
+from picluster.apps.compose.ports import describe_port_clashes
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside, read_images_beside
 from picluster.apps.compose.site_ports import find_home_network, select_door_ports
 from picluster.apps.database_files import list_log_folders
@@ -305,6 +306,7 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
     """Yield each reason why the app may not work or fail over on the Pis, as its severity and its text."""
     yield from draft.imported.weighed
     yield from warn_of_single_node_folders(draft.folders)
+    yield from ((Weight.DOES_NOT_WORK, clash) for clash in describe_port_clashes(draft.imported.services))
     for service in draft.imported.services:
         added_mounts = str(sections["services", service.name].get("volumes"))
         if service.name not in draft.imported.without_socket or "docker.sock" in added_mounts:

@@ -312,7 +312,7 @@ def _add_absolute_mount(
             path, "nodes run Podman, and have no such directory", "Podman has /var/lib/containers", Weight.DOUBTFUL
         )
     elif source == "/etc/timezone":
-        notes.add_difference(path, "Debian 13 has no such file", "The node's time zone comes with --tz=local")
+        notes.add_difference(path, "Debian 13 has no /etc/timezone", "The container gets the Pi's time zone anyway")
         draft.container = replace(draft.container, time_zone="local")
     elif not is_path(source):
         fix = "Use one without .. and special characters"

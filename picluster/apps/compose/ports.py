@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
@@ -33,6 +34,7 @@ DISCOVERY_PORTS = {
 }
 """UDP ports at which programs listen for broadcasts."""
 SSH = 22
+DNS = 53
 ADD_A_SITE = "Add a site"
 MOST_SINGLE_PORTS = 32
 """The most ports of a range that are written one by one. More stay one `PortRange`."""
@@ -108,6 +110,8 @@ def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports:
     if host in LOOPBACK or is_private:
         site = f'{ADD_A_SITE} with service = "{target.name}" and port = {ports.number}, or remove {host} from it'
         fix = site if target.is_app else f"For a site, or for other machines, remove {host} from it"
+        if ports.protocol != "tcp" or ports.inside == DNS:
+            fix = f"For other machines, remove {host} from it"
         callers = "containers on the same Pi" if is_private else "programs on the Pi itself"
         stack.notes.add_difference(path, f"it is open only to {callers}, and not at the floating address", fix)
         ports = replace(ports, at=LOOPBACK.get(host, GATEWAY))
@@ -130,3 +134,15 @@ def _is_beside_the_home(host: str, home: IPv4Network | None) -> bool:
         address = IPv4Address(host)
         return home is not None and address not in home and any(address in network for network in PRIVATE_NETWORKS)
     return False
+
+
+def describe_port_clashes(services: Iterable[ServiceDraft]) -> Iterator[str]:
+    """Yield cause and cure for each port that two containers had at different addresses, and would have at one."""
+    owners: dict[tuple[str, int | None, str], str] = {}
+    for service in services:
+        for ports in service.network.unmanaged_ports:
+            if (
+                ports.at
+                and (owner := owners.setdefault((ports.at, ports.number, ports.protocol), service.name)) != service.name
+            ):
+                yield f"{owner} and {service.name} would both have port {ports.number}. Give one of them another"

@@ -133,7 +133,7 @@ def test_what_is_not_carried_over_is_named_with_its_line(keys, says):
         ('ports: ["192.168.1.5:80:80"]', "it was open at 192.168.1.5 only"),
         ('restart: "no"', "starts a service again whenever it ends"),
         ("deploy: {replicas: 3}", "Compose starts 3 of them"),
-        ("volumes: ['/etc/timezone:/etc/timezone:ro']", "Debian 13 has no such file"),
+        ("volumes: ['/etc/timezone:/etc/timezone:ro']", "Debian 13 has no /etc/timezone"),
         ("environment: {MAIL: '${MAIL}'}", "MAIL has no value, so it is empty"),
         ("volumes: [../media:/media]", "../media becomes a volume of these services alone"),
         ("command: [sh, -c, 'serve postgres://me:sesame@db']", "a password stands in the command"),
