@@ -12,6 +12,8 @@ from picluster.core.model.containers import COMMON_DEVICES, STICKS, container_un
 
 LOOK_S = 3.0
 UNPRIVILEGED_S = 30.0
+UNKNOWN = "/dev/(unknown)"
+"""Stands for the files that may not be looked at. No node has it."""
 
 
 class UsedDevices:
@@ -50,7 +52,11 @@ class UsedDevices:
 
     def _list_open_devices(self, pid: int) -> Iterator[str]:
         for link in (self._root / f"proc/{pid}/fd").glob("*"):
-            with suppress(OSError):  # it was closed just now
+            try:
                 path = os.fspath(link.readlink())
-                if path.startswith("/dev/") and path.split("/")[2] not in COMMON_DEVICES:
-                    yield path.removesuffix(" (deleted)")
+            except (FileNotFoundError, ProcessLookupError):  # it was closed just now
+                continue
+            except OSError:
+                path = UNKNOWN
+            if path.startswith("/dev/") and path.split("/")[2] not in COMMON_DEVICES:
+                yield path.removesuffix(" (deleted)")
