@@ -111,9 +111,11 @@ class PeerLink:
 
     @property
     def public_endpoint(self) -> Endpoint | None:
-        """Where other programs should call the peer. Agents that have found each other by mDNS often stay at link-local
-        IPv6 addresses, which few programs can use. Then this is the IPv4 endpoint that mDNS has announced last."""
-        if self.endpoint is None or "%" not in self.endpoint.host:
+        """Where other programs should call the peer. Agents that have found each other by mDNS often stay at IPv6
+        addresses. If that one is link-local, or the inventory has one of IPv4, this is the IPv4 endpoint from mDNS."""
+        if self.endpoint is None or ":" not in self.endpoint.host:
+            return self.endpoint
+        if "%" not in self.endpoint.host and (self.configured is None or ":" in self.configured.host):
             return self.endpoint
         return next((hint for hint in self._hints if ":" not in hint.host), self.endpoint)
 

@@ -204,7 +204,7 @@ def test_a_peer_is_followed_with_its_first_datagram_from_elsewhere() -> None:
     assert pair.pi1.link.choose_endpoints(pair.now_ns, search=True) == (ELSEWHERE,)
 
 
-def test_other_programs_get_an_ipv4_address_of_a_peer_that_is_heard_at_a_link_local_one() -> None:
+def test_other_programs_get_an_ipv4_address_of_a_peer_that_is_heard_by_ipv6() -> None:
     link = acquainted().pi1.link
     link.set_endpoint_hints([ELSEWHERE])
     assert link.public_endpoint == link.endpoint != ELSEWHERE
@@ -212,6 +212,11 @@ def test_other_programs_get_an_ipv4_address_of_a_peer_that_is_heard_at_a_link_lo
     link.set_endpoint_hints([link.endpoint])
     assert link.public_endpoint == link.endpoint
     link.set_endpoint_hints([link.endpoint, ELSEWHERE, STRANGER])
+    assert link.public_endpoint == ELSEWHERE
+    link.endpoint = Endpoint("fd77::2", 7654)
+    link.configured = None
+    assert link.public_endpoint == link.endpoint
+    link.configured = STRANGER
     assert link.public_endpoint == ELSEWHERE
 
 
