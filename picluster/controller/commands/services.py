@@ -18,7 +18,8 @@ COMMAND = CommandGroup(
         "ps",
         "list apps and services, and where each runs",
         "picluster.services.commands.list_services:PS",
-        "    picluster services ps              list all apps and services\n"
+        "    picluster services ps              list all apps and services, with one row for each that is well\n"
+        "    picluster services ps immich       show all about one app\n"
         "    picluster services ps immich -w    watch one app until Ctrl-C\n\n"
         "See docs/guides/services.md.",
     ),

@@ -12,7 +12,7 @@ _CAUSES = {
     Cause.STOPPED.value: "{previous} was stopped",
     Cause.STANDBY.value: "{previous} was put on standby",
     Cause.UNFIT.value: "{previous} could no longer hold it",
-    Cause.MOVED.value: "it was asked for",
+    Cause.MOVED.value: "a command asked for it",
     Cause.FAILBACK.value: "{holder} is preferred and back",
     Cause.EXPIRED.value: "the lease of {previous} ran out",
 }

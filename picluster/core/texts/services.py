@@ -73,10 +73,12 @@ def describe_reason(snapshot: ClusterSnapshot, service: ServiceView) -> str:
         return ""
     if floating.holder is None:
         return f"nobody holds its address {floating.name}"
+    is_of_another_app = floating.name != service.app_name and any(one.app == floating.name for one in snapshot.services)
+    subject = f"its address {floating.address}" if is_of_another_app else floating.name
     move = floating.last_move
     if move is None or not move.previous:
-        return f"{floating.name} is held by {floating.holder}"
-    return f"{floating.name} moved to {floating.holder} {format_duration(move.ago_s)} ago because {describe_cause(move)}"
+        return f"{subject} is held by {floating.holder}"
+    return f"{subject} moved to {floating.holder} {format_duration(move.ago_s)} ago because {describe_cause(move)}"
 
 
 def describe_failover(snapshot: ClusterSnapshot, service: ServiceView) -> str:

@@ -6,7 +6,7 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import closing
-from pathlib import Path
+from functools import partial
 from typing import NoReturn
 
 from picluster.agent.commands.agent_access import (
@@ -40,42 +40,38 @@ class PsOptions(ListOptions, OptionalServiceArgument):
 
 def run_list(options: ListOptions) -> int:
     """Run `picluster services`: print the state of all services, and return the exit code."""
-    return list_services(options, options.run_dir, None, watch=options.watch, as_json=options.json)
+    return list_services(options, partial(print_service_states, as_json=options.json))
 
 
 def run_ps(options: PsOptions) -> int:
-    """Run `picluster ps`: print the state of the named app or service, or of all, and return the exit code."""
-    return list_services(options, options.run_dir, options.service, watch=options.watch, as_json=options.json)
+    """Run `picluster ps`: print a table of all apps, or the state of the named one, and return the exit code."""
+    return list_services(options, partial(print_service_states, as_json=options.json, name=options.service, is_brief=True))
 
 
-def list_services(observer: ObserverOptions, run_dir: Path, name: str | None, *, watch: bool, as_json: bool) -> int:
-    """Print the state of the named app or service, or of all: once, or with `watch` every second until Ctrl-C.
+def list_services(options: ListOptions, show: Callable[[ClusterSnapshot], int]) -> int:
+    """Show the cluster's state once and return the exit code of `show`, or with `--watch` every second until Ctrl-C.
 
-    Returns 0 if all are well, and otherwise 1. Raises PiclusterError if no node answers. `run_dir` is the local agent's
-    runtime directory, from which the status is read if that agent is used.
+    Raises PiclusterError if no node answers.
     """
-    is_local = uses_local_agent(observer.inventory, run_dir)
-    if watch and is_local:
-        _watch_services(lambda: read_local_status(run_dir).cluster, name, as_json=as_json)
-    if watch:
-        with closing(open_feed(observer)) as feed:
-            _watch_services(feed.latest, name, as_json=as_json)
-    snapshot = read_local_status(run_dir).cluster if is_local else observe_cluster(observer, strangers=False)[0]
+    run_dir = options.run_dir
+    is_local = uses_local_agent(options.inventory, run_dir)
+    if options.watch and is_local:
+        _watch_services(lambda: show(read_local_status(run_dir).cluster), as_json=options.json)
+    if options.watch:
+        with closing(open_feed(options)) as feed:
+            _watch_services(lambda: show(feed.latest()), as_json=options.json)
+    snapshot = read_local_status(run_dir).cluster if is_local else observe_cluster(options, strangers=False)[0]
     if problem := advise_if_no_node_answered(snapshot):
         raise PiclusterError(problem)
-    return print_service_states(snapshot, as_json=as_json, name=name)
+    return show(snapshot)
 
 
-def _watch_services(read_snapshot: Callable[[], ClusterSnapshot], name: str | None, *, as_json: bool) -> NoReturn:
-    """Redraw the list until Ctrl-C. Without a terminal, each list is printed below the one before.
-
-    `read_snapshot` is called for the cluster's state before each list. `name` limits the list to one app or service.
-    """
+def _watch_services(show: Callable[[], int], *, as_json: bool) -> NoReturn:
+    """Redraw the list until Ctrl-C. Without a terminal, each list is printed below the one before."""
     while True:
-        snapshot = read_snapshot()
         if sys.stdout.isatty() and not as_json:
             print("\x1b[H\x1b[2J", end="")
-        print_service_states(snapshot, as_json=as_json, name=name)
+        show()
         time.sleep(WATCH_S)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from picluster.core.app_marks import advise_on_absence
 from picluster.core.balance import describe_balance_hint
@@ -32,6 +32,7 @@ from picluster.core.texts.services import (
 )
 from picluster.errors import PiclusterError
 from picluster.inventory.value_reader import suggest_option
+from picluster.services.commands.app_table import format_app_table, list_calm_apps
 
 SIGNS = {Severity.INFO: "✓", Severity.WARNING: "!", Severity.BAD: "✗"}
 GROUPING_THRESHOLD = 3
@@ -49,18 +50,34 @@ def _select_services(snapshot: ClusterSnapshot, name: str | None) -> Sequence[Se
     return views
 
 
-def print_service_states(snapshot: ClusterSnapshot, *, as_json: bool, name: str | None = None) -> int:
+def print_service_states(
+    snapshot: ClusterSnapshot, *, as_json: bool, name: str | None = None, is_brief: bool = False
+) -> int:
     """Print the state of the named app or service, or of all. Return 0 if all of them are well, and otherwise 1."""
     views = _select_services(snapshot, name)
     if as_json:
         json_services = [{**service_to_json(snapshot, view), "app": view.app or None} for view in views]
         print(json.dumps(json_services, indent=2))
+    elif is_brief and not name:
+        show_lines(*describe_overview(snapshot))
     else:
         show_lines(*describe_service_states(snapshot, name))
     return 0 if all(map(is_well, views)) else 1
 
 
-def describe_service_states(snapshot: ClusterSnapshot, only: str | None = None) -> Iterator[str]:
+def describe_overview(snapshot: ClusterSnapshot) -> Iterator[str]:
+    """Yield the lines of `picluster ps`: a row for each app that is well, and then all about the others."""
+    rows = list_calm_apps(snapshot)
+    details = list(describe_service_states(snapshot, without={row.app for row in rows}))
+    yield from format_app_table(rows)
+    if rows and details:
+        yield ""
+    yield from details
+
+
+def describe_service_states(
+    snapshot: ClusterSnapshot, only: str | None = None, without: Collection[str] = ()
+) -> Iterator[str]:
     """Yield the lines of `picluster services`: each service's state, why it is on its node, and which node would take over.
 
     `only` limits them to the app or service with that name.
@@ -71,7 +88,7 @@ def describe_service_states(snapshot: ClusterSnapshot, only: str | None = None) 
         yield f"! {maintenance}"
     if has_no_majority := not snapshot.quorum.is_held and any(view.address for view in snapshot.services):
         yield "✗ the voters have no majority, so no address is held. See picluster status"
-    entries = list(list_app_rows(_select_services(snapshot, only)))
+    entries = list(list_app_rows([view for view in _select_services(snapshot, only) if view.app_name not in without]))
     width = max((len(name) for name, _ in entries), default=0)
     last_parts = {view.app_name: view for _, view in entries}.values()
     failover_counts = Counter(_describe_failover_and_cures(snapshot, view) for view in last_parts)

@@ -300,7 +300,7 @@ def test_what_happens_just_as_somebody_arrives_is_news() -> None:
         (Cause.STOPPED, "pi1 was stopped"),
         (Cause.STANDBY, "pi1 was put on standby"),
         (Cause.UNFIT, "pi1 could no longer hold it"),
-        (Cause.MOVED, "it was asked for"),
+        (Cause.MOVED, "a command asked for it"),
         (Cause.FAILBACK, "pi2 is preferred and back"),
         (Cause.EXPIRED, "the lease of pi1 ran out"),
     ],

@@ -228,7 +228,7 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         lab.write("summer")
         time.sleep(10)
         stage.settled("gitea-server", "wordpress", nodes=PIS, most_s=240.0)
-        stage.until(lambda: stage.picluster("ps", code=None).text.count("takes over: tried") == 3, "all are tried", 180.0)
+        stage.until(lambda: stage.picluster("ps", code=None).text.count(", tried") == 3, "all are tried", 180.0)
         assert str(address["gitea"]) in owner.asks("ps", 0)
         diagnosis = owner.asks("doctor")
         assert [words for words in ("10.88.0.1", "podman0", "but no mDNS") if words in diagnosis] == []

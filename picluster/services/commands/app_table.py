@@ -1,0 +1,68 @@
+"""The table of `picluster ps`: one row for each app about which nothing more has to be said."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from picluster.core.conditions.cluster import list_conditions_of_kind
+from picluster.core.conditions.condition import ConditionKind
+from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.rehearsals import Proof
+from picluster.core.conditions.successors import predict_service_succession
+from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
+from picluster.core.texts.amounts import format_duration
+from picluster.core.texts.app_rows import list_app_rows
+from picluster.core.texts.services import is_well
+
+PLAIN_REMARKS = (Code.WORK_DONE, Code.USES_DEVICE)
+PROOFS = {Proof.TRIED: "tried", Proof.PENDING: "not tried yet", Proof.NOT_TRIED: "not tried"}
+
+
+class AppRow(NamedTuple):
+    app: str
+    runs_on: str
+    successor: str
+    copy: str
+    link: str
+
+
+HEADINGS = AppRow("app", "runs on", "successor", "copy", "link")
+
+
+def list_calm_apps(snapshot: ClusterSnapshot) -> list[AppRow]:
+    """Return a row for each app that runs, has a successor, and has no warning or failure on any node."""
+    kinds = (ConditionKind.NO_SUCCESSOR, ConditionKind.REHEARSAL_FAILED)
+    troubled = {service for condition in list_conditions_of_kind(snapshot, *kinds) for service in condition.services}
+    rows = []
+    for name, view in list_app_rows(snapshot.services):
+        parts = [part for part in snapshot.services if part.app_name == name]
+        succession = predict_service_succession(snapshot, view)
+        if parts and succession.successor and all(_is_calm(part) and part.name not in troubled for part in parts):
+            proof = PROOFS.get(succession.verdict.proof) if succession.verdict else None
+            successor = ", ".join(filter(None, (succession.successor, proof)))
+            rows.append(AppRow(name, ", ".join(view.runs_on), successor, _describe_copy(view), _find_link(snapshot, view)))
+    return rows
+
+
+def format_app_table(rows: Sequence[AppRow]) -> Iterator[str]:
+    widths = [max(map(len, column)) for column in zip(HEADINGS, *rows, strict=True)]
+    for row in (HEADINGS, *rows) if rows else ():
+        cells = "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True))
+        yield f"{' ' if row is HEADINGS else '✓'} {cells}".rstrip()
+
+
+def _is_calm(part: ServiceView) -> bool:
+    has_trouble = any(report.state.is_trouble for report in part.nodes)
+    return is_well(part) and not has_trouble and all(reason.code in PLAIN_REMARKS for reason in part.running_reasons)
+
+
+def _describe_copy(view: ServiceView) -> str:
+    if view.data is None or view.data.copy_age_s is None:
+        return ""
+    return "every write" if view.data.mirrored else f"{format_duration(view.data.copy_age_s)} old"
+
+
+def _find_link(snapshot: ClusterSnapshot, view: ServiceView) -> str:
+    floating = snapshot.find_address(view.address)
+    return next(iter(view.sites), "") or view.link or (floating.address if floating else "")

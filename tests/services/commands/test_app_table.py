@@ -1,0 +1,61 @@
+"""`picluster ps` fits one screen while all is well, and gives what is wrong as much room as it needs."""
+
+from dataclasses import replace
+
+import pytest
+
+from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.model.services import Rehearsal, RehearsalOutcome, ServiceState
+from picluster.core.model.snapshot import DataView
+from picluster.core.texts.services import describe_reason
+from picluster.services.commands.service_lines import describe_overview, describe_service_states
+from tests.core.conditions.snapshots import RUNNING, cluster, once
+
+NAMES = ("pihole", "home-assistant", *(f"app{number}" for number in range(8)))
+
+
+def app(name, *states, **fields):
+    tried = Rehearsal(name, RehearsalOutcome.PASSED, node="pi2", ready_ms=900)
+    usual = {"data": DataView(copied=True, copy_age_s=12), "is_rehearsed": True, "rehearsals": (tried,)}
+    return once(*states, **{"name": name, "app": name, "link": "http://192.168.178.150:8123/", **usual, **fields})
+
+
+def test_ten_apps_fit_24_lines_of_80_columns():
+    parts = [replace(app(name), name=f"{name}-{part}") for name in NAMES for part in ("web", "db")]
+    lines = list(describe_overview(cluster(*parts)))
+    assert lines[:2] == [
+        "  app             runs on  successor   copy      link",
+        "✓ pihole          pi1      pi2, tried  12 s old  http://192.168.178.150:8123/",
+    ]
+    assert len(lines) <= 24
+    assert max(map(len, lines)) <= 80
+
+
+@pytest.mark.parametrize(
+    "unwell",
+    [
+        app("wiki", stopped=True),
+        app("wiki", ServiceState.STARTING),
+        app("wiki", ServiceState.UNWELL),
+        app("wiki", (RUNNING, Code.ONE_COPY)),
+        app("wiki", (RUNNING, make_reason(Code.VOLUME_LOW, "wiki", 91))),
+        app("wiki", RUNNING, ServiceState.FAILED),
+        app("wiki", RUNNING, (ServiceState.MISSING, Code.NO_IMAGE), (ServiceState.MISSING, Code.NO_IMAGE)),
+    ],
+)
+def test_an_app_that_needs_a_word_gets_all_of_its_lines(unwell):
+    assert list(describe_overview(cluster(unwell))) == list(describe_service_states(cluster(unwell)))
+
+
+def test_what_is_wrong_follows_the_table():
+    snapshot = cluster(app("wiki", stopped=True), app("shop"))
+    _, row, gap, *details = describe_overview(snapshot)
+    assert (row.split()[:2], gap, details) == (["✓", "shop"], "", list(describe_service_states(snapshot, "wiki")))
+
+
+def test_an_address_that_is_named_after_another_app_is_called_by_its_number():
+    snapshot = cluster(app("web"), app("wiki"))
+    assert [describe_reason(snapshot, view) for view in snapshot.services] == [
+        "web is held by pi1",
+        "its address 192.0.2.50 is held by pi1",
+    ]
