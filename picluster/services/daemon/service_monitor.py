@@ -169,7 +169,10 @@ class ServiceMonitor:
         pids = world.processes.pids(task.name)
         is_sending = self._is_sending(task, now_ns)
         view = UnitView(state, pids, is_sending, crashing=crashing, blocked=bool(obstacles.cause))
-        if state == "inactive" and task.name in self._started and world.detail(task.unit, "Job") not in (None, "", "0"):
+        job = world.detail(task.unit, "Job") if state == "inactive" and task.name in self._started else ""
+        if job is None:
+            view = replace(view, may_have_job=True)
+        elif job not in ("", "0"):
             view = replace(view, has_job=True)
             obstacles.delay = obstacles.delay or Reason(Code.AWAITS_UNIT)
         if task.name in self._lifecycle.pauses and world.freezer and world.freezer.is_frozen(task.name):

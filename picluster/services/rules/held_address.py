@@ -94,7 +94,8 @@ class HeldAddress:
         last_request, asked_ns, attempts = self.asked.get(service, (None, 0, 0))
         if view.has_job:
             return last_request is Start and now_ns >= asked_ns + LONGEST_JOB_NS
-        return last_request is Start and (view.state == "failed" or (view.state == "inactive" and attempts >= MOST_STARTS))
+        keeps_exiting = view.state == "inactive" and attempts >= MOST_STARTS and not view.may_have_job
+        return last_request is Start and (view.state == "failed" or keeps_exiting)
 
 
 def start_due_services(

@@ -25,6 +25,8 @@ class UnitView:
     """Whether it has done its work, and so counts as running."""
     has_job: bool = False
     """Whether it is inactive, and its start waits in systemd's queue, for example for a unit that it is ordered after."""
+    may_have_job: bool = False
+    """Whether it is inactive, and a busy systemd has not said yet whether its start waits."""
     frozen: bool = False
     """Whether its slice is frozen. A backup freezes the unit within it, which does not count."""
     blocks_systemd: bool = False

@@ -305,6 +305,16 @@ def test_a_start_in_the_queue_of_systemd_is_no_crash(board):
     assert board.report() == (ServiceState.FAILED, "its start waits for another unit, which systemctl list-jobs names")
 
 
+def test_a_start_has_not_failed_while_a_busy_systemd_owes_its_answer(board):
+    board.starts_end_in("inactive")
+    board.details["Job"] = None
+    board.holds(HOME, 60)
+    assert board.report()[0] is ServiceState.STARTING
+    board.details["Job"] = "0"
+    board.holds(HOME, 1)
+    assert board.report()[0] is ServiceState.FAILED
+
+
 def test_a_node_whose_start_was_refused_becomes_a_successor_again_by_itself(board):
     board.starts_end_in("inactive", "no majority")
     board.holds(WITH_DATA, 20)
