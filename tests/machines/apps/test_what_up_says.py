@@ -7,6 +7,8 @@ import time
 import urllib.request
 from contextlib import contextmanager, suppress
 
+from picluster.provision.nodes.requests import Reply
+from picluster.services.updates.requests import CheckNow, FreshHealth
 from tests.docker_judge import images
 from tests.machines.apps.test_rehearsed_takeovers import add
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
@@ -193,3 +195,22 @@ def test_a_third_pi_gets_a_deleted_image_and_a_version_that_fails_late_is_undone
             said = " ".join(app.owner.asks(f"up --yes {options}", code).split())
             print(f"{tag} {options}: {time.monotonic() - began_s:.0f} s")
             assert ("stopped answering" in said, app.ask()) == (bool(code), "sound")
+
+
+@fresh(3, powered=False, prepared=True, most_s=600.0)
+def test_a_move_can_have_a_health_check_repeated_at_once(stage):
+    app = App(stage)
+    app.publish("sound")
+    compose = FAILS_LATE.format("sound").replace("  late:", "  shows:").replace("interval: 20s", "interval: 1h")
+    (app.folder / "compose.yml").write_text(compose)
+    with serving(app.registry, stage.world.controller), logs_after_a_failure(stage):
+        app.owner.asks("up --yes --no-rehearsal", 0)
+        request = CheckNow(("shows",))
+        holder = stage.pi(app.owner.holder("shows"))
+
+        def check_now():
+            return request.read(Reply(0, json.loads(holder.run(*request.program, *request.arguments()))))
+
+        assert check_now() == FreshHealth()
+        app.owner.asks("exec shows -- touch /tmp/broken", 0)
+        assert check_now() == FreshHealth(failing=("shows",))
