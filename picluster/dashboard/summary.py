@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.texts.layout import format_table
 from picluster.core.texts.services import describe_place
 from picluster.dashboard.summary_sentence import describe_cluster_state
 
@@ -13,8 +14,7 @@ def summarize_cluster(snapshot: ClusterSnapshot) -> str:
     problem."""
     rows = [(floating.name, floating.address, f"held by {floating.holder or 'nobody'}") for floating in snapshot.addresses]
     rows += [(node.name, node.endpoint.rpartition(":")[0], node.state.value) for node in snapshot.nodes]
-    widths = [max(len(row[column]) for row in rows) for column in range(2)]
-    lines = (f"  {name:<{widths[0]}}  {address:<{widths[1]}}  {state}" for name, address, state in rows)
+    lines = format_table(rows, indent="  ")
     services = (f"  {service.name}: {describe_place(service)}" for service in snapshot.services)
     headline = describe_cluster_state(snapshot)
     other_problems = (f"! {problem}" for problem in list_cluster_problems(snapshot) if str(problem) != headline)

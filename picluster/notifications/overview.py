@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.texts.amounts import join_with_and
+from picluster.core.texts.layout import format_table
 from picluster.notifications.rules.reports import PORT_STEP
 from picluster.notifications.settings import Kind, Receiver, Settings
 from picluster.notifications.status import Status
@@ -39,8 +40,7 @@ class Overview:
     def format_lines(self) -> list[str]:
         """Return a line for each receiver and for each node with a problem, and one that lists the open faults."""
         rows = [*self.receivers, *(row for row in self.nodes if not row.ok)]
-        width = max(len(row.name) for row in rows)
-        lines = [f"{'✓' if row.ok else '✗'} {row.name:<{width}}  {row.text}" for row in rows]
+        lines = format_table((f"{'✓' if row.ok else '✗'} {row.name}", row.text) for row in rows)
         return lines + ([f"! reported faults that have not ended: {', '.join(self.problems)}"] if self.problems else [])
 
 

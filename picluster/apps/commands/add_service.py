@@ -35,6 +35,7 @@ from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.options import JsonOption, option, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
+from picluster.core.texts.layout import format_table
 from picluster.inventory import load
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
@@ -65,8 +66,7 @@ def run(options: AddOptions) -> int:
             entries = [{"name": recipe.key, "title": recipe.title, "untested": bool(recipe.untested)} for recipe in recipes]
             print(json.dumps(entries, indent=2))
             return 0
-        for recipe in recipes:
-            print(f"{recipe.key:<14} {recipe.title}{' (untested)' if recipe.untested else ''}")
+        show_lines(*format_table((recipe.key, recipe.title + " (untested)" * bool(recipe.untested)) for recipe in recipes))
         return 0
     path = find_inventory(options.inventory)
     name = options.name or ""

@@ -23,6 +23,7 @@ from picluster.core.console.options import JsonOption, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.system.files import create_file, replace_file
+from picluster.core.texts.layout import format_table
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory, format_up_command
@@ -286,11 +287,10 @@ def describe_next_steps(
     yield "Next:"
     if volumes_with_data := [volume for volume in volumes if volume.origin]:
         user = next(node.access.user for node in inventory.nodes if node.name == node_name)
-        width = max(len(volume.origin) for volume in volumes_with_data)
         origin = volumes_with_data[0].origin
         path = volumes_with_data[0].path
         yield f"  Copy the data that you have to {node_name}, while nothing changes it (docker compose stop):"
-        yield from (f"    {volume.origin:<{width}}  → {volume.path}" for volume in volumes_with_data)
+        yield from format_table(((volume.origin, f"→ {volume.path}") for volume in volumes_with_data), indent="    ")
         yield "  The first, for example, from the folder of the compose file:"
         yield f"    sudo tar -cz -C {quote_shell_path(origin)} . | picluster ssh {node_name} -- 'umask 77; cat > data.tgz'"
         yield f"    picluster run -l {node_name} --root -- {shlex.quote(build_unpack_command(f'~{user}/data.tgz', path))}"

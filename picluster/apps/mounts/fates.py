@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from picluster.core.model.readable_sizes import format_size
+from picluster.core.texts.layout import format_table
 
 
 class MountOutcome(enum.Enum):
@@ -48,10 +49,12 @@ def describe_mounts(fates: Iterable[MountFate]) -> Iterator[str]:
     if not mounts:
         return
     yield "Mounts:"
-    width = max(len(mount.app) for mount in mounts)
+    rows = []
     for mount in mounts:
         amount = f" ({format_size(mount.size_bytes)})" if mount.size_bytes else ""
-        yield f"  {mount.app:<{width}}  {mount.fate.value:<6}  {mount.source}{amount} {mount.explanation}"
+        rows.append((mount.app, mount.fate.value, f"{mount.source}{amount} {mount.explanation}"))
+    for line, mount in zip(format_table(rows, indent="  "), mounts, strict=True):
+        yield line
         yield from (f"    ! {warning}" for warning in mount.warnings)
 
 

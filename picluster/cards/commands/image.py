@@ -43,10 +43,9 @@ from picluster.core.console.dialogue import show_message
 from picluster.core.console.options import Completion, JsonOption, flag, option, repeated, required_option, word, words
 from picluster.core.console.sudo import restart_as_root
 from picluster.core.model.readable_sizes import format_size
+from picluster.core.texts.layout import format_table
 from picluster.errors import ImageError, RootNeededError
 from picluster.inventory.commands.inventory_option import InventoryOption
-
-RECIPE_COLUMN_WIDTH = 17
 
 
 class ListOptions(JsonOption):
@@ -197,7 +196,7 @@ def run_list(options: ListOptions) -> int:
     if options.json:
         print(json.dumps({"list": options.source, "unreached": fetcher.unreached or None, "images": rows}, indent=2))
     else:
-        print("\n".join(line for image_row in rows for line in describe_recipe_row(image_row)))
+        print("\n".join(format_table(cells for image_row in rows for cells in describe_recipe_row(image_row))))
     return 0
 
 
@@ -232,8 +231,8 @@ def cache_record_to_json(record: CacheRecord) -> dict[str, Any]:
     return {"file": record.name, "date": record.date.isoformat(), **fields}
 
 
-def describe_recipe_row(row: Mapping[str, Any]) -> list[str]:
-    """Return a recipe's two lines in `image list`: its title, and then its boards, newest release and cached images.
+def describe_recipe_row(row: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return a recipe's two rows in `image list`: its title, and then its boards, newest release and cached images.
 
     `row` is the recipe's entry as JSON data, in which `here` lists the cached images.
     """
@@ -246,8 +245,8 @@ def describe_recipe_row(row: Mapping[str, Any]) -> list[str]:
     else:
         cache_text = f"here: {' and '.join(f'that of {date}' for date in dates) or 'none'}"
     return [
-        f"{row['recipe']:<{RECIPE_COLUMN_WIDTH}}{row['title']}",
-        f"{'':<{RECIPE_COLUMN_WIDTH}}for {', '.join(row['boards'])} · {newest_text} · {cache_text}",
+        (row["recipe"], row["title"]),
+        ("", f"for {', '.join(row['boards'])} · {newest_text} · {cache_text}"),
     ]
 
 

@@ -27,6 +27,7 @@ from picluster.controller.cluster.ansible import (
 from picluster.core.console.command import Command
 from picluster.core.console.options import Completion, flag, option
 from picluster.core.model.inventory import Inventory, Node
+from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryWord, find_inventory
 from picluster.inventory.export import export_inventory_json
@@ -98,8 +99,7 @@ def format_node_table(inventory: Inventory) -> list[str]:
         (node.name, describe_login(node), ", ".join(labels[group] for group, names in groups.items() if node.name in names))
         for node in inventory.nodes
     ]
-    widths = [max(len(row[column]) for row in rows) for column in (0, 1)] if rows else [0, 0]
-    return [f"{name:<{widths[0]}}  {login:<{widths[1]}}  {roles}".rstrip() for name, login, roles in rows]
+    return format_table(rows)
 
 
 def describe_login(node: Node) -> str:

@@ -39,7 +39,7 @@ from picluster.controller.setup.questions import (
     replace_witnesses,
 )
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import ask_at_terminal, show_message
+from picluster.core.console.dialogue import ask_at_terminal, show_lines, show_message
 from picluster.core.console.options import Options, flag, option, repeated, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import Uplink
@@ -49,6 +49,7 @@ from picluster.core.portable.network import is_behind_wsl, neighbours
 from picluster.core.portable.permissions import is_private, suggest_make_private_command
 from picluster.core.system.files import create_file
 from picluster.core.system.time_zones import time_zone, time_zones
+from picluster.core.texts.layout import format_next_steps, format_table
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, KINDS, Host, merge_into_hosts
 from picluster.discovery.scan.mdns_diagnosis import BEHIND_WSL, is_hidden_by_wsl
 from picluster.discovery.system.local_network import find_occupied_addresses, find_uplink
@@ -204,14 +205,11 @@ def print_summary(path: Path, new_secrets: Sequence[Path], inventory: Inventory,
     )
     steps = {
         f"picluster check {path}": "checks the inventory, and explains it",
-        f"picluster image flash {inventory.node_names[0]}": "writes a card, for each Pi that has no system yet",
-        "picluster services add": "lists the recipes; add one, or the folder of a Compose file",
+        f"picluster image flash {inventory.node_names[0]}": "writes a card, for each Pi without a system",
+        "picluster services add": "lists recipes, or adds a Compose folder",
         f"picluster up {path}": "installs the cluster on the Pis",
     }
-    print("Next:")
-    width = max(map(len, steps))
-    for command, purpose in steps.items():
-        print(f"  {command:<{width}}  {purpose}")
+    show_lines(*format_next_steps(format_table(steps.items())))
 
 
 # ── looking around ──────────────────────────────────────────────────────────────────────────────────────────────────

@@ -23,6 +23,7 @@ from picluster.core.console.qr_code import show_qr_code
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import to_plain
 from picluster.core.system.files import create_file, replace_file_without_backup
+from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_document, read_inventory
@@ -68,7 +69,7 @@ def run_list(options: ListOptions) -> int:
     """Print the VPN's devices with their addresses, and return the exit code."""
     path = find_inventory(options.inventory)
     devices = list_vpn_devices(read_document(find_server_configuration(path, read_inventory(path))).text)
-    lines = [f"{device.address:<15} {device.name}" for device in devices] or ["no devices yet: picluster vpn add phone"]
+    lines = format_table((device.address, device.name) for device in devices) or ["no devices yet: picluster vpn add phone"]
     show_lines(json.dumps(to_plain(devices), indent=2) if options.json else "\n".join(lines))
     return 0
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
+from picluster.core.texts.layout import format_table
 from picluster.failover.tuning.advice import Advice, Forecast, NodeEstimate, bound_unseen_events_per_year
 from picluster.failover.tuning.measurement import Distribution, Measurement
 
@@ -35,14 +36,6 @@ def find_changed_timers(advice: Advice) -> dict[str, int]:
     return {name: getattr(after, name) for name in TUNED_TIMERS if getattr(after, name) != getattr(before, name)}
 
 
-def format_right_aligned_table(rows: Sequence[Sequence[str]]) -> Iterator[str]:
-    """Yield the rows as lines with aligned columns, the first to the left and the others to the right."""
-    widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
-    for first, *others in rows:
-        cells = [first.ljust(widths[0]), *(cell.rjust(width) for cell, width in zip(others, widths[1:], strict=True))]
-        yield "  ".join(cells).rstrip()
-
-
 def format_yearly_rate(times: float) -> str:
     """Format a number of times a year, rounded to what the estimate supports."""
     if times < SMALLEST_YEARLY_RATE:
@@ -72,7 +65,7 @@ def _describe_measurement(measurement: Measurement) -> Iterator[str]:
         )
     rows.append(["  until a majority answers", *_format_percentiles(measurement.waits), "", ""])
     rows.append(["  own agent late by", *_format_percentiles(measurement.late), "", ""])
-    yield from format_right_aligned_table(rows)
+    yield from format_table(rows, right=range(1, len(rows[0])))
     for path in measurement.paths:
         if path.lost_percent > LOSS_WARNING_PERCENT:
             yield f"  {path.voter} hardly answers, so this report does not count on its vote: fix that and measure again"
@@ -96,7 +89,7 @@ def _describe_comparison(advice: Advice) -> Iterator[str]:
     rows.append(["outage after a power cut, longest", *(f"{forecast.longest_outage_ms:.1f} ms" for forecast in forecasts)])
     rows.append(["unwanted moves a year, expected", *(format_yearly_rate(forecast.moves_a_year) for forecast in forecasts)])
     rows.append(["datagrams a second for an address", *(f"{forecast.datagrams_a_second:.0f}" for forecast in forecasts)])
-    yield from format_right_aligned_table(rows)
+    yield from format_table(rows, right=range(1, len(rows[0])))
 
 
 def _describe_recommendation(advice: Advice) -> Iterator[str]:

@@ -27,6 +27,7 @@ from picluster.core.console.options import JsonOption, Options, flag, option, re
 from picluster.core.console.time_arguments import parse_duration_s
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.system.termination import interrupt_on_termination
+from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.jobs.file_names import list_required_programs, name_in_folder
@@ -287,10 +288,11 @@ def show_plan(nodes: NodePool, piece_count: int) -> int:
     """Wait for the logins, and print how many pieces each node would run at once. Return 0, or 2 if no node can run any.
     `piece_count`, the size of the job, is only printed in the last line."""
     nodes.wait_for_logins()
-    width = max(map(len, nodes.members))
+    rows = []
     for name, member in nodes.members.items():
         slots, reason = member.count_slots(nodes.jobs)
-        print(f"{name:<{width}}  {f'{slots} at once' if slots else 'nothing'}{f'  ({reason})' if reason else ''}")
+        rows.append((name, f"{slots} at once" if slots else "nothing", f"({reason})" if reason else ""))
+    print(*format_table(rows), sep="\n")
     print(f"{piece_count} pieces, {nodes.total_slots()} at once")
     return 0 if nodes.total_slots() else 2
 

@@ -22,13 +22,14 @@ from picluster.core.console.diff_renderer import DiffRenderer
 from picluster.core.console.glyphs import choose_glyphs
 from picluster.core.console.options import flag
 from picluster.core.portable.terminal import Terminal
+from picluster.core.texts.layout import format_table
 from picluster.inventory.commands.inventory_option import find_inventory, inventory_option
 from picluster.inventory.files import read_inventory
 from picluster.lights.boards import BOARDS, Wiring, wiring_of
 from picluster.lights.button import STAGES
 from picluster.lights.commands.picture import draw_boards, print_boards
 from picluster.lights.pin_header import draw_pin_header, wires_of
-from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, NO_AGENT, SERVICE_DOWN, Light
+from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, NO_AGENT, SERVICE_DOWN
 
 REDRAW_S = 0.125
 
@@ -78,25 +79,17 @@ def describe_wiring(node: str, wiring: Wiring) -> Iterator[str]:
 
 def describe_lights_and_button() -> Iterator[str]:
     """Yield the lines that explain each colour and pattern of the lamps, and each press of the button."""
-    for state, light in LIGHTS.items():
-        yield format_legend_row(state.value, light)
-    yield format_legend_row("service down", SERVICE_DOWN)
-    yield from (
-        format_legend_row("identify", IDENTIFYING),
-        format_legend_row("no agent", NO_AGENT),
-        format_legend_row("on a panel", LOST),
-        "",
+    lights = {state.value: light for state, light in LIGHTS.items()}
+    lights |= {"service down": SERVICE_DOWN, "identify": IDENTIFYING, "no agent": NO_AGENT, "on a panel": LOST}
+    yield from format_table(
+        (name, light.colour.value if light.colour else "", light.pattern.name.lower(), light.reason)
+        for name, light in lights.items()
     )
+    yield ""
     yield "Red in the pattern of a state: a sensor reading of the board is bad; `picluster watch` shows which."
     yield "Without amber, red and green are lit together; for another missing colour all are, and red blinks fast."
     yield from ("", "The button, by how long it is held:")
-    yield from (f"{stage.length_label:<12}{stage.meaning}" for stage in STAGES)
-
-
-def format_legend_row(name: str, light: Light) -> str:
-    """Return a row of the legend, with the state's name and its light's colour, pattern and meaning."""
-    colour = light.colour.value if light.colour else ""
-    return f"{name:<13}{colour:<7}{light.pattern.name.lower():<11}{light.reason}"
+    yield from format_table((stage.length_label, stage.meaning) for stage in STAGES)
 
 
 COMMAND = Command(LightsOptions, run)

@@ -27,6 +27,7 @@ from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import Completion, YesOption, flag, word
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.system.termination import interrupt_on_termination
+from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.power.commands.node_outlets import list_nodes_without_outlet, load_node_outlet, read_local_boot_id, warn
@@ -143,11 +144,11 @@ def print_outcomes(
             )
         )
     else:
-        width = max(map(len, outcomes))
+        rows = []
         for name, outcome in outcomes.items():
             text = describe_outcome(outcome.value, action, is_status) if outcome.ok else str(outcome.failure)
-            outlet_text = f"  by {outlets[name]}" if outcome.ok else ""
-            show_lines(f"{'✓' if outcome.ok else '✗'} {name:<{width}}  {text}{outlet_text}")
+            rows.append((f"✓ {name}", text, f"by {outlets[name]}") if outcome.ok else (f"✗ {name}", text))
+        show_lines(*format_table(rows))
     return exit_code_of_outcomes(outcomes.values())
 
 

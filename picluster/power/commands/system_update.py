@@ -28,6 +28,7 @@ from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import JsonOption, YesOption, flag
 from picluster.core.model.inventory import Inventory, Node, Role
 from picluster.core.model.serialization import to_plain
+from picluster.core.texts.layout import format_table
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.power.package_updates import PendingUpdates
 from picluster.power.system_update import NodeUpdateProgress, SystemUpdate, UpdateSurvey
@@ -185,10 +186,11 @@ def describe_pending_updates(results: Mapping[str, NodeResult]) -> Iterator[str]
         for package in result.updates.packages:
             versions = f"{package.old} → {package.new}" if package.old else f"new, {package.new}"
             nodes_by_update.setdefault((package.name, versions, "security" if package.security else ""), []).append(name)
-    width = max((len(package) for package, _, _ in nodes_by_update), default=0)
-    for (title, versions, kind), names in sorted(nodes_by_update.items()):
-        nodes_text = "" if len(names) == len(results) else f"on {', '.join(names)}"
-        yield "  " + "  ".join(filter(None, (title.ljust(width), versions, kind, nodes_text)))
+    rows = [
+        (*update, "" if len(names) == len(results) else f"on {', '.join(names)}")
+        for update, names in sorted(nodes_by_update.items())
+    ]
+    yield from format_table(rows, indent="  ")
     for name, result in results.items():
         updates = result.updates
         if result.error:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from picluster.core.console.dialogue import show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.processes import current_user_id
+from picluster.core.texts.layout import format_table
 from picluster.errors import AccessError
 from picluster.provision.commands.chosen_nodes import build_ssh_target, find_other_addresses, load_host_key_verifier
 from picluster.provision.commands.console import QuietWatcher
@@ -164,12 +165,11 @@ class NodeConnector:
 
 def describe_outcomes(outcomes: Mapping[str, Outcome[Any]], success_text: str) -> list[str]:
     """Return a line for each node, with the time that it took and either `success_text` or its failure."""
-    width = max(map(len, outcomes), default=0)
-    return [
-        f"{'✓' if outcome.ok else '✗'} {name:<{width}}  {outcome.took_s:>6.1f} s  "
-        f"{success_text if outcome.ok else outcome.failure}"
+    rows = [
+        (f"{'✓' if outcome.ok else '✗'} {name}", f"{outcome.took_s:.1f} s", str(outcome.failure or success_text))
         for name, outcome in outcomes.items()
     ]
+    return format_table(rows, right=[1])
 
 
 def exit_code_of_outcomes(outcomes: Iterable[Outcome[Any]]) -> int:

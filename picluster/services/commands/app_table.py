@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from picluster.core.conditions.cluster import list_conditions_of_kind
@@ -13,6 +13,7 @@ from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.app_rows import list_app_rows
+from picluster.core.texts.layout import format_table
 from picluster.core.texts.services import is_well
 
 PLAIN_REMARKS = (Code.WORK_DONE, Code.USES_DEVICE)
@@ -45,11 +46,9 @@ def list_calm_apps(snapshot: ClusterSnapshot) -> list[AppRow]:
     return rows
 
 
-def format_app_table(rows: Sequence[AppRow]) -> Iterator[str]:
-    widths = [max(map(len, column)) for column in zip(HEADINGS, *rows, strict=True)]
-    for row in (HEADINGS, *rows) if rows else ():
-        cells = "  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True))
-        yield f"{' ' if row is HEADINGS else '✓'} {cells}".rstrip()
+def format_app_table(rows: Sequence[AppRow]) -> list[str]:
+    heading, *lines = format_table([HEADINGS, *rows])
+    return [f"  {heading}", *(f"✓ {line}" for line in lines)] if rows else []
 
 
 def _is_calm(part: ServiceView) -> bool:

@@ -15,6 +15,7 @@ from picluster.core.model.inventory import Node
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.serialization import to_plain
 from picluster.core.texts.amounts import format_duration
+from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
@@ -111,9 +112,9 @@ def run(options: KeptOptions) -> int:
 
 def describe_kept_data(pieces: Sequence[KeptPiece], warnings: Sequence[str], now_s: float) -> Iterator[str]:
     """Yield the listing of the data that was set aside: two lines for each piece, the warnings, and a closing hint."""
-    width = max((len(piece.volume) for piece in pieces), default=0)
-    for piece in pieces:
-        yield f"{piece.id}  {piece.volume:<{width}}  {_describe_piece(piece, now_s)}"
+    rows = format_table((piece.id, piece.volume, _describe_piece(piece, now_s)) for piece in pieces)
+    for row, piece in zip(rows, pieces, strict=True):
+        yield row
         yield f"          {piece.place} on {piece.node}"
     yield from (f"! {warning}" for warning in warnings)
     if pieces:

@@ -25,6 +25,7 @@ from picluster.core.console.command import Command
 from picluster.core.console.dialogue import show_lines
 from picluster.core.console.options import Completion, flag, word, words
 from picluster.core.model.snapshot import NodeView
+from picluster.core.texts.layout import format_table
 from picluster.inventory.commands.inventory_option import inventory_option
 from picluster.provision.commands.console import choose_watcher
 from picluster.services.maintenance_switch import switch_maintenance
@@ -75,7 +76,7 @@ def _switch_maintenance(agents: Agents, names: Sequence[str], *, on: bool, as_js
 
 def _describe_maintenance_states(nodes: Sequence[NodeView], *, on: bool) -> Iterator[str]:
     """Yield a line for each node that says whether it has followed the switch, and after `on` how to end maintenance."""
-    width = max(len(node.name) for node in nodes)
+    rows = []
     for node in nodes:
         is_as_asked = (node.maintenance_s is not None) is on
         text = "in maintenance" if node.maintenance_s is not None else "no maintenance"
@@ -83,7 +84,8 @@ def _describe_maintenance_states(nodes: Sequence[NodeView], *, on: bool) -> Iter
             text = f"{node.state.value}; it gets the change when it is back"
         elif not is_as_asked:
             text = f"does not report the change yet; see picluster logs {node.name}"
-        yield f"{'✓' if is_as_asked and _is_up(node) else '!'} {node.name:<{width}}  {text}"
+        rows.append((f"{'✓' if is_as_asked and _is_up(node) else '!'} {node.name}", text))
+    yield from format_table(rows)
     if on:
         yield "Services there are neither started, stopped nor moved until: picluster maintenance off"
 

@@ -19,6 +19,7 @@ from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.dialogue import show_lines
 from picluster.core.console.options import JsonOption, option
 from picluster.core.system.files import create_file
+from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_inventory
@@ -111,12 +112,12 @@ def describe_certificates(store: CertificateSnapshot) -> Iterator[str]:
     """Yield a line for each site and each root certificate, with its expiry date or its problem."""
     if not list_shown_sites(store):
         yield "there are no certificates: the inventory has no sites"
-    width = max(map(len, list_shown_sites(store)), default=0)
+    rows = []
     for site in list_shown_sites(store):
         certificate = certificate_of(site, store)
         problem = describe_site_problem(site, store)
         if certificate is None or problem:
-            yield f"✗ {site:<{width}}  {problem}"
+            rows.append((f"✗ {site}", problem))
         else:
             origin_text = (
                 f"your own, issued by {certificate.issuer}"
@@ -124,7 +125,8 @@ def describe_certificates(store: CertificateSnapshot) -> Iterator[str]:
                 else f"issued by {certificate.issuer}"
             )
             origin_text += ", renewed by the Pis" if certificate.origin is Origin.PUBLIC else ""
-            yield f"✓ {site:<{width}}  until {format_utc_date(certificate.ends_s)}, {origin_text}"
+            rows.append((f"✓ {site}", f"until {format_utc_date(certificate.ends_s)}, {origin_text}"))
+    yield from format_table(rows)
     for domain, root in store.roots.items():
         expiry_date = format_utc_date(root.ends_s)
         yield f"  root certificate for .{domain}: until {expiry_date}. For phones: picluster certificates root"
