@@ -86,6 +86,7 @@ def _renew_service(
         *(f"  {name} {'is replaced' if name in files else 'is new'}" for name in renewal.files),
         *(f"  {secret} is new" for secret in secret_files),
         *_describe_kept_edits(renewal),
+        verbatim=True,
     )
     if dry_run:
         return False

@@ -106,7 +106,7 @@ def back_up_here(service_names: Sequence[str], *, also: bool, new_repository: bo
     repository is damaged, else 0. Empty `service_names` mean all services. Every repository is used, or with `also` only the
     second. With `new_repository`, a missing repository is created first, even if an earlier one has vanished.
     """
-    from picluster.backup.commands.on_node import print_progress, print_result  # noqa: PLC0415  as above
+    from picluster.backup.commands.on_node import print_notice, print_progress, print_result  # noqa: PLC0415  as above
 
     places = open_chosen_repositories(also=also)
     json_results: list[Any] = []
@@ -118,7 +118,7 @@ def back_up_here(service_names: Sequence[str], *, also: bool, new_repository: bo
             try:
                 node.job.begin_repository()
             except BackupError as error:
-                print_progress(str(error))
+                print_notice(str(error))
         for service in node.list_local_services(service_names):
             print_progress(f"{service.app_name}: starting the backup")
             results.append(node.job.back_up(service))
@@ -149,7 +149,7 @@ def run_nightly_maintenance(node: NodeBackups) -> bool:
 
     Returns False if the check or the deletion could not run. A damaged repository keeps all its versions.
     """
-    from picluster.backup.commands.on_node import print_progress  # noqa: PLC0415  as above
+    from picluster.backup.commands.on_node import print_notice  # noqa: PLC0415  as above
 
     node.data.remove(REHEARSAL_DIRECTORY)  # of a rehearsal that was interrupted
     for service in list_backed_up_services(node.place.inventory, node.name):
@@ -160,7 +160,7 @@ def run_nightly_maintenance(node: NodeBackups) -> bool:
         if not node.records.read_places()[node.job.place].damage:
             node.job.delete_old_versions()
     except BackupError as error:
-        print_progress(f"the repository was not checked, or old versions could not be deleted: {error}")
+        print_notice(f"the repository was not checked, or old versions could not be deleted: {error}")
         return False
     return True
 

@@ -133,7 +133,7 @@ def open_node_backups(*, also: bool = False) -> NodeBackups:
     progress = ProgressPrinter()
     volumes = [volume for service in place.inventory.services for volume in service.volumes]
     paths = [volume.path for volume in volumes if place.node.name in volume.nodes]
-    data = ServiceData(paths=paths, emit=print_progress)
+    data = ServiceData(paths=paths, emit=print_notice)
     stamps = DataStamps(Node(), read_volume_identity)
     find_repository = partial(find_reachable_repository, place, backup, own_url=has_url != also)
     dependencies = JobDependencies(
@@ -141,7 +141,7 @@ def open_node_backups(*, also: bool = False) -> NodeBackups:
         place.inventory.cluster,
         Restic(
             find_repository,
-            emit=print_progress,
+            emit=print_notice,
             is_dead=partial(is_dead, place),
             turn=partial(lock_repository_creation, place),
         ),
@@ -246,6 +246,11 @@ def find_node_address(place: NodeSettings, name: str) -> str:
 
 
 def print_progress(text: str) -> None:
+    """Print a step. The ellipsis tells the controller that it may overwrite the line."""
+    print_notice(f"{text} …")
+
+
+def print_notice(text: str) -> None:
     """Print a line to standard error. A closed pipe is ignored, since the work goes on when the controller has gone."""
     with suppress(OSError):
         print(text, file=sys.stderr, flush=True)

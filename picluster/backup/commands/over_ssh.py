@@ -11,7 +11,7 @@ from typing import TypeVar
 from picluster.backup.commands.chosen_services import filter_backed_up_names, resolve_backup_services
 from picluster.backup.places import list_backed_up_services
 from picluster.backup.requests import BackupListing, BackupRequest, ListBackups
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_activity, show_message
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import BackupError
 from picluster.provision.commands.chosen_nodes import open_inventory
@@ -48,7 +48,7 @@ class NodeOutputPrinter(QuietWatcher):
         if REFUSAL_PREFIX.match(progress.text):
             self._held_refusals[progress.node] = progress.text
         else:
-            show_message(f"{progress.node}: {progress.text}")
+            show_activity(f"{progress.node}: {progress.text}")
 
 
 class DataNodes:

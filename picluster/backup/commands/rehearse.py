@@ -56,7 +56,9 @@ def rehearse_over_ssh(inventory_path: Path | None, choice: VersionChoice, *, as_
         choice = choice.resolve_app(data_nodes.inventory)
         node_name, version, listings = choose_node_and_version(data_nodes, choice)
         report = data_nodes.ask_node(RehearseRestore(choice.service, version, listings[node_name], choice.also), node_name)
-    show_lines(json.dumps(report.as_json) if as_json else f"{'✓' if report.is_well else '✗'} {report.text}")
+    show_lines(
+        json.dumps(report.as_json) if as_json else f"{'✓' if report.is_well else '✗'} {report.text}", verbatim=as_json
+    )
     return 0 if report.is_well else 1
 
 

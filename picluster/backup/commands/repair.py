@@ -12,7 +12,7 @@ from picluster.backup.commands.chosen_places import open_chosen_repositories
 from picluster.backup.commands.chosen_version import describe_version
 from picluster.backup.requests import RepairReport, TakeRepairStep
 from picluster.backup.versions import Version
-from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_lines, show_message, show_progress
 from picluster.core.model.serialization import to_plain
 from picluster.errors import BackupError
 
@@ -54,10 +54,10 @@ def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bo
         failures.update(dict.fromkeys(failure for answer in answers for failure in answer.failures))
         return {version.id: version for answer in answers for version in answer.lost}
 
-    show_message("reading all of the repository")
+    show_progress("reading all of the repository")
     run_step("remove")
     was_fully_read = not failures
-    show_message("storing the present data again")
+    show_progress("storing the present data again")
     run_step("store")
     lost_versions = run_step("judge") if was_fully_read else {}  # only then does a sound structure prove sound data
     descriptions = [f"{version.service} of {describe_version(version)}" for version in lost_versions.values()]
@@ -78,7 +78,7 @@ def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bo
     is_sound = not still_damaged and not failures
     lines.append("✓ the repository is sound" if is_sound else "✗ the repair is not finished")
     json_report = {"well": is_sound, "lost": to_plain(tuple(lost_versions.values())), "failures": list(failures)}
-    show_lines(*([json.dumps(json_report)] if as_json else lines))
+    show_lines(*([json.dumps(json_report)] if as_json else lines), verbatim=as_json)
     return 0 if is_sound else 1
 
 

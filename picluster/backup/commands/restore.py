@@ -132,7 +132,7 @@ def restore_over_ssh(
         else:
             show_message("nothing was done")
             return 0
-    show_lines(json.dumps(report.as_json) if as_json else report.text)
+    show_lines(json.dumps(report.as_json) if as_json else report.text, verbatim=as_json)
     return 0 if report.is_well else 1
 
 

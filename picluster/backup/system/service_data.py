@@ -71,7 +71,7 @@ class ServiceData:
                 try:
                     fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 except BlockingIOError:
-                    self._emit(f"waiting for another backup or restore of {name}")
+                    self._emit(f"waiting for another backup or restore of {name} …")
                     fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from picluster.core.console.dialogue import show_message, show_progress
+from picluster.core.console.progress_line import PROGRESS_LINE
 from picluster.errors import ControlError
 
 if TYPE_CHECKING:
@@ -17,28 +18,25 @@ START_S = 300.0
 """How long the new holder may take to open the data."""
 QUIET_S = 1.0
 """No progress is shown of a handover that is quicker than this."""
-EVERY_S = 5.0
-"""The time between two progress texts. Each gets a line, since the table of nodes is redrawn on the same terminal."""
 
 
 @contextmanager
 def open_handover_progress() -> Iterator[Callable[[str], None]]:
-    """Yield a function that prints progress on standard error every few seconds. On Ctrl-C, say that the handover
+    """Yield a function that shows progress. On Ctrl-C, say that the handover
     continues."""
     due_s = time.monotonic() + QUIET_S
 
     def show(text: str) -> None:
-        """Print the text on standard error, or drop it if the next line is not due yet."""
-        nonlocal due_s
         if time.monotonic() >= due_s:
-            due_s = time.monotonic() + EVERY_S
-            print(text, file=sys.stderr, flush=True)
+            show_progress(text)
 
     try:
         yield show
     except KeyboardInterrupt:
-        print("\nthe handover continues; see picluster services", file=sys.stderr)
+        show_message("\nthe handover continues; see picluster services")
         raise
+    finally:
+        PROGRESS_LINE.erase()
 
 
 def await_services(agents: Agents, address: str, node: str) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from picluster.core.console.dialogue import show_activity
 import json
 import time
 from collections.abc import Collection, Mapping, Sequence
@@ -475,7 +476,7 @@ class UpRun:
         """End the progress display and print a message, unless the output is JSON."""
         if not self._settings.json:
             self._session.watcher.clear_display()
-            show_message(text)
+            show_activity(text)
 
     def _show_message_once(self, text: str) -> None:
         """Print a message, unless this run has printed it before or the output is JSON."""

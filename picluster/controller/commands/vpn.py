@@ -70,7 +70,7 @@ def run_list(options: ListOptions) -> int:
     path = find_inventory(options.inventory)
     devices = list_vpn_devices(read_document(find_server_configuration(path, read_inventory(path))).text)
     lines = format_table((device.address, device.name) for device in devices) or ["no devices yet: picluster vpn add phone"]
-    show_lines(json.dumps(to_plain(devices), indent=2) if options.json else "\n".join(lines))
+    show_lines(json.dumps(to_plain(devices), indent=2) if options.json else "\n".join(lines), verbatim=True)
     return 0
 
 

@@ -3,10 +3,10 @@
 import time
 from collections.abc import Iterable, Iterator
 
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_progress
 from picluster.core.model.readable_sizes import format_size
 
-PROGRESS_INTERVAL_S = 5.0
+PROGRESS_INTERVAL_S = 1.0
 
 
 class CopyProgress:
@@ -16,12 +16,12 @@ class CopyProgress:
         self._last_report_s = time.monotonic()
 
     def add(self, piece: bytes) -> None:
-        """Count the piece as copied, and print the progress if the last report is some seconds old."""
+        """Count the piece as copied, and print the progress if the last report is a second old."""
         self.copied_bytes += len(piece)
         if time.monotonic() >= self._last_report_s + PROGRESS_INTERVAL_S:
             self._last_report_s = time.monotonic()
             total = f" of about {format_size(max(self.copied_bytes, self.total_bytes))}" if self.total_bytes else ""
-            show_message(f"copied {format_size(self.copied_bytes)}{total}")
+            show_progress(f"copied {format_size(self.copied_bytes)}{total}")
 
     def count_pieces(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
         """Yield the pieces unchanged, while counting their bytes and printing the progress."""

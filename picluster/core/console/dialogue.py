@@ -1,4 +1,8 @@
-"""Questions and messages of commands: answers typed at the terminal, and lines with problems in colour."""
+"""How a command talks to its user: progress, questions, messages and the result.
+
+A command reports in this order: progress, which vanishes; a line for each app or Pi; and last what the owner has to do
+(`format_next_steps`). A terminal gets colours and wrapped lines, and a pipe gets each line whole.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +10,15 @@ import getpass
 import os
 import re
 import sys
+from typing import TextIO
 
+from picluster.core.console.progress_line import PROGRESS_LINE
 from picluster.core.portable.console import HIDDEN_MARK, has_keyboard, is_answered_by_pipe
+from picluster.core.texts.layout import wrap_text
 from picluster.errors import AccessError, PiclusterError
 
+ONGOING = " …"
+LEAST_COLUMNS = 40
 SIGN_COLOURS = {"✓": 32, "✗": 31, "!": 33, "→": 36, "OLDER": 31}
 """The colours of signs in a line."""
 SIGN = re.compile(r"(?<!\S)(?P<sign>[✓✗!]|(?<=^    )→|OLDER)(?P<rest>(?:\s.*)?$)")
@@ -23,6 +32,8 @@ def ask_at_terminal(question: str, *, secret: bool) -> str:
     If `is_answered_by_pipe`, the answer is a line of standard input. Otherwise raises AccessError if there is no terminal,
     or the input ends before a secret is typed.
     """
+    PROGRESS_LINE.erase()
+    question = fit_to_terminal(question, sys.stderr)
     if is_answered_by_pipe():
         print(f"{HIDDEN_MARK if secret else ''}{question}", end="", file=sys.stderr, flush=True)
         return sys.stdin.readline().rstrip("\r\n")
@@ -53,9 +64,12 @@ def ask_yes_or_no(question: str) -> bool:
         raise PiclusterError(f"there is no terminal to confirm in: {question} Confirm with --yes") from error
 
 
-def show_lines(*lines: str) -> None:
-    """Print lines, on a terminal with problems in colour. Control characters become visible."""
+def show_lines(*lines: str, verbatim: bool = False) -> None:
+    """Print lines of a result. Control characters become visible. `verbatim` lines, such as JSON, are never wrapped."""
+    PROGRESS_LINE.erase()
     lines = tuple(map(_escape_control_characters, lines))
+    if not verbatim:
+        lines = tuple(fit_to_terminal(line, sys.stdout) for line in lines)
     if sys.stdout.isatty() and "NO_COLOR" not in os.environ:
         lines = tuple(colour_status_signs(line) for line in lines)
     print("\n".join(lines), flush=True)
@@ -76,7 +90,29 @@ def _colour_match(match: re.Match[str]) -> str:
 
 def show_message(text: str) -> None:
     """Print the text to standard error, with control characters escaped."""
-    print(_escape_control_characters(text), file=sys.stderr, flush=True)
+    PROGRESS_LINE.erase()
+    print(fit_to_terminal(_escape_control_characters(text), sys.stderr), file=sys.stderr, flush=True)
+
+
+def show_progress(text: str) -> None:
+    """Say what the command is doing. In a terminal, the next output of this module replaces it."""
+    PROGRESS_LINE.show(f"{_escape_control_characters(text)}{ONGOING}")
+
+
+def show_activity(text: str) -> None:
+    """Show a line of a source that has both progress, which ends with an ellipsis, and messages that have to stay."""
+    if text.endswith(ONGOING):
+        show_progress(text.removesuffix(ONGOING))
+    else:
+        show_message(text)
+
+
+def fit_to_terminal(text: str, stream: TextIO | None) -> str:
+    try:
+        columns = os.get_terminal_size(stream.fileno()).columns if stream and stream.isatty() else 0
+    except (OSError, ValueError):
+        return text
+    return wrap_text(text, columns) if columns >= LEAST_COLUMNS else text
 
 
 def _escape_control_characters(text: str) -> str:

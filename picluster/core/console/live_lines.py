@@ -10,6 +10,8 @@ from rich.live import Live
 
 from picluster.core.console.canvas import Frame, Line, RenderableLines
 from picluster.core.console.glyphs import choose_glyphs
+from picluster.core.console.palette import PLAIN
+from picluster.core.console.progress_line import PROGRESS_LINE
 
 REDRAW_S = 0.125
 
@@ -31,16 +33,24 @@ class LiveProgressLines:
         if not now and time.monotonic() - self._drawn_s < REDRAW_S:
             return
         if self._live is None:
+            PROGRESS_LINE.erase()
+            PROGRESS_LINE.is_embedded = True
             self._live = Live(console=self._console, auto_refresh=False, transient=True)
             self._live.start()
         self._drawn_s = time.monotonic()
-        self._live.update(RenderableLines(self._draw_lines(self._build_frame())), refresh=True)
+        frame = self._build_frame()
+        lines = self._draw_lines(frame)
+        if PROGRESS_LINE.text:
+            lines = [*lines, frame.draw_row((frame.fit(PROGRESS_LINE.text, frame.inner_width), PLAIN))]
+        self._live.update(RenderableLines(lines), refresh=True)
 
     def erase(self) -> None:
         """Remove the lines, so that other output can follow, until the next drawing."""
         if self._live is not None:
             self._live.stop()
             self._live = None
+            PROGRESS_LINE.is_embedded = False
+        PROGRESS_LINE.erase()
 
     def _build_frame(self) -> Frame:
         """Return drawing settings for the console's present width and encoding."""

@@ -70,7 +70,7 @@ def write_report(path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis],
         path, evidence, diagnoses, _fetch_history_sections(path, evidence.inventory, evidence.patients)
     )
     file = Path(time.strftime("picluster-report-%Y-%m-%d-%H%M%S.txt"))
-    show_lines(report)
+    show_lines(report, verbatim=True)
     show_message("It has no secrets, commands or logs of your services. It does have names and addresses in your network.")
     if confirm(f"Save this as {file}?", yes=yes):
         create_file(file, f"{report}\n", 0o600)

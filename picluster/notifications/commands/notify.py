@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.console.command import Command, CommandGroup, Subcommand
-from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.dialogue import show_lines, show_progress
 from picluster.core.console.options import JsonOption, YesOption, flag, word
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError
@@ -258,7 +258,7 @@ def check_notifiers(path: Path, inventory: Inventory, settings: Settings, *, tes
     """Ask all notifiers, after a test message if `test` is set, and print their state. Return 0 if all is well,
     otherwise 1."""
     if test and not as_json:
-        show_message("the cluster sends a test …")
+        show_progress("the cluster sends a test")
     answers, tester = ask_notifiers(path, inventory, test=test)
     state = build_overview(settings, answers, tester, test=test)
     if as_json:

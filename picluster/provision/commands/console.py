@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from picluster.core.console.dialogue import ask_at_terminal, show_message
 from picluster.core.console.log_lines import clean_log_line
+from picluster.core.console.progress_line import PROGRESS_LINE, REPEAT_S, RepetitionFilter, can_redraw
 from picluster.core.model.inventory import Node
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.progress_table import ProgressTable
@@ -36,6 +38,7 @@ class QuietWatcher:
 
     def clear_display(self) -> None:
         """Remove the live display, if this watcher has one, so that other output can follow."""
+        PROGRESS_LINE.erase()
 
     def report_interruption(self, unfinished: Sequence[str]) -> None:
         """Let a subclass report the nodes that had not finished at Ctrl-C. This is called after all connections are
@@ -53,24 +56,26 @@ class InterruptReporter(QuietWatcher):
 
 
 class LogWatcher(InterruptReporter):
-    """A watcher that prints a line for each progress message, which suits logs."""
+    """Prints a few lines for a log: each stage of a node once, and a step only after a long silence, unless `verbose`."""
 
-    def __init__(self, nodes: Sequence[Node]) -> None:
+    def __init__(self, nodes: Sequence[Node], *, verbose: bool = False, now_s: Callable[[], float] = time.monotonic) -> None:
         super().__init__(nodes)
-        self._last_text_by_node: dict[str, str] = {}
+        self._verbose = verbose
+        self._now_s = now_s
+        self._repetitions = RepetitionFilter(now_s)
+        self._logged_s = now_s()
 
     def handle_progress(self, progress: Progress) -> None:
-        """Record a progress message and print its log line, unless it repeats the node's last one."""
         super().handle_progress(progress)
-        line = self._format_progress(progress)
-        if line and self._last_text_by_node.get(progress.node) != progress.text:
-            self._last_text_by_node[progress.node] = progress.text
-            show_message(f"{progress.node}: {line}")
+        text = self._format_progress(progress)
+        if text and self._repetitions.admit(f"{progress.node}: {text}"):
+            self._logged_s = self._now_s()
+            show_message(f"{progress.node}: {text}")
 
     def _format_progress(self, progress: Progress) -> str:
-        """Return the log line for a progress message, or an empty string if messages of its kind are not logged."""
+        """Return an empty string for a message that is not logged."""
         match progress.kind:
-            case ProgressKind.STEP:
+            case ProgressKind.STEP if self._verbose or self._now_s() >= self._logged_s + REPEAT_S:
                 count = f"{progress.done + 1}/{progress.of} " if progress.of else ""
                 return f"{count}{progress.text}"
             case ProgressKind.FAILED:
@@ -139,10 +144,9 @@ class JournalLines(PrefixedOutput):
         )
 
 
-def choose_watcher(nodes: Sequence[Node], *, quiet: bool = False) -> QuietWatcher:
+def choose_watcher(nodes: Sequence[Node], *, quiet: bool = False, verbose: bool = False) -> QuietWatcher:
     """Return the watcher that shows progress: a silent one if `quiet`, a live display on a terminal, and otherwise log
     lines."""
     if quiet:
         return QuietWatcher(nodes)
-    on_terminal = sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
-    return LiveWatcher(nodes) if on_terminal else LogWatcher(nodes)
+    return LiveWatcher(nodes) if can_redraw(sys.stderr) else LogWatcher(nodes, verbose=verbose)

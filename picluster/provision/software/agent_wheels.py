@@ -171,7 +171,7 @@ class _IndexSource:
     def _download_wheel(self, library: Library, version: str, platform: Platform, installed_files: Files | None) -> Blob:
         """Download a library's wheel for a platform. If that fails, return the installed copy without its compiled parts, or
         raise ProvisionError if there is none."""
-        self._emit(f"downloading {library.name} {version} for {platform}")
+        self._emit(f"downloading {library.name} {version} for {platform} …")
         with tempfile.TemporaryDirectory() as temporary_directory:
             directory = Path(temporary_directory)
             reason = download_wheel(library.name, version, platform, directory, self._environment)

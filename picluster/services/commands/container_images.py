@@ -31,7 +31,7 @@ def open_container_images(inventory: Path, say: Callable[[str], None]) -> Contai
             path.write_text(format_image_notes(new_notes), encoding="utf-8")
 
     logins = Logins(locate_secrets(inventory))
-    registry = ImageRegistry(layer_directory(), lambda: say("waiting for another download of the same image"), logins)
+    registry = ImageRegistry(layer_directory(), lambda: say("waiting for another download of the same image …"), logins)
     registry.saved = inventory.with_suffix(".images")
 
     def keep_cached(digests: Collection[str]) -> None:

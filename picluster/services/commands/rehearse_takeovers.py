@@ -11,7 +11,7 @@ from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Rehearse
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.dialogue import show_lines, show_message, show_progress
 from picluster.core.console.options import JsonOption
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
 from picluster.core.texts.services import build_takeover_json
@@ -89,21 +89,14 @@ def run_takeover_rehearsals(
 
     Returns the exit code, which is 0 only if all have passed. `read_lines` fetches the output of a failed rehearsal.
     """
-    messages = [""]
-
-    def show_progress(text: str) -> None:
-        """Show a progress message, unless it repeats the last one or the output is JSON."""
-        if text != messages[-1] and not as_json:
-            show_message(text)
-        messages.append(text)
-
+    show = (lambda _text: None) if as_json else show_progress
     for name, parts in group_rehearsed_services(agents.fetch_snapshot()).items():
         for node_report in parts[0].nodes if name in names else ():
             if can_take_over_app(parts, node_report.node):
                 agents.ask(node_report.node, Rehearse(name))
     agents.pause(SPREAD_S)
     takeovers_by_app = {
-        name: (view, takeover) for name, view, takeover in list_takeovers(wait_for_rehearsals(agents, names, show_progress))
+        name: (view, takeover) for name, view, takeover in list_takeovers(wait_for_rehearsals(agents, names, show))
     }
     verdicts = {name: takeovers_by_app[name][1].verdict if name in takeovers_by_app else None for name in names}
     pending_apps = [

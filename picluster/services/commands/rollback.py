@@ -13,7 +13,7 @@ from picluster.agent.clients.agents import holder_of
 from picluster.agent.clients.cluster import Cluster
 from picluster.agent.requests import Move
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_activity, show_lines, show_message
 from picluster.core.console.options import DryRunOption, JsonOption, YesOption, flag
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import to_plain
@@ -271,7 +271,7 @@ def _describe_rollback(previous: LastUpdate, group: ServiceGroup, *, keeps_data:
 def _pin_earlier_images(rollout: Rollout, path: Path, group: ServiceGroup, node: str, previous: LastUpdate) -> str:
     """Pin the images from before the update beside the inventory at `path`, and return a sentence on what the next `up` will
     do. Unless the pins cover the whole update, it tells the owner to take the change back in the inventory too."""
-    images = open_container_images(path, show_message)
+    images = open_container_images(path, show_activity)
     facts = rollout.run_on_nodes([node], lambda _, shell: ask_facts(shell, FactsQuery()))[node]
     references = {service.name: service.container.image for service in group.services if service.container}
     are_pinned = [

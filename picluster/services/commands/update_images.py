@@ -11,7 +11,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_activity, show_lines, show_message
 from picluster.core.console.options import DryRunOption, JsonOption, YesOption, option
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -95,7 +95,7 @@ def run(options: UpdateOptions) -> int:
     """
     path = find_inventory(options.inventory)
     inventory = read_inventory(path)
-    images = open_container_images(path, show_message)
+    images = open_container_images(path, show_activity)
     services = _select_services(inventory, path, options.service, options.to)
     findings, failures = _look_up_all(services, images)
     for finding in findings:

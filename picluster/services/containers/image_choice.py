@@ -224,12 +224,10 @@ class ContainerImages:
         total_bytes = sum(part.size for part in missing)
         progress = _DownloadProgress(step.reference, total_bytes, self.emit, told_s=time.monotonic())
         if total_bytes >= MEGABYTE:
-            self.emit(f"fetching {step.reference}, {total_bytes // MEGABYTE} MB")
+            self.emit(f"fetching {step.reference}, {total_bytes // MEGABYTE} MB …")
         for part in missing:
             self.registry.fetch(Reference.read(step.reference), Layer(part.digest, part.size), progress.report_bytes)
             progress.before += part.size
-        if total_bytes >= MEGABYTE:
-            self.emit(f"✓ {step.reference} is fetched")
 
     def _take_from_node(self, step: LoadImage, refusal: ImageError) -> None:
         problems = [str(refusal)]
@@ -343,4 +341,6 @@ class _DownloadProgress:
         now_s = time.monotonic()
         if now_s >= self.told_s + REPORT_S:
             self.told_s = now_s
-            self.emit(f"fetching {self.reference}: {(self.before + layer_bytes) // MEGABYTE} of {self.whole // MEGABYTE} MB")
+            self.emit(
+                f"fetching {self.reference}: {(self.before + layer_bytes) // MEGABYTE} of {self.whole // MEGABYTE} MB …"
+            )

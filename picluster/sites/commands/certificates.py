@@ -65,7 +65,8 @@ def run_root(options: RootOptions) -> int:
     store = certificates.read_snapshot(())
     root_files = write_roots(certificates, store.roots, options.to)
     show_lines(
-        json.dumps(roots_as_json(store, root_files)) if options.json else "\n".join(describe_roots(store, root_files))
+        json.dumps(roots_as_json(store, root_files)) if options.json else "\n".join(describe_roots(store, root_files)),
+        verbatim=True,
     )
     return 0
 
@@ -77,7 +78,8 @@ def run_list(options: CertificatesOptions) -> int:
     path = find_inventory(options.inventory)
     store = collect_certificates(path, read_inventory(path))
     show_lines(
-        json.dumps(certificates_as_json(store), indent=2) if options.json else "\n".join(describe_certificates(store))
+        json.dumps(certificates_as_json(store), indent=2) if options.json else "\n".join(describe_certificates(store)),
+        verbatim=options.json,
     )
     return 1 if any(describe_site_problem(site, store) for site in (*store.sites, *store.served)) else 0
 

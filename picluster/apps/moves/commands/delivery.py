@@ -21,7 +21,7 @@ from picluster.apps.moves.folder_matching import FolderPair, find_parts_with_dat
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.requests import GetArchitecture, ListFolder
 from picluster.apps.moves.system.old_paths import find_nonempty_paths
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.model.containers import DATABASE_FOLDERS, Volume, is_within
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, services_named
@@ -67,7 +67,7 @@ class DockerDelivery:
         session = self._group.session
         installed: list[str] = []
         for app in self._group.apps:
-            show_message(f"bringing the files and images of {app.name} to {self._host.name}")
+            show_progress(f"bringing the files and images of {app.name} to {self._host.name}")
             installed += self._install_files(app)
             prepare_docker(session.path, session.inventory, app, self._host, self._group.projects[app.name], self.suffix)
             self._compose_up(app, "--no-start", "--force-recreate")
@@ -82,7 +82,7 @@ class DockerDelivery:
     def copy_data(self) -> None:
         """Copy the apps' data from the Pis to the host, and then swap it in for Docker's folders, all or none."""
         for volume, pairs in self._copies.items():
-            show_message(f"copying the data of {volume.name} to {self._host.name}")
+            show_progress(f"copying the data of {volume.name} to {self._host.name}")
             self._group.pis.work_in_volume(volume, partial(self._check_database_logs, volume=volume))
             self._group.pis.work_in_volume(volume, partial(self._exchange.stage, volume=volume, pairs=pairs))
         self._group.docker.check_stopped()
@@ -90,7 +90,7 @@ class DockerDelivery:
 
     def start(self) -> None:
         """Start the containers that `create_containers` has created on the host."""
-        show_message(f"starting {self._group.names} on {self._host.name}")
+        show_progress(f"starting {self._group.names} on {self._host.name}")
         for app in self._group.apps:
             self._compose_up(app, "--detach", "--no-recreate")
         self._started_s = time.monotonic()

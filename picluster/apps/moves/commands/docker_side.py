@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from picluster.apps.moves.projects import COMPOSE_LABEL_PREFIX, MOVED_NETWORK, OldContainer, OldProject
 from picluster.apps.moves.stop_notes import find_states_before_stop, format_stop_note
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError
 
@@ -67,7 +67,7 @@ class DockerSide:
     def stop(self) -> None:
         """Record on the host how the containers run, stop them so that neither Docker nor a script starts them again, and
         check that they have stopped."""
-        show_message(f"stopping {join_with_and(self.parts)} on {self.host.name}")
+        show_progress(f"stopping {join_with_and(self.parts)} on {self.host.name}")
         arguments = []
         for name, containers in self.list_containers().items():
             if containers:
@@ -118,7 +118,7 @@ class DockerSide:
 
         A container that does not start does not hold up the others. PiclusterError names all failures at the end.
         """
-        show_message(f"starting {join_with_and(self.parts)} on {self.host.name} again")
+        show_progress(f"starting {join_with_and(self.parts)} on {self.host.name} again")
         failures = []
         for name, containers in self.list_containers().items():
             states = find_states_before_stop(self.host.run_script(READ_NOTE, name), containers)

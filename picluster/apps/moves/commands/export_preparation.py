@@ -12,7 +12,7 @@ from picluster.apps.moves.settings.docker_services import IMAGE_ID
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_layers import keep_container
 from picluster.apps.moves.system.saved_images import list_image_ids, pack_image
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_activity, show_message, show_progress
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.apps import AppSource
 from picluster.services.commands.container_images import open_container_images
@@ -47,7 +47,7 @@ def prepare_docker(
         ConversionNotes(compose.merged_document, compose.variables), compose.merged_document.content
     ).read_sections("services")
     images = {service.name: service.container.image for service in inventory.services if service.container}
-    pinned_digests = open_container_images(path, show_message).notes
+    pinned_digests = open_container_images(path, show_activity).notes
     for part, service_name in app.parts.items():
         tagged_image, _, digest = images[service_name].partition("@")
         if digest := digest or pinned_digests.get(tagged_image, ""):
@@ -84,7 +84,7 @@ def _pull_or_send_image(host: DockerHost, directory: Path, tagged_image: str, di
         return image
     if image_id := host.run_script(FIND_IMAGE, *list_image_ids(directory, digest)).strip():
         return image_id
-    show_message(f"no registry has {tagged_image}; sending it to {host.name}")
+    show_progress(f"no registry has {tagged_image}; sending it to {host.name}")
     name = tagged_image if ":" in posixpath.basename(tagged_image) else f"{tagged_image}:latest"
     with host.pipe_into_script("docker load --quiet >/dev/null") as write:
         for chunk in pack_image(directory, digest, name):

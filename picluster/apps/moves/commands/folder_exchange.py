@@ -18,7 +18,7 @@ from picluster.apps.moves.requests import ListFolder, PackFolder
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_paths import list_names, list_tree, read_mount_points
 from picluster.core.console.copy_progress import CopyProgress
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_progress
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.errors import PiclusterError
@@ -86,7 +86,7 @@ class FolderExchange:
             for part in _split_by_disks(pair, mount_points)
         }
         total_bytes = sum(count_stored_bytes(listing.values()) for listing in listings.values())
-        show_message(f"copying {format_size(total_bytes)} of {volume.name} to {self._host.name}")
+        show_progress(f"copying {format_size(total_bytes)} of {volume.name} to {self._host.name}")
         progress = CopyProgress(total_bytes)
         for pair, listing in listings.items():
             if listing:

@@ -10,7 +10,7 @@ from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.apps.moves.settings.docker_services import IMAGE_ID
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.saved_images import save_image
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_activity, show_message, show_progress
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
 from picluster.errors import ImageError, PiclusterError
@@ -33,7 +33,7 @@ def pin_images(path: Path, inventory: Inventory, app: AppSource, host: DockerHos
     another service has that tag with another image. An image that no registry has is saved beside the inventory. Raises
     PiclusterError, as when the app names another image than Docker runs.
     """
-    images = open_container_images(path, show_message)
+    images = open_container_images(path, show_activity)
     document = read_document(path)
     editor = TomlEditor(document.text)
     references = {service.name: service.container.image for service in inventory.services if service.container}
@@ -87,7 +87,7 @@ def find_digest(images: ContainerImages, tagged_image: str, host: DockerHost, co
                 return str(digest)
     digest_file = path.with_suffix(".images") / f"{container.image_id.removeprefix('sha256:')}.manifest"
     if not digest_file.exists():
-        show_message(f"no registry has the image that {container.name} runs; taking it from {host.name}")
+        show_progress(f"no registry has the image that {container.name} runs; taking it from {host.name}")
         with closing(host.stream('docker save "$1"', container.image_id)) as archive:
             digest_file.write_text(save_image(archive, digest_file.parent), encoding="ascii")
     return digest_file.read_text(encoding="ascii")

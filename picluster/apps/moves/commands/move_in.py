@@ -16,7 +16,7 @@ from picluster.apps.moves.commands.settings_check import check_settings
 from picluster.apps.moves.commands.transfer import Transfer, plan_copies
 from picluster.apps.moves.folder_matching import FolderPair
 from picluster.apps.moves.sequence import Ending, MoveIn
-from picluster.core.console.dialogue import confirm, show_message
+from picluster.core.console.dialogue import confirm, show_message, show_progress
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError, UnfinishedMoveError
@@ -57,7 +57,7 @@ def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, st
     Raises PiclusterError.
     """
     session = group.session
-    show_message(f"comparing {group.names} with what Docker runs on {group.host.name}")
+    show_progress(f"comparing {group.names} with what Docker runs on {group.host.name}")
     group.pis.check_ready(must_start=True)
     if lines := resume_move(group, consent):
         return lines
@@ -103,7 +103,7 @@ class _IncomingFolders:
         Raises PiclusterError if the inventory or a Compose file was edited meanwhile.
         """
         for volume in self._copies:
-            show_message(f"copying the data of {volume.name} from {self._group.host.name}")
+            show_progress(f"copying the data of {volume.name} from {self._group.host.name}")
             self._group.pis.work_in_volume(volume, partial(self._copy_first_pass, volume))
         if read_for_nodes(self._group.session.path)[1] != self._inventory_text:
             raise PiclusterError("the inventory or a Compose file was edited meanwhile. Run picluster up again")
@@ -111,7 +111,7 @@ class _IncomingFolders:
     def copy_rest(self) -> None:
         """Copy the last changes after the apps have stopped, and make the staged copies the volumes' data."""
         for volume in self._copies:
-            show_message(f"copying the last changes of {volume.name}")
+            show_progress(f"copying the last changes of {volume.name}")
             self._group.pis.work_in_volume(volume, partial(self._finish_copy, volume))
 
     def _copy_first_pass(self, volume: Volume, shell: Shell) -> None:

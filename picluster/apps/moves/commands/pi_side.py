@@ -11,7 +11,7 @@ from picluster.agent.clients.cluster import ANSWER_S, Cluster
 from picluster.agent.requests import StartService, StopService
 from picluster.core.app_marks import AppPlace, find_absence
 from picluster.core.conditions.reasons import Code
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_progress
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import Service
@@ -125,7 +125,7 @@ class PiSide:
             views = [get_service_view(snapshot, service.name) for service in self._services]
             return all(view.stopped and not any(report.state in ALIVE for report in view.nodes) for view in views)
 
-        show_message(f"stopping {join_with_and(self._apps)} on the Pis")
+        show_progress(f"stopping {join_with_and(self._apps)} on the Pis")
         timeout_s = SERVICE_CHANGE_TIMEOUT_S + sum(service.stop_s for service in self._services)
         if not has_stopped(self._cluster.wait(has_stopped, timeout_s)):
             raise PiclusterError(f"{join_with_and(self._apps)} did not stop on the Pis in time. See picluster ps")
@@ -135,7 +135,7 @@ class PiSide:
 
         Side containers are left to the proof, which knows whether they worked before.
         """
-        show_message(f"starting {join_with_and(self._apps)} on the Pis")
+        show_progress(f"starting {join_with_and(self._apps)} on the Pis")
         cluster = self._cluster
         needed_services = self.list_needed_services()
         silent_parts = wait_until_services_answer(

@@ -9,7 +9,7 @@ from picluster.apps.moves.folder_matching import find_parts_with_data
 from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.apps.moves.settings.comparison import DockerFacts
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_activity
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory.apps import AppSource
@@ -110,7 +110,7 @@ def check_processors(
 
     `path` is that of the inventory, and `architectures` are by node. Call this after `pin_images`.
     """
-    images = open_container_images(path, show_message)
+    images = open_container_images(path, show_activity)
     parts = {name: part for part, name in app.parts.items()}
     uses = {
         (parts[service.name], service.container.image, architectures[node.name])

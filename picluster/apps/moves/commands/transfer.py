@@ -30,7 +30,7 @@ from picluster.apps.moves.requests import (
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_paths import find_nonempty_paths, list_tree, read_mount_points, resolve_links
 from picluster.core.console.copy_progress import CopyProgress
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_progress
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
@@ -107,7 +107,7 @@ class Transfer:
         `is_last` marks the last pass. During it nothing may change, and it ends by comparing the copy with the source.
         """
         since_s, free_bytes = self._begin_pass(is_last=is_last)
-        show_message(f"listing the files of {self._volume.name} on {self._host.name}")
+        show_progress(f"listing the files of {self._volume.name} on {self._host.name}")
         differences = [
             self._find_difference(pair, f"{INCOMING}/{number}", since_s if is_last else None)
             for number, pair in enumerate(self._pairs)
@@ -120,14 +120,14 @@ class Transfer:
         if growth_bytes > free_bytes:
             problem = f"{format_size(growth_bytes)} are to come, and its volume has room for {format_size(free_bytes)}"
             raise PiclusterError(f"{problem}. {advise_on_room(self._volume)}")
-        show_message(f"copying {'the last ' if is_last else ''}{format_size(total_bytes)} of {self._volume.name}")
+        show_progress(f"copying {'the last ' if is_last else ''}{format_size(total_bytes)} of {self._volume.name}")
         progress = CopyProgress(total_bytes)
         for difference in differences:
             if difference.to_send:
                 self._prepare_copy(difference)
                 self._send_files(difference, progress, is_last=is_last)
         if is_last:
-            show_message(f"comparing the copy of {self._volume.name} with {self._host.name}")
+            show_progress(f"comparing the copy of {self._volume.name} with {self._host.name}")
             for difference in differences:
                 source = list_tree(self._host, difference.pair.source, difference.pair.without)
                 check_copy(difference.pair.source, source, send(self.shell, ListFolder(self._volume, difference.place)))
@@ -151,7 +151,7 @@ class Transfer:
         self._mount_points = mount_points
         to_sync = []
         if not is_last:
-            show_message(f"waiting until {self._host.name} has written the data of {self._volume.name} to its disk")
+            show_progress(f"waiting until {self._host.name} has written the data of {self._volume.name} to its disk")
             to_sync = [*sources, *(point for point in mount_points if any(is_within(point, path) for path in sources))]
         clock = self._host.run_script(listings.CLOCK, *to_sync).strip()
         description = "\n".join([self._host.name, *(f"{pair.source} {pair.folder}" for pair in self._pairs)])

@@ -20,7 +20,7 @@ from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles
 from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.old_addresses.edits import add_floating, remove_floating, set_sites
 from picluster.controller.plan.report import Report
-from picluster.core.console.dialogue import show_lines, show_message
+from picluster.core.console.dialogue import show_lines, show_progress
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.system.files import replace_file_without_backup
 from picluster.core.system.network.tcp_check import find_listening_hosts, probe_host_by_tcp
@@ -152,7 +152,7 @@ class Handover:
 
     def _say(self, text: str) -> None:
         self._session.watcher.clear_display()
-        show_message(text)
+        show_progress(text)
 
     def _run_on(self, node: Node, task: Callable[[Shell], Value]) -> Value:
         outcome = self._session.pool.run_on_each([node], lambda _, shell: task(shell), ANSWER_S, quietly=True)[node.name]

@@ -35,7 +35,7 @@ from picluster.controller.recovery.procedure import RecoveryOutcome
 from picluster.controller.recovery.surviving_state import SurvivingState
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import Condition, ConditionKind
-from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_lines, show_progress
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
@@ -289,7 +289,7 @@ class Recovery:
             expects_data=True,
         )
         self._session.watcher.clear_display()
-        show_message(f"setting up {join_with_and(names)}")
+        show_progress(f"setting up {join_with_and(names)}")
         try:
             up_round = UpRun(self._session, settings).plan_and_apply(names)
         except ImageError as error:

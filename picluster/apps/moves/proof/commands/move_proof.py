@@ -24,7 +24,7 @@ from picluster.apps.moves.proof.system.visitor import probe_entrance, probe_firs
 from picluster.apps.moves.proof.verdict import Verdict, await_equality, choose_watched_entrances
 from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost
 from picluster.apps.moves.system.old_layers import read_layer
-from picluster.core.console.dialogue import show_message
+from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.errors import PiclusterError
@@ -79,7 +79,7 @@ class Proof:
         Returns a sentence for each thing that cannot be proved. Raises PiclusterError if Docker does not answer. This prints
         its progress. The observation is kept for `observe_after`, and replaces an earlier one together with its measuring.
         """
-        show_message(
+        show_progress(
             f"noting the mounts, ports, links and routes of {join_with_and(app.name for app, _, _ in self._members)}"
         )
         move = self._read_move()
@@ -106,7 +106,7 @@ class Proof:
         Entrances that were not probed before, or whose proxy has not switched, are dropped from the questions. `now_s` is
         the clock for the deadlines.
         """
-        show_message("comparing the mounts, ports, links and routes")
+        show_progress("comparing the mounts, ports, links and routes")
         self._shown_s = time.monotonic()
         unswitched_hosts = self._list_hosts_with_unchanged_proxy()
         entrances = tuple(entrance for entrance in self._before.answers if entrance.needs_switch_of not in unswitched_hosts)
