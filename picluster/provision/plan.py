@@ -20,6 +20,17 @@ from picluster.provision.steps import (
 )
 from picluster.provision.versions import VersionChange
 
+RESTART_NOTICE = "{} is unavailable while it restarts"
+EMPTY_VOLUME_NOTICE = "the new volume {} starts empty"
+PLURALS = {RESTART_NOTICE: "{} are unavailable while they restart", EMPTY_VOLUME_NOTICE: "the new volumes {} start empty"}
+"""The notices of which the text of a plan joins several into one line."""
+
+
+class Detail(str):
+    """A note that needs no attention. The text of a plan has it only with `--verbose`."""
+
+    __slots__ = ()
+
 
 class TargetKind(enum.Enum):
     FILE = enum.auto()

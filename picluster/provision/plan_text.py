@@ -1,74 +1,88 @@
 """A plan as plain text. Callers add colours.
 
-    pi1, pi2, pi3: the same 14 changes
-      system    host name, time zone, 4 files
-      services  image of immich-server  missing
-      services  3 files
     pi4: nothing to do
     pi5: cannot be changed: its root file system is read-only. …
-    42 changes on 3 of 5 nodes; 1 node cannot be changed; --diff shows each
-
+    42 changes on 3 of 5 nodes: host name, agent, ssh; --diff shows each
     You will notice:
-      pi1, pi2, pi3: password login ends; log in with `picluster ssh pi1`
+      password login ends; log in with `picluster ssh pi1`
 
-What the owner will notice comes last, so that it is on the screen with the question. Each change is named once, under the
-nodes that get it for the same reason. `--diff` gives each a line, and shows each diff once, with the names of its nodes.
+What the owner will notice comes last, so that it is on the screen with the question. `--verbose` names each change once,
+under the nodes that get it for the same reason. `--diff` also shows each diff once, with the names of its nodes.
 """
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from picluster.provision.plan import Change, Plan
+from picluster.core.texts.amounts import join_with_and
+from picluster.core.texts.layout import format_table
+from picluster.provision.plan import PLURALS, RESTART_NOTICE, Change, Detail, Plan, TargetKind
 
 MAX_LABEL_WIDTH = 48
 """The most columns for the label of a change. A longer label moves its reason to the right."""
-SERVICES_PART = "services"
-"""The part whose changes keep their lines, except for files."""
-MAX_NAMES_WIDTH = 50
-"""The most columns for the names in a part's summary line. Further names are only counted."""
+MOST_SUBJECTS = 2
+"""A part of the plan that changes more things is only named."""
 ChangeByNode = Mapping[str, Change]
 """One change, by the nodes that get it."""
 
 
-def describe_plan(plan: Plan, *, diff: bool = False) -> list[str]:
-    """Return the plan as lines of text for the user, without line ends. With `diff`, each change has its own line and its
-    diff."""
-    lines: list[str] = []
-    listed_nodes: set[str] = set()
-    for nodes, changes in _group_changes_by_nodes(plan).items():
-        same = "the same " if len(nodes) > 1 else ""
-        more = "more " if listed_nodes.issuperset(nodes) else ""
-        lines += [
-            f"{_join_names(nodes)}: {same}{_format_count(len(changes), f'{more}change')}",
-            *(_describe_in_detail(changes) if diff else _summarise_changes(changes)),
-        ]
-        listed_nodes.update(nodes)
+def describe_plan(plan: Plan, *, diff: bool = False, verbose: bool = False) -> list[str]:
+    verbose |= diff
+    lines = list(_describe_in_detail(plan, diff=diff)) if verbose else []
     unchanged = (node for node in plan.nodes if node.problem or not node.changes)
     results = ((node.node, f"cannot be changed: {node.problem}" if node.problem else "nothing to do") for node in unchanged)
     lines += _prefix_with_nodes(results)
-    lines += _prefix_with_nodes((node.node, f"note: {note}") for node in plan.nodes for note in node.notes)
-    if not plan.is_empty:
-        lines.append(_describe_totals(plan) + ("" if diff or not listed_nodes else "; --diff shows each change"))
-    if effects := [*(f"  {notice}" for notice in plan.notices), *_describe_consequences(plan)]:
-        lines += ["", "You will notice:", *effects]
+    lines += _prefix_with_nodes(
+        (node.node, f"note: {note}") for node in plan.nodes for note in node.notes if verbose or not isinstance(note, Detail)
+    )
+    if changes := [change for node in plan.nodes for change in node.changes]:
+        changed_nodes = sum(bool(node.changes) for node in plan.nodes)
+        totals = f"{_format_count(len(changes), 'change')} on {changed_nodes} of {_format_count(len(plan.nodes), 'node')}"
+        lines.append(totals if verbose else f"{totals}: {', '.join(_list_subjects(changes))}; --diff shows each")
+    if effects := _describe_consequences(plan):
+        lines += ["You will notice:", *(f"  {effect}" for effect in effects)]
     return lines + [line for refusal in plan.refusals for line in (f"✗ {refusal.reason}", f"    {refusal.way}")]
 
 
-def _describe_consequences(plan: Plan) -> Iterator[str]:
-    """Yield a line for each consequence that the user will notice, such as a reboot, with the nodes concerned."""
+def _list_subjects(changes: Sequence[Change]) -> Iterator[str]:
+    """Yield what is changed in each part, or only the part's name if that is much, or is files and units."""
+    for part in dict.fromkeys(change.part for change in changes):
+        own = [change for change in changes if change.part == part]
+        named = [change for change in own if change.version] or [
+            change for change in own if change.target.kind not in (TargetKind.FILE, TargetKind.UNIT)
+        ]
+        subjects = dict.fromkeys(change.what for change in named)
+        yield from subjects if 0 < len(subjects) <= MOST_SUBJECTS else [part]
+
+
+def _describe_consequences(plan: Plan) -> list[str]:
+    """Return a line for each thing that the user will notice, with the nodes unless all are concerned."""
     consequences = [
         (node.node, _describe_consequence(change)) for node in plan.nodes for change in node.changes if change.meaning
     ]
     consequences += [(node.node, "a reboot is needed") for node in plan.nodes if node.needs_reboot]
+    lines = {notice: notice for notice in plan.notices}
     for text, nodes in _group_nodes_by_text(consequences).items():
-        yield f"  {_join_names(nodes)}: {text.replace('NODE', nodes[0])}"
+        prefix = "" if len(nodes) == len(plan.nodes) > 1 else f"{_join_names(nodes)}: "
+        lines[text] = prefix + text.replace("NODE", nodes[0])
+    for singular, plural in PLURALS.items():
+        names = {text: name for text in lines if (name := _find_name(singular, text))}
+        if len(names) > 1:
+            lines |= dict.fromkeys(names, plural.format(join_with_and(names.values())))
+    return list(dict.fromkeys(lines.values()))
+
+
+def _find_name(notice: str, text: str) -> str:
+    """Return the name with which this notice gives the text, or an empty string."""
+    match = re.fullmatch(notice.format(r"(\S+)"), text)
+    return match[1] if match else ""
 
 
 def _describe_consequence(change: Change) -> str:
     """Return what a change means for the user, followed by its label unless that is a path or is already mentioned."""
-    is_clear = change.what.startswith("/") or change.what in change.meaning
+    is_clear = change.what.startswith("/") or change.what in change.meaning or _find_name(RESTART_NOTICE, change.meaning)
     return change.meaning if is_clear else f"{change.meaning} ({change.what})"
 
 
@@ -87,47 +101,24 @@ def _group_changes_by_nodes(plan: Plan) -> dict[tuple[str, ...], list[ChangeByNo
     return sections
 
 
-def _describe_in_detail(changes: Sequence[ChangeByNode]) -> Iterator[str]:
-    """Yield a line for each change, followed by its diffs."""
-    for row, by_node in zip(_format_rows([_pick_representative(by_node) for by_node in changes]), changes, strict=True):
-        yield row
-        yield from _format_diffs(by_node)
+def _describe_in_detail(plan: Plan, *, diff: bool) -> Iterator[str]:
+    listed_nodes: set[str] = set()
+    for nodes, changes in _group_changes_by_nodes(plan).items():
+        same = "the same " if len(nodes) > 1 else ""
+        more = "more " if listed_nodes.issuperset(nodes) else ""
+        listed_nodes.update(nodes)
+        yield f"{_join_names(nodes)}: {same}{_format_count(len(changes), f'{more}change')}"
+        rows = format_table((_list_cells(by_node[nodes[0]]) for by_node in changes), indent="  ")
+        for row, by_node in zip(rows, changes, strict=True):
+            yield row
+            yield from _format_diffs(by_node) if diff else ()
 
 
-def _pick_representative(by_node: ChangeByNode) -> Change:
-    """Return the first node's instance of a change that several nodes share."""
-    return next(iter(by_node.values()))
-
-
-def _format_rows(changes: Sequence[Change], part_width: int = 0) -> Iterator[str]:
-    """Yield a line for each change, with its part, label and reason in aligned columns. `part_width` is the least width of
-    the first column."""
-    part_width = max((part_width, *(len(change.part) for change in changes)))
-    label_width = min(max((len(change.what) for change in changes), default=0), MAX_LABEL_WIDTH)
-    for change in changes:
-        reboot = " (needs a reboot)" if change.reboot else ""
-        yield f"  {change.part:<{part_width}}  {change.what:<{label_width}}  {change.reason}{reboot}"
-
-
-def _summarise_changes(changes: Sequence[ChangeByNode]) -> Iterator[str]:
-    """Yield a line for each part of the plan, in which files are only counted, and then a line for each change of a
-    service."""
-    samples = [_pick_representative(by_node) for by_node in changes]
-    width = max(len(change.part) for change in samples)
-    service_changes = [change for change in samples if change.part == SERVICES_PART and not change.what.startswith("/")]
-    for part in dict.fromkeys(change.part for change in samples):
-        subjects = dict.fromkeys(change.what for change in samples if change.part == part and change not in service_changes)
-        names = [subject for subject in subjects if not subject.startswith("/")]
-        phrases = [
-            name for index, name in enumerate(names) if not index or len(", ".join(names[: index + 1])) <= MAX_NAMES_WIDTH
-        ]
-        if len(names) > len(phrases):
-            phrases.append(f"{len(names) - len(phrases)} more")
-        if file_count := len(subjects) - len(names):
-            phrases.append(_format_count(file_count, "file"))
-        if phrases:
-            yield f"  {part:<{width}}  {', '.join(phrases)}"
-    yield from dict.fromkeys(_format_rows(service_changes, width))
+def _list_cells(change: Change) -> tuple[str, ...]:
+    reason = change.reason + " (needs a reboot)" * change.reboot
+    if len(change.what) > MAX_LABEL_WIDTH:
+        return change.part, f"{change.what}  {reason}"
+    return change.part, change.what, reason
 
 
 def _format_diffs(by_node: ChangeByNode) -> Iterator[str]:
@@ -150,23 +141,6 @@ def _group_nodes_by_text(texts: Iterable[tuple[str, str]]) -> dict[str, list[str
     for node, text in dict.fromkeys(texts):
         nodes_by_text.setdefault(text, []).append(node)
     return nodes_by_text
-
-
-def _describe_totals(plan: Plan) -> str:
-    """Return the closing line, which counts the changes and the nodes that cannot be changed, and names those that need a
-    reboot."""
-    change_count = sum(len(node.changes) for node in plan.nodes)
-    changed_nodes = sum(bool(node.changes) for node in plan.nodes)
-    blocked_nodes = sum(bool(node.problem) for node in plan.nodes)
-    reboots = [node.node for node in plan.nodes if node.needs_reboot]
-    phrases = (
-        [f"{_format_count(change_count, 'change')} on {changed_nodes} of {_format_count(len(plan.nodes), 'node')}"]
-        if change_count
-        else []
-    )
-    phrases += [f"a reboot of {_join_names(reboots)}"] if reboots else []
-    phrases += [f"{_format_count(blocked_nodes, 'node')} cannot be changed"] if blocked_nodes else []
-    return "; ".join(phrases)
 
 
 def _join_names(nodes: Sequence[str]) -> str:

@@ -47,9 +47,12 @@ class ClusterHealth:
         """Whether a majority hears every node, and every address has a holder."""
         return not self.unheard and None not in self.holders.values()
 
+    def describe_unheard(self, node: str) -> str:
+        return f"{node} reaches {self.unheard.get(node, 0)} of the {self.needed} voters needed"
+
     def describe_problems(self) -> tuple[str, ...]:
         """Return a sentence for each node that reaches no majority, and for each address without a holder."""
-        nodes = [f"{node} reaches {count} of the {self.needed} voters needed" for node, count in self.unheard.items()]
+        nodes = map(self.describe_unheard, self.unheard)
         addresses = [f"{address} is held by nobody" for address, holder in self.holders.items() if holder is None]
         return (*nodes, *addresses)
 

@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 
-from picluster.apps.moves.commands.consent import Consent
+from picluster.apps.moves.commands.consent import Consent, MoveQuestion
 from picluster.apps.moves.commands.docker_side import require_docker_project
 from picluster.apps.moves.commands.host_login import log_in_to_docker_host, split_host_argument
 from picluster.apps.moves.commands.image_pinning import pin_images
@@ -93,8 +93,9 @@ class ArrivingApps:
         """
         began_s = self._session.pool.working_s()
         with self._pause_display():
+            question = MoveQuestion(len(self._waiting), yes=self._consent.yes)
             for names in self._form_groups():
-                self._attempt_move(names, partial(move_in, architectures=architectures))
+                self._attempt_move(names, partial(move_in, architectures=architectures, question=question))
         if self._moved:
             try:
                 final_report = install(list(self._moved))
@@ -106,6 +107,8 @@ class ArrivingApps:
                 report,
                 standing=final_report.standing,
                 takeovers=final_report.takeovers,
+                tried=final_report.tried,
+                untried=final_report.untried,
                 warnings=final_report.warnings,
                 troubles=tuple(dict.fromkeys((*report.failed_updates, *final_report.troubles))),
             )
@@ -114,11 +117,15 @@ class ArrivingApps:
     def add_results(self, report: Report) -> Report:
         """Return the report extended by the apps that have moved, those that have not, and what went wrong."""
         lines = list(self._report_lines)
-        for app, host, _ in self._waiting.values():
-            lines.append(f"! {app.name} stays on {host.name}. On the Pis it waits for its data from Docker: picluster up")
+        for machine in dict.fromkeys(host.name for _, host, _ in self._waiting.values()):
+            staying = [name for name, (_, host, _) in self._waiting.items() if host.name == machine]
+            verb = "stay" if staying[1:] else "stays"
+            lines.append(
+                f"! {join_with_and(staying)} {verb} on {machine}, under Docker as before, until the next picluster up"
+            )
         for machine in dict.fromkeys(self._moved.values()):
             names = " ".join(name for name, origin in self._moved.items() if origin == machine)
-            lines.append(f"  Nothing on {machine} was deleted. To go back: picluster services export {names} --to {machine}")
+            lines.append(f"Nothing on {machine} was deleted. To go back: picluster services export {names} --to {machine}")
         return replace(
             report,
             updates=(*report.updates, *lines),

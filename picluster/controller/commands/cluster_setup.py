@@ -43,7 +43,9 @@ def set_up_cluster(path: Path, settings: UpSettings) -> int:
     awaited = {} if settings.wait_s is None else mark_all_as_missing(nodes)
     with (
         nullcontext() if settings.dry_run else lock_cluster(path, "up"),
-        open_session(path, inventory, choose_watcher(nodes, quiet=settings.json), awaited) as session,
+        open_session(
+            path, inventory, choose_watcher(nodes, quiet=settings.json, verbose=settings.verbose), awaited
+        ) as session,
     ):
         if any(app.origin for app in apps_of(inventory).values()) or any(node.new_address for node in nodes):
             return run_with_moves_from_docker(session, settings, awaited)

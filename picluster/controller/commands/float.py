@@ -16,7 +16,8 @@ from ipaddress import IPv4Address
 from picluster.apps.links.tasks import describe_floating, write_new_address
 from picluster.apps.recipes.commands.answers import find_free_floating_address
 from picluster.controller.old_addresses.commands.handover import Handover
-from picluster.controller.plan.report import Report, format_report
+from picluster.controller.plan.report import Report
+from picluster.controller.plan.report_text import format_report
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import DryRunOption, InvalidValueError, YesOption, flag, option, word
@@ -25,6 +26,7 @@ from picluster.core.system.files import replace_file_without_backup
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError
 from picluster.inventory import load
+from picluster.inventory.apps import apps_of
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.inventory.files import read_document
 from picluster.provision.commands.chosen_nodes import open_inventory
@@ -69,7 +71,7 @@ def run(options: FloatOptions) -> int:
             report = handover.take_from_absent_machine(options.address) if _agrees(handover, options, plan) else None
     if report is None:
         return 0
-    show_lines(*format_report(report))
+    show_lines(*format_report(report, apps_of(inventory)))
     return report.exit_code
 
 

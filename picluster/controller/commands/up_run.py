@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from picluster.core.console.dialogue import show_activity
 import json
 import time
 from collections.abc import Collection, Mapping, Sequence
@@ -25,21 +24,23 @@ from picluster.controller.commands.generated_secrets import (
 )
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.edits.requests import GetHoldings
-from picluster.controller.plan import report as report_text
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.plan.new_apps import describe_new_apps, find_new_apps
 from picluster.controller.plan.next_commands import suggest_next_commands
 from picluster.controller.plan.node_planner import Images, NodePlanner
-from picluster.controller.plan.report import NodeReport, Report
+from picluster.controller.plan.report import Report
+from picluster.controller.plan.report_text import format_report
 from picluster.controller.plan.up import ClusterProvisioner, Survey, Updates
-from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.console.dialogue import confirm, show_activity, show_lines, show_message
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.system.files import replace_file_without_backup
 from picluster.core.system.network.tcp_check import probe_host_by_tcp
 from picluster.core.system.scratch_copy import open_scratch_copy
+from picluster.core.texts.layout import format_next_steps, join_paragraphs
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, services_named
+from picluster.inventory.commands.inventory_option import is_found_without_name
 from picluster.inventory.commands.region_warnings import list_region_mistakes
 from picluster.inventory.files import read_document, read_for_nodes, read_with_warnings
 from picluster.inventory.loader import LoadedInventory
@@ -92,10 +93,10 @@ def offer_passwordless_sudo(path: Path, inventory: Inventory, asking: Collection
         return False
     user = nodes[0].access.user
     show_message(
-        f"sudo on {', '.join(node.name for node in nodes)} wants a password, so each command that changes something asks."
+        f"sudo on {', '.join(node.name for node in nodes)} wants a password, so each command that changes something asks. "
+        f"picluster can turn that off, as on the cards that it writes. Then whoever logs in as {user}, or has "
+        f"{path.with_suffix('.secrets')}, is root on the Pis without a password. `picluster reset` undoes it."
     )
-    show_message(f"picluster can turn that off, as on the cards that it writes. Then whoever logs in as {user}, or has")
-    show_message(f"{path.with_suffix('.secrets')}, is root on the Pis without a password. `picluster reset` undoes it.")
     keeps_password = not confirm("Use sudo without a password from now on?", yes=settings.yes)
     document = read_document(path)
     editor = TomlEditor(document.text)
@@ -133,6 +134,7 @@ class UpSettings:
     """The disks that may be erased without a question. With None, the user is not asked about any either."""
     dry_run: bool = False
     diff: bool = False
+    verbose: bool = False
     reboot: bool = False
     own_machine: str | None = None
     allow_downgrade: bool = False
@@ -177,8 +179,8 @@ class UpRun:
         self._shown_messages: set[str] = set()
         self._shown_warnings: set[Mistake] = set()
         """Warnings about the inventory that were printed."""
-        self._shown_problems: set[tuple[str, str]] = set()
-        """The reasons why nodes cannot be changed that were printed, as pairs of node and reason."""
+        self._shown_notes: dict[str, str] = {}
+        """The notes of the plan by node, which the report does not repeat."""
 
     def run(self) -> int:
         """Plan and apply one round, print its result, and return the exit code."""
@@ -216,11 +218,7 @@ class UpRun:
             ):
                 continue
             if not self._settings.json:
-                changes_services = "services" in (survey.only or PARTS) and any(node.changes for node in survey.plan.nodes)
-                new_app_lines = describe_new_apps(inventory, survey.facts) if changes_services else ()
-                notices = (*new_app_lines, *_describe_new_addresses(inventory), *survey.plan.notices)
-                show_lines(*describe_plan(replace(survey.plan, notices=notices), diff=self._settings.diff))
-                self._shown_problems.update((node.node, node.problem) for node in survey.plan.nodes)
+                self._show_plan(inventory, survey)
             self._show_warnings()
             if self._settings.dry_run:
                 return UpRound(survey.plan)
@@ -236,6 +234,19 @@ class UpRun:
                 return UpRound(survey.plan, self._apply_and_record(up, survey, inventory, content))
             show_message(f"{self._session.path} has been edited since it was read; planning again")
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
+
+    def _show_plan(self, inventory: Inventory, survey: Survey) -> None:
+        """A plan without changes or notices is left to the report, which says the same."""
+        settings = self._settings
+        verbose = settings.verbose or settings.diff
+        has_changes = any(node.changes for node in survey.plan.nodes)
+        new_apps = (
+            describe_new_apps(inventory, survey.facts, verbose=verbose) if has_changes and survey.covers("services") else ()
+        )
+        plan = replace(survey.plan, notices=(*new_apps, *_describe_new_addresses(inventory), *survey.plan.notices))
+        if has_changes or plan.notices or plan.refusals or settings.dry_run:
+            show_lines(*describe_plan(plan, diff=settings.diff, verbose=verbose), verbatim=settings.diff)
+            self._shown_notes |= {node.node: "; ".join(node.notes) for node in plan.nodes}
 
     def _apply_and_record(self, up: ClusterProvisioner, survey: Survey, inventory: Inventory, content: bytes) -> Report:
         """Apply a confirmed plan, and bring up to date what a recovery would need."""
@@ -351,15 +362,14 @@ class UpRun:
         if self._settings.json:
             print(json.dumps({"plan": plan.as_json(), "report": report.as_json()}, indent=2))
         elif not plan.refusals or self._settings.wait_s:  # other nodes may have been set up, or be missing
-            show_lines(
-                *report_text.format_report(replace(report, nodes=tuple(map(self._shorten_repeated_problem, report.nodes)))),
-                *self._describe_next_steps(report),
+            nodes = (
+                replace(node, text="") if node.text == self._shown_notes.get(node.node) else node for node in report.nodes
             )
+            lines = format_report(
+                replace(report, nodes=tuple(nodes)), apps_of(self._inventory), verbose=self._settings.verbose
+            )
+            show_lines(*lines, *self._describe_next_steps(report))
         return report.exit_code
-
-    def _shorten_repeated_problem(self, node: NodeReport) -> NodeReport:
-        """Return the node's report with "see above" in the place of a problem that was printed with the plan."""
-        return replace(node, text="see above") if (node.node, node.text) in self._shown_problems and node.text else node
 
     def _apply(self, up: ClusterProvisioner, survey: Survey, new: Collection[str]) -> Report:
         """Apply the plan, and return its report, whose duration leaves out the time in which the user read the plan.
@@ -374,15 +384,14 @@ class UpRun:
         """Return the last lines of the output: the site names to enter in the router, and the commands to run next."""
         are_sites_ready = report.exit_code == 0 and report.changed and not report.not_moved
         addresses = self._inventory.configuration.addresses
-        are_names_known = report.tasks and any(floating.leads_to_sites for floating in addresses)
+        are_names_known = report.floated and any(floating.leads_to_sites for floating in addresses)
         names = list_manual_dns_entries(self._inventory) if are_sites_ready and not are_names_known else []
-        advice = "  enter these names in your router, or let the Pis answer them: picluster services add dns"
-        heading = [advice] if names else []
-        return [
-            *heading,
-            *(f"    {name}" for name in names),
-            *suggest_next_commands(report, self._session.path, self._settings.limit, self.verb),
-        ]
+        steps = [task.removeprefix("! ") for task in join_paragraphs(report.tasks)]
+        if names:
+            advice = "Enter these names in your router, or let the Pis answer them: picluster services add dns"
+            steps.append("\n  ".join([advice, *names]))
+        path = None if is_found_without_name(self._session.path) else self._session.path
+        return format_next_steps([*steps, *suggest_next_commands(report, path, self._settings.limit, self.verb)])
 
     def _create_provisioner(self, inventory: Inventory, content: bytes) -> ClusterProvisioner:
         """Return the object that surveys and changes the nodes for this inventory, with its planner and its guard of edits.

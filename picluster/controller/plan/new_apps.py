@@ -14,6 +14,8 @@ from picluster.inventory.stored import StoredInventory
 from picluster.provision.facts import Facts
 from picluster.provision.versions import stamp_name
 
+MOST_LINES = 3
+
 
 def find_new_apps(inventory: Inventory, facts: Mapping[str, Facts]) -> dict[str, list[Service]]:
     """Return the apps that no node has yet, each with its containers.
@@ -36,12 +38,15 @@ def find_new_apps(inventory: Inventory, facts: Mapping[str, Facts]) -> dict[str,
     return {name: services for name, services in apps.items() if all(service.name in new_names for service in services)}
 
 
-def describe_new_apps(inventory: Inventory, facts: Mapping[str, Facts]) -> Iterator[str]:
-    """Yield a line for each app that no node has yet, with its number of containers, its address and the nodes for its data.
-
-    `facts` has, for each node that answered, what is installed there.
-    """
-    for name, services in find_new_apps(inventory, facts).items():
+def describe_new_apps(inventory: Inventory, facts: Mapping[str, Facts], *, verbose: bool = False) -> Iterator[str]:
+    """Yield a line for each app that no node has yet. Many share a line, unless `verbose` is set."""
+    apps = find_new_apps(inventory, facts)
+    for is_held, verb in () if verbose else ((True, "move in"), (False, "start")):
+        names = [name for name, services in apps.items() if services[0].is_held == is_held]
+        if len(names) > MOST_LINES:
+            yield f"{len(names)} apps {verb}: {', '.join(names)}"
+            apps = {name: services for name, services in apps.items() if name not in names}
+    for name, services in apps.items():
         floating = inventory.configuration.find_address(services[0].address or "")
         data_nodes = list(dict.fromkeys(node for service in services for volume in service.volumes for node in volume.nodes))
         count = f" with {len(services)} containers" if len(services) > 1 else ""

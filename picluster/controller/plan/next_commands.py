@@ -7,29 +7,38 @@ from collections.abc import Sequence
 from pathlib import PurePath
 
 from picluster.controller.plan.report import Report
+from picluster.core.texts.amounts import join_with_and
 
 
-def suggest_next_commands(report: Report, path: PurePath, limit: Sequence[str] = (), verb: str = "up") -> list[str]:
-    """Return the "next:" lines with the commands to run after this report. `limit` is the `--limit` of the run. A command
-    that has just failed is no advice by itself.
+def suggest_next_commands(report: Report, path: PurePath | None, limit: Sequence[str] = (), verb: str = "up") -> list[str]:
+    """Return the steps after this report. A command that has just failed is no advice by itself.
 
-    `verb` is the command that has run, and is suggested again once a failure is corrected. `path` is the inventory.
+    `path` is the inventory, or None if commands find it by themselves. `limit` and `verb` are those of this run.
     """
-    inventory = f'"{path}"' if re.search(r"[\s'&;()]", str(path)) else str(path)
+    inventory = ""
+    if path is not None:
+        inventory = f' "{path}"' if re.search(r"[\s'&;()]", str(path)) else f" {path}"
+    inventory_option = f" -i{inventory}" if inventory else ""
     failed = [node.node for node in report.failed]
     commands = []
+    if report.troubles and not failed:
+        commands += [
+            f"To find the cause: picluster doctor{inventory_option}",
+            f"To read what the Pis have logged: picluster logs{inventory_option}",
+        ]
     if failed or report.is_unfinished or report.unmet or (report.not_moved and report.troubles):
         # Moves, edits of data and trials of updates need all nodes. Only `up` has --limit.
         needs_all = report.not_moved or report.is_unfinished or report.troubles or report.unmet or verb != "up"
         is_limited = not needs_all and (limit or len(failed) < len(report.nodes))
         option = f" --limit {','.join(failed)}" if is_limited else ""
-        commands.append(f"correct the cause above, then: picluster {verb} {inventory}{option}")
+        cause = f"what is said about {join_with_and(failed)}" if failed else "the cause"
+        commands.append(f"Correct {cause} above, then run: picluster {verb}{inventory}{option}")
     elif report.not_moved:
-        commands.append(f"picluster up {inventory}")
+        commands.append(f"To move the rest: picluster up{inventory}")
+    if report.troubles and failed:
+        commands.append(f"If problems remain: picluster doctor{inventory_option}")
     if any(node.awaits_reboot for node in report.nodes):
-        commands.append(f"picluster up {inventory} --reboot")
-    if report.troubles:
-        commands += [f"picluster doctor -i {inventory}", f"picluster logs -i {inventory}"]
+        commands.append(f"To reboot one Pi at a time: picluster up{inventory} --reboot")
     if report.exit_code == 0 and report.changed and not report.not_moved:
-        commands.append(f"picluster watch {inventory}")
-    return [f"  next: {command}" for command in commands]
+        commands.append(f"To see the cluster live: picluster watch{inventory}")
+    return commands

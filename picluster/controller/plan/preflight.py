@@ -15,7 +15,7 @@ from picluster.core.units import MEGABYTE
 from picluster.inventory.apps import apps_of
 from picluster.provision.facts import AgentFact
 from picluster.provision.node_context import NodeContext
-from picluster.provision.plan import Change
+from picluster.provision.plan import Change, Detail
 from picluster.provision.settings import MAX_CLOCK_ERROR_S, describe_time_span
 from picluster.provision.software import wheels
 from picluster.provision.steps import InstallPackages, LoadImage, MakeEnvironment, Write
@@ -30,6 +30,8 @@ ROOM_BYTES = 8 * MEGABYTE
 """The space for new files, and for copies of the replaced ones."""
 PACKAGE_ROOM_BYTES = 64 * MEGABYTE
 """An estimate of the space for package lists, archives and files."""
+NOTABLE_SHARE = 0.25
+"""New volumes that reserve more of the free space are named in every plan."""
 TIMES_UNPACKED = 5
 """A wheel is stored, unpacked and compiled, while the previous environment still exists; the layers of an image are stored
 and unpacked, and may be compressed to a third."""
@@ -119,8 +121,10 @@ def list_node_notes(context: NodeContext) -> Iterator[str]:
     if facts.agent is not None and _has_another_key(context):
         yield "its cluster key differs. Check for a newer copy of the secrets; to change the key, run: picluster key rotate"
     if missing := volume_space.compute_unreserved_bytes(context.inventory, context.node.name, facts):
-        free = format_size(_free_bytes_for_volumes(context))
-        yield f"volumes reserve {volume_space.describe_volume_sizes(missing)} on its card, which has {free} free"
+        free_bytes = _free_bytes_for_volumes(context)
+        sizes = volume_space.describe_volume_sizes(missing)
+        note = f"volumes reserve {sizes} on its card, which has {format_size(free_bytes)} free"
+        yield note if sum(missing.values()) > NOTABLE_SHARE * free_bytes else Detail(note)
     yield from desired_services.list_service_notes(context)
     yield from taken_ports.list_notes(context)
     yield from wheels.describe_uncompiled_wheels(blob.name for blob in context.material.wheels)

@@ -1,12 +1,13 @@
-"""The report of a run: the result of each node and the cluster's health, with its exit code, JSON and text."""
+"""The report of a run: the result of each node and the cluster's health, with its exit code and JSON."""
 
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from picluster.agent.clients.health import ClusterHealth
+from picluster.core.texts.app_table import AppRow
 
 LEFT_UNCHANGED = "left as it was"
 
@@ -65,7 +66,13 @@ class Report:
     failed_updates: tuple[str, ...] = ()
     """The troubles that come from failed updates, which a later look at the cluster would not find again."""
     tasks: tuple[str, ...] = ()
-    """Lines about old addresses, and what the owner has to change for them."""
+    """Lines about what the owner has to change for old addresses."""
+    floated: tuple[str, ...] = ()
+    """Lines about the old addresses that float now."""
+    tried: tuple[AppRow, ...] = ()
+    """The new apps whose successors have passed a rehearsal."""
+    untried: tuple[str, ...] = ()
+    """The lines of `takeovers` about the other apps."""
 
     @property
     def failed(self) -> tuple[NodeReport, ...]:
@@ -111,68 +118,10 @@ class Report:
         holders = dict(self.standing.holders) if self.standing else {}
         details = {"troubles": list(self.troubles), **({"updates": list(self.updates)} if self.updates else {})}
         details |= {"takeovers": list(self.takeovers)} if self.takeovers else {}
-        details |= {"tasks": list(self.tasks)} if self.tasks else {}
+        details |= {"tasks": [*self.floated, *self.tasks]} if self.floated or self.tasks else {}
         details |= {"warnings": list(self.warnings)} if self.warnings else {}
         details |= {"moved": list(self.moved), "not_moved": list(self.not_moved)} if self.moved or self.not_moved else {}
         return {"nodes": nodes, "took_s": round(self.took_s, 2), "holders": holders, **details}
-
-
-def format_report(report: Report) -> list[str]:
-    """Return the lines of the report: a table of the nodes, the holders of addresses, updates, problems and a summary."""
-    lines = _format_table(report.nodes)
-    if report.standing is not None:
-        lines += _describe_holders({address: holder for address, holder in report.standing.holders.items() if holder})
-    lines += (*report.updates, *report.takeovers)
-    lines += [f"! {warning}".replace("\n", "\n    ") for warning in report.warnings]
-    lines += [f"✗ {trouble}".replace("\n", "\n    ") for trouble in (*report.troubles, *report.unmet)]
-    return [*lines, f"{_summarize_report(report)} in {report.took_s:.1f} s", *report.tasks]
-
-
-def _describe_holders(holders: Mapping[str, str]) -> list[str]:
-    """Return lines that say which node holds each address; grouped by node if there are more than five addresses.
-
-    `holders` maps each address to its node.
-    """
-    if len(holders) <= 5:
-        return [f"{address} is held by {holder}" for address, holder in holders.items()]
-    nodes = sorted({*holders.values()})
-    return [f"{node} holds {', '.join(address for address in holders if holders[address] == node)}" for node in nodes]
-
-
-def _format_table(nodes: Sequence[NodeReport]) -> list[str]:
-    """Return an aligned row for the result of each node."""
-    name_width, result_width = (max((len(text) for text in column), default=0) for column in _extract_columns(nodes))
-    return [_format_row(node, name_width, result_width) for node in nodes]
-
-
-def _extract_columns(nodes: Sequence[NodeReport]) -> tuple[list[str], list[str]]:
-    """Return the names of the nodes and their short results, as two lists."""
-    return [node.node for node in nodes], [node.result for node in nodes]
-
-
-def _format_row(node: NodeReport, name_width: int, result_width: int) -> str:
-    """Return a node's row of the table: sign, name, result, duration and remarks, with further lines indented below.
-
-    The name is padded to `name_width` characters, and the result to `result_width`.
-    """
-    sign = {State.FAILED: "✗", State.NOTHING: "·", State.CHANGED: "✓"}[node.state]
-    first, *rest = node.text.splitlines() or [""]
-    reboot_note = "waits for a reboot" if node.awaits_reboot else ""
-    remarks = "; ".join(filter(None, (first, reboot_note)))
-    line = f"{sign} {node.node:<{name_width}}  {node.result:<{result_width}}  {node.took_s:>6.1f} s  {remarks}".rstrip()
-    return "\n".join([line, *(f"    {more}" for more in rest)])
-
-
-def _summarize_report(report: Report) -> str:
-    """Return the overall result in a few words, such as "done" or "1 of 3 nodes failed"."""
-    if report.failed:
-        return f"{len(report.failed)} of {len(report.nodes)} nodes failed"
-    summary = "done" if report.changed else "nothing to do"
-    if count := len(report.moved) + len(report.not_moved):
-        summary = f"moved {len(report.moved)} of {count} app{'s' * (count > 1)}"
-    if not report.changed and report.troubles and any(node.text == LEFT_UNCHANGED for node in report.nodes):
-        return "nothing was changed"
-    return f"{summary}, but not all is well" if report.troubles or report.unmet else summary
 
 
 def _describe_nodes(names: Sequence[str], total: int) -> str:

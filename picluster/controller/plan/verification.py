@@ -16,6 +16,8 @@ from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.core.model.services import Service, ServiceState
+from picluster.core.texts.app_rows import merge_app_parts
+from picluster.core.texts.app_table import AppRow, build_app_row
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import ControlError
 from picluster.provision.nodes.calls import send_quietly
@@ -95,18 +97,26 @@ class Verification:
         try:
             snapshot = wait_for_rehearsals(self._cluster, new, self._cluster.make_stage_reporter(node))
         except ControlError as error:
-            return replace(report, takeovers=(f"! it is not known whether other Pis could take over: {error}",))
+            doubt = (f"! it is not known whether other Pis could take over: {error}",)
+            return replace(report, takeovers=doubt, untried=doubt)
         finally:
             self._end_progress(node)
         lines: list[str] = []
         troubles: list[str] = []
+        tried: list[AppRow] = []
+        untried: list[str] = []
         for name, view, succession in list_takeovers(snapshot):
-            description = format_takeover_lines(name, view, succession)
+            description = list(format_takeover_lines(name, view, succession))
             if name in new and succession.verdict and succession.verdict.proof is Proof.FAILED:
                 troubles.append("\n".join(line.strip() for line in description).removeprefix("✗ "))
             elif name in new or any(cause.code in (Code.NO_SHARE, Code.REHEARSAL_FAILED) for cause in succession.reasons):
                 lines += description
-        return replace(report, takeovers=tuple(lines), troubles=tuple(troubles))
+                if succession.successor and succession.verdict and succession.verdict.proof is Proof.TRIED:
+                    parts = [part for part in snapshot.services if part.app_name == name]
+                    tried.append(build_app_row(snapshot, name, merge_app_parts(view, parts), succession))
+                else:
+                    untried += description
+        return replace(report, takeovers=tuple(lines), tried=tuple(tried), untried=tuple(untried), troubles=tuple(troubles))
 
     def _is_at_work(self, service: Service, node: str, within_s: float) -> bool:
         """Ask the node whether the starting service has written data or log lines within the last `within_s` seconds."""

@@ -215,6 +215,8 @@ def merge_plans_and_reports(
         updates=tuple(line for report in all_reports for line in report.updates),
         is_unfinished=any(report.is_unfinished for report in current_reports),
         takeovers=tuple(line for report in current_reports for line in report.takeovers),
+        tried=tuple(row for report in current_reports for row in report.tried),
+        untried=tuple(line for report in current_reports for line in report.untried),
         warnings=tuple(warning for report in current_reports for warning in report.warnings),
         failed_updates=failed_updates,
     )

@@ -14,7 +14,7 @@ from typing import TextIO
 
 from picluster.core.console.progress_line import PROGRESS_LINE
 from picluster.core.portable.console import HIDDEN_MARK, has_keyboard, is_answered_by_pipe
-from picluster.core.texts.layout import wrap_text
+from picluster.core.texts.layout import format_next_steps, wrap_text
 from picluster.errors import AccessError, PiclusterError
 
 ONGOING = " …"
@@ -58,8 +58,13 @@ def confirm(question: str, *, yes: bool) -> bool:
 
 def ask_yes_or_no(question: str) -> bool:
     """Ask the user, and tell whether the answer is yes. Raises PiclusterError without a terminal."""
+    return ask_for_consent(question) in {"y", "yes"}
+
+
+def ask_for_consent(question: str) -> str:
+    """Return the answer in lower case. Raises PiclusterError without a terminal."""
     try:
-        return ask_at_terminal(f"{question} [y/N] ", secret=False).lower() in {"y", "yes"}
+        return ask_at_terminal(f"{question} [y/N] ", secret=False).lower()
     except AccessError as error:
         raise PiclusterError(f"there is no terminal to confirm in: {question} Confirm with --yes") from error
 
@@ -92,6 +97,12 @@ def show_message(text: str) -> None:
     """Print the text to standard error, with control characters escaped."""
     PROGRESS_LINE.erase()
     print(fit_to_terminal(_escape_control_characters(text), sys.stderr), file=sys.stderr, flush=True)
+
+
+def show_next_steps(*steps: str) -> None:
+    """End a command whose last line of standard output is a verdict that scripts read."""
+    for line in format_next_steps(steps):
+        show_message(line)
 
 
 def show_progress(text: str) -> None:

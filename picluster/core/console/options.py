@@ -225,5 +225,9 @@ class JsonOption(Options):
     json: bool = flag("--json", help="print the result as JSON")
 
 
+class VerboseOption(Options):
+    verbose: bool = flag("-v", "--verbose", help="also show the details that need no attention")
+
+
 class DryRunOption(Options):
     dry_run: bool = flag("--dry-run", help="only show what would be done, and change nothing")

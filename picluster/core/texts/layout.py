@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from unicodedata import combining, east_asian_width
 
 GAP = "  "
+RANKS = {"!": 1, "✗": 2}
 MARGIN = re.compile(r" *(?:(?:[✓✗!·?→]|\d+\.) +)?")
 """What stands before the first word: the indentation, and a sign or the number of a step."""
 COMMAND = re.compile(r"(?:^|(?<=: )|(?<=  )|(?<=\b[Rr]un )|(?<=\b[Ss]ee ))(?:picluster|sudo|docker|ssh\S*|chmod|apt) ")
@@ -41,6 +42,23 @@ def format_table(rows: Iterable[Sequence[str]], *, right: Collection[int] = (), 
         return blanks + cell if column in right else cell + blanks
 
     return [(indent + GAP.join(filter(None, map(pad, range(len(row)), row)))).rstrip() for row in table]
+
+
+def join_paragraphs(lines: Iterable[str]) -> list[str]:
+    """Join each line with the indented lines that continue it."""
+    paragraphs: list[str] = []
+    for line in lines:
+        if paragraphs and line.startswith(" "):
+            paragraphs[-1] += f"\n{line}"
+        else:
+            paragraphs.append(line)
+    return paragraphs
+
+
+def put_problems_last(lines: Iterable[str]) -> list[str]:
+    """Move warnings and then failures to the end, where they stay on the screen. Their indented lines move along."""
+    paragraphs = sorted(join_paragraphs(lines), key=lambda paragraph: RANKS.get(paragraph[:1], 0))
+    return [line for paragraph in paragraphs for line in paragraph.split("\n")]
 
 
 def format_next_steps(steps: Iterable[str]) -> list[str]:

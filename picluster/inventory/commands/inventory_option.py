@@ -86,10 +86,13 @@ def find_inventory(explicit_path: Path | None) -> Path:
 
 def format_up_command(path: Path) -> str:
     """Return the command that installs this inventory. It names the file only if the rule would not find it."""
+    return "picluster up" if is_found_without_name(path) else f'picluster up "{path}"'
+
+
+def is_found_without_name(path: Path) -> bool:
     with suppress(PiclusterError):
-        if find_inventory(None).resolve() == path.resolve():
-            return "picluster up"
-    return f'picluster up "{path}"'
+        return find_inventory(None).resolve() == path.resolve()
+    return False
 
 
 def split_inventory_and_names(explicit_path: Path | None, arguments: Sequence[str]) -> tuple[Path, list[str]]:

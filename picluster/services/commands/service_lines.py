@@ -20,6 +20,7 @@ from picluster.core.model.serialization import to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.app_rows import list_app_rows, merge_app_parts
+from picluster.core.texts.app_table import build_app_row, format_app_table, has_one_copy, list_calm_apps, list_exposed_apps
 from picluster.core.texts.maintenance import describe_maintenance
 from picluster.core.texts.service_data import describe_copy_age
 from picluster.core.texts.services import (
@@ -32,9 +33,9 @@ from picluster.core.texts.services import (
 )
 from picluster.errors import PiclusterError
 from picluster.inventory.value_reader import suggest_option
-from picluster.services.commands.app_table import format_app_table, list_calm_apps
 
 SIGNS = {Severity.INFO: "✓", Severity.WARNING: "!", Severity.BAD: "✗"}
+ABSENCES = (ConditionKind.NODE_SILENT, ConditionKind.NODE_LEFT)
 GROUPING_THRESHOLD = 3
 """If at least this many services lack a successor for the same cause, they are named together."""
 
@@ -66,13 +67,33 @@ def print_service_states(
 
 
 def describe_overview(snapshot: ClusterSnapshot) -> Iterator[str]:
-    """Yield the lines of `picluster ps`: a row for each app that is well, and then all about the others."""
+    """Yield the lines of `picluster ps`: a row for each app that is well, all about the others, and absent Pis."""
     rows = list_calm_apps(snapshot)
-    details = list(describe_service_states(snapshot, without={row.app for row in rows}))
-    yield from format_app_table(rows)
+    remarks = []
+    for lines, apps in _group_exposed_apps(snapshot).items():
+        rows += [
+            build_app_row(snapshot, name, view, predict_service_succession(snapshot, view)) for name, view in apps.items()
+        ]
+        remarks += [f"! {join_with_and(apps)}", *(f"    {line}" for line in lines)]
+        if copies := [name for name, view in apps.items() if has_one_copy(view)]:
+            remarks.append(
+                f"    there is one copy of the data of {'each' if copies == list(apps) else join_with_and(copies)}"
+            )
+    order = [view.app_name for view in snapshot.services]
+    details = [*describe_service_states(snapshot, without={row.app for row in rows}), *remarks]
+    details += [f"{SIGNS[absence.severity]} {absence}" for absence in list_conditions_of_kind(snapshot, *ABSENCES)]
+    yield from format_app_table(sorted(rows, key=lambda row: order.index(row.app)))
     if rows and details:
         yield ""
     yield from details
+
+
+def _group_exposed_apps(snapshot: ClusterSnapshot) -> dict[tuple[str, ...], dict[str, ServiceView]]:
+    """Return the running apps that only lack a successor, by the lines that say why, if many share these."""
+    groups: dict[tuple[str, ...], dict[str, ServiceView]] = {}
+    for name, view in list_exposed_apps(snapshot):
+        groups.setdefault(_describe_failover_and_cures(snapshot, view), {})[name] = view
+    return {lines: apps for lines, apps in groups.items() if len(apps) >= GROUPING_THRESHOLD}
 
 
 def describe_service_states(

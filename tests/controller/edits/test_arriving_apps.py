@@ -8,7 +8,8 @@ from picluster.apps.moves.commands.consent import Consent
 from picluster.apps.moves.projects import OldProject
 from picluster.controller.commands.apps_from_docker import ArrivingApps
 from picluster.controller.edits.holdings import Holdings
-from picluster.controller.plan.report import NodeReport, Report, State, format_report
+from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.controller.plan.report_text import format_report
 from picluster.core.app_marks import AppMark, AppPlace
 from picluster.errors import PiclusterError
 from picluster.inventory.files import read_inventory

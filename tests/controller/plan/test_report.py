@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from picluster.agent.clients.health import ClusterHealth
-from picluster.controller.plan.report import NodeReport, Report, State, format_report
+from picluster.controller.plan.report import NodeReport, Report, State
+from picluster.controller.plan.report_text import format_report
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.progress_table import ProgressTable
 

@@ -10,7 +10,8 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.agent.install.agent import INVENTORY
-from picluster.controller.plan.report import Report, State, format_report
+from picluster.controller.plan.report import Report, State
+from picluster.controller.plan.report_text import format_report
 from picluster.controller.plan.up import ClusterProvisioner, find_duplicate_nodes, split_off_rolling_changes
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.errors import AccessError, ProvisionError

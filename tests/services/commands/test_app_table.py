@@ -6,7 +6,7 @@ import pytest
 
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.services import Rehearsal, RehearsalOutcome, ServiceState
-from picluster.core.model.snapshot import DataView
+from picluster.core.model.snapshot import DataView, NodeState
 from picluster.core.texts.services import describe_reason
 from picluster.services.commands.service_lines import describe_overview, describe_service_states
 from tests.core.conditions.snapshots import RUNNING, cluster, once
@@ -24,8 +24,8 @@ def test_ten_apps_fit_24_lines_of_80_columns():
     parts = [replace(app(name), name=f"{name}-{part}") for name in NAMES for part in ("web", "db")]
     lines = list(describe_overview(cluster(*parts)))
     assert lines[:2] == [
-        "  app             runs on  successor   copy      link",
-        "✓ pihole          pi1      pi2, tried  12 s old  http://192.168.178.150:8123/",
+        "  app             on   if its Pi dies  copy      link",
+        "✓ pihole          pi1  pi2, tried      12 s old  http://192.168.178.150:8123/",
     ]
     assert len(lines) <= 24
     assert max(map(len, lines)) <= 80
@@ -51,6 +51,16 @@ def test_what_is_wrong_follows_the_table():
     snapshot = cluster(app("wiki", stopped=True), app("shop"))
     _, row, gap, *details = describe_overview(snapshot)
     assert (row.split()[:2], gap, details) == (["✓", "shop"], "", list(describe_service_states(snapshot, "wiki")))
+
+
+def test_with_a_pi_off_ten_apps_keep_their_rows_and_the_last_line_names_that_pi():
+    apps = [app(name, (RUNNING, Code.ONE_COPY)) if name == "pihole" else app(name) for name in NAMES]
+    _, *rows, _, names, cause, copies, advice = describe_overview(cluster(*apps, pi3={"state": NodeState.SILENT}))
+    assert [row.split()[:2] for row in rows] == [["!", name] for name in NAMES]
+    assert all(name in names for name in NAMES)
+    assert "no failover" in cause
+    assert copies.endswith("one copy of the data of pihole")
+    assert advice.startswith("✗ pi3 does not answer. Check its power")
 
 
 def test_an_address_that_is_named_after_another_app_is_called_by_its_number():

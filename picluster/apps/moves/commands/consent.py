@@ -1,18 +1,44 @@
-"""Shows what the proof of a move has found, and asks the owner whether to accept it."""
+"""Asks the owner whether apps may move, and whether to accept what the proof of a move has found."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from picluster.core.console.dialogue import ask_yes_or_no, show_message
+from picluster.core.console.dialogue import ask_for_consent, ask_yes_or_no, show_message
 from picluster.core.console.options import Options, flag
+from picluster.core.texts.amounts import join_with_and
 
 
 class AcceptDifferencesOption(Options):
     accept_differences: bool = flag(
         "--accept-differences", help="keep a move from or to Docker although an app answers differently; --yes is not enough"
     )
+
+
+class MoveQuestion:
+    """Asks before each group of apps stops. The answer `all` agrees to later groups too, unless there is a note on them."""
+
+    def __init__(self, app_count: int, *, yes: bool) -> None:
+        self._app_count = app_count
+        self._yes = yes
+        self._is_explained = False
+        self._agrees_to_all = False
+
+    def ask(self, apps: Collection[str], notes: Sequence[str]) -> bool:
+        for note in notes:
+            show_message(note)
+        if self._yes or (self._agrees_to_all and not notes):
+            return True
+        if not self._is_explained:
+            self._is_explained = True
+            hint = " Answer all to move the other apps too." if self._app_count > len(apps) else ""
+            show_message(f"The data is copied first, so an app stops only for its last changes.{hint}")
+        if len(apps) > 1:
+            show_message("These depend on each other, so all stop together.")
+        answer = ask_for_consent(f"Move {join_with_and(apps)} in?")
+        self._agrees_to_all |= answer in ("a", "all")
+        return answer in ("a", "all", "y", "yes")
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from picluster.apps.moves.commands.consent import Consent
+from picluster.apps.moves.commands.consent import Consent, MoveQuestion
 from picluster.apps.moves.commands.leftovers import offer_to_comment_out
 from picluster.apps.moves.commands.moving_group import MovingGroup
 from picluster.apps.moves.commands.processors import check_processors
@@ -16,7 +16,7 @@ from picluster.apps.moves.commands.settings_check import check_settings
 from picluster.apps.moves.commands.transfer import Transfer, plan_copies
 from picluster.apps.moves.folder_matching import FolderPair
 from picluster.apps.moves.sequence import Ending, MoveIn
-from picluster.core.console.dialogue import confirm, show_message, show_progress
+from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError, UnfinishedMoveError
@@ -49,7 +49,7 @@ def resume_move(group: MovingGroup, consent: Consent) -> list[str]:
     return _conclude(group, ending, consent)
 
 
-def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, str]) -> list[str]:
+def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, str], question: MoveQuestion) -> list[str]:
     """Check a group of apps, ask the owner, and move the apps with their data from Docker to the Pis. An interrupted move is
     finished or undone first.
 
@@ -69,11 +69,7 @@ def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, st
     moving_apps = [(app, project) for app, _, project in members]
     copies = plan_copies(session.inventory, moving_apps, group.host, exported=group.pis.list_apps_with_docker())
     incoming_folders = _IncomingFolders(group, copies)
-    for note in (*notes, *group.proxy.describe_move()):
-        show_message(note)
-    subject = "They depend on each other, so all stop" if len(members) > 1 else "It stops"
-    show_message(f"The data of {group.names} is copied first. {subject} on {group.host.name} only for the last changes.")
-    if not confirm(f"Move {group.names} in?", yes=consent.yes):
+    if not question.ask(group.projects, [*notes, *group.proxy.describe_move()]):
         return []
     session.ask_for_password(session.inventory.nodes)
     return _conclude(group, MoveIn(group.pis, group.docker, group, group, consent, incoming_folders).run(), consent)

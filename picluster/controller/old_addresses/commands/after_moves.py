@@ -33,7 +33,11 @@ def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Repo
             nodes=report.nodes if report.changed else last.nodes,
             took_s=report.took_s + session.pool.working_s() - began_s,
             standing=last.standing,
-            tasks=(*report.tasks, *last.updates),
+            floated=(*report.floated, *last.updates),
+            tasks=(
+                *report.tasks,
+                f"In your router, keep {node.address} and {node.new_address} from being given to other devices",
+            ),
             warnings=last.warnings,
             troubles=tuple(dict.fromkeys((*report.troubles, *last.troubles))),
         )

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof
-from picluster.core.conditions.successors import predict_service_succession
+from picluster.core.conditions.successors import Succession, predict_service_succession
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.app_rows import list_app_rows
@@ -17,6 +17,7 @@ from picluster.core.texts.layout import format_table
 from picluster.core.texts.services import is_well
 
 PLAIN_REMARKS = (Code.WORK_DONE, Code.USES_DEVICE)
+NO_SUCCESSOR = "it stops"
 PROOFS = {Proof.TRIED: "tried", Proof.PENDING: "not tried yet", Proof.NOT_TRIED: "not tried"}
 
 
@@ -28,7 +29,7 @@ class AppRow(NamedTuple):
     link: str
 
 
-HEADINGS = AppRow("app", "runs on", "successor", "copy", "link")
+HEADINGS = AppRow("app", "on", "if its Pi dies", "copy", "link")
 
 
 def list_calm_apps(snapshot: ClusterSnapshot) -> list[AppRow]:
@@ -40,20 +41,38 @@ def list_calm_apps(snapshot: ClusterSnapshot) -> list[AppRow]:
         parts = [part for part in snapshot.services if part.app_name == name]
         succession = predict_service_succession(snapshot, view)
         if parts and succession.successor and all(_is_calm(part) and part.name not in troubled for part in parts):
-            proof = PROOFS.get(succession.verdict.proof) if succession.verdict else None
-            successor = ", ".join(filter(None, (succession.successor, proof)))
-            rows.append(AppRow(name, ", ".join(view.runs_on), successor, _describe_copy(view), _find_link(snapshot, view)))
+            rows.append(build_app_row(snapshot, name, view, succession))
     return rows
+
+
+def list_exposed_apps(snapshot: ClusterSnapshot) -> Iterator[tuple[str, ServiceView]]:
+    """Yield the apps that would be calm, but have no successor, as while a Pi is off."""
+    for name, view in list_app_rows(snapshot.services):
+        parts = [part for part in snapshot.services if part.app_name == name]
+        is_calm = parts and all(_is_calm(part, (*PLAIN_REMARKS, Code.ONE_COPY)) for part in parts)
+        if is_calm and not predict_service_succession(snapshot, view).successor:
+            yield name, view
+
+
+def has_one_copy(view: ServiceView) -> bool:
+    return any(reason.code is Code.ONE_COPY for reason in view.running_reasons)
+
+
+def build_app_row(snapshot: ClusterSnapshot, name: str, view: ServiceView, succession: Succession) -> AppRow:
+    proof = PROOFS.get(succession.verdict.proof) if succession.verdict else None
+    successor = ", ".join(filter(None, (succession.successor, proof))) if succession.successor else NO_SUCCESSOR
+    return AppRow(name, ", ".join(view.runs_on), successor, _describe_copy(view), _find_link(snapshot, view))
 
 
 def format_app_table(rows: Sequence[AppRow]) -> list[str]:
     heading, *lines = format_table([HEADINGS, *rows])
-    return [f"  {heading}", *(f"✓ {line}" for line in lines)] if rows else []
+    signs = ("!" if row.successor == NO_SUCCESSOR else "✓" for row in rows)
+    return [f"  {heading}", *(f"{sign} {line}" for sign, line in zip(signs, lines, strict=True))] if rows else []
 
 
-def _is_calm(part: ServiceView) -> bool:
+def _is_calm(part: ServiceView, remarks: Collection[Code] = PLAIN_REMARKS) -> bool:
     has_trouble = any(report.state.is_trouble for report in part.nodes)
-    return is_well(part) and not has_trouble and all(reason.code in PLAIN_REMARKS for reason in part.running_reasons)
+    return is_well(part) and not has_trouble and all(reason.code in remarks for reason in part.running_reasons)
 
 
 def _describe_copy(view: ServiceView) -> str:
