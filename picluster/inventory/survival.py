@@ -12,6 +12,7 @@ from picluster.core.units import MEGABYTE
 from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 
+APP_SURVIVES = "can fail over"
 SPARE_MB = 1_000
 """The least space that a program needs for its data, if it demands some free space besides."""
 
@@ -42,7 +43,12 @@ def can_survive_node_failure(inventory: Inventory, name: str, services: Sequence
     return not _find_worst_problem(inventory, name, services)
 
 
-def describe_survival(inventory: Inventory, name: str, services: Sequence[Service]) -> str:
+def find_loss_s(services: Iterable[Service]) -> int:
+    """Return how many seconds of their changes these services may lose with their Pi."""
+    return max((volume.copy_s for service in services for volume in service.volumes), default=0)
+
+
+def describe_survival(inventory: Inventory, name: str, services: Sequence[Service], *, with_loss: bool = True) -> str:
     """Return a line that says whether the named app or service survives a dead Pi, and with what loss, or why not.
 
     Only a rehearsal can promise more of an app.
@@ -50,12 +56,12 @@ def describe_survival(inventory: Inventory, name: str, services: Sequence[Servic
     if objection := _find_worst_problem(inventory, name, services):
         return f"! {name} {objection}."
     app = apps_of(inventory).get(name)
-    lost_s = max((volume.copy_s for part in services for volume in part.volumes), default=0)
+    lost_s = find_loss_s(services) if with_loss else 0
     loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
     needed_paths = [path for service in services for path in _list_needed_paths(service)]
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needed_paths))}" if needed_paths else ""
     doubt = f", but {app.heaviest[1]}" if app and app.heaviest else ""
-    return f"✓ {name} {'can fail over' if app else 'survives a dead Pi'}{loss}{condition}{doubt}."
+    return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{doubt}."
 
 
 def _list_needed_paths(service: Service) -> Iterator[str]:

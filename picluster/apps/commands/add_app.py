@@ -14,7 +14,7 @@ from picluster.apps.compose.project import ComposeProject, find_compose_file
 from picluster.apps.mounts.fates import MountOutcome, describe_mounts
 from picluster.apps.recipes.commands.keep_choice import describe_keep, find_ssd_nodes
 from picluster.apps.routes.fates import describe_route_fates, qualify_verdict
-from picluster.core.console.dialogue import confirm, show_lines
+from picluster.core.console.dialogue import confirm, show_lines, show_next_steps
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import replace_file
@@ -78,12 +78,17 @@ def add_app(
         *describe_route_fates(planned.sites.fates),
         *planned.notes,
         *(
-            _describe_next_steps(path, name, planned.data_bytes, has_volume=bool(apps_of(after)[name].volume))
+            [
+                f"Unlike with Docker, {Difference.OWN_FILES.description}.",
+                "  For all differences, see: picluster docs compose",
+            ]
             if backup_file
-            else ()
+            else []
         ),
         qualify_verdict(describe_survival(after, name, services), planned.sites.fates),
     )
+    if backup_file:
+        show_next_steps(*_describe_next_steps(path, name, planned.data_bytes, has_volume=bool(apps_of(after)[name].volume)))
     return 0
 
 
@@ -97,19 +102,10 @@ def _offer_shared_address(planned: PlannedApp) -> str:
 
 
 def _describe_next_steps(path: Path, name: str, data_bytes: int | None, *, has_volume: bool) -> Iterator[str]:
-    """Yield the closing hints: the main difference from Docker, and the commands that install the app and, if it has a
-    volume, copy its data. `path` is the inventory. `data_bytes` is 0 if no data is on this machine, and None if only root
-    can measure it.
-
-    Without `has_volume` the copy command is left out.
-    """
-    yield f"Unlike with Docker, {Difference.OWN_FILES.description}."
-    yield "  For all differences, see: picluster docs compose"
-    yield "Next:"
-    yield f"  {format_up_command(path)}     brings it to the Pis, and again after each edit of its Compose file"
-    if has_volume:
-        if data_bytes == 0:
-            yield f"  picluster services copy {name} --from USER@HOST:FOLDER     brings its data from another machine"
-        else:
-            amount = f"its {format_size(data_bytes)} of data" if data_bytes else "its data, whose size only root can see"
-            yield f"  picluster services copy {name}     then brings {amount}"
+    """`data_bytes` is 0 if no data is on this machine, and None if only root can measure it."""
+    yield f"To bring it to the Pis, now and after each edit: {format_up_command(path)}"
+    if has_volume and data_bytes == 0:
+        yield f"If it has data on another machine: picluster services copy {name} --from USER@HOST:FOLDER"
+    elif has_volume:
+        amount = f"its {format_size(data_bytes)} of data" if data_bytes else "its data, whose size only root can see"
+        yield f"To bring {amount}: picluster services copy {name}"

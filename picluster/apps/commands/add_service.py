@@ -31,8 +31,8 @@ from picluster.apps.recipes.recipe import (
     refuse_existing,
 )
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import show_lines, show_message
-from picluster.core.console.options import JsonOption, option, word
+from picluster.core.console.dialogue import show_lines, show_message, show_next_steps
+from picluster.core.console.options import JsonOption, VerboseOption, option, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
 from picluster.core.texts.layout import format_table
@@ -44,7 +44,7 @@ from picluster.inventory.survival import describe_survival
 from picluster.provision.secrets import locate_secrets
 
 
-class AddOptions(InventoryOption, AnswerOptions, JsonOption):
+class AddOptions(InventoryOption, AnswerOptions, JsonOption, VerboseOption):
     name: str | None = word(
         "RECIPE|FOLDER",
         default=None,
@@ -82,7 +82,14 @@ def run(options: AddOptions) -> int:
     from picluster.apps.moves.commands.add_apps import add_apps  # noqa: PLC0415  as above
 
     return add_apps(
-        path, options.docker_host, name, preset_answers, asks=asks, dry_run=options.dry_run, as_json=options.json
+        path,
+        options.docker_host,
+        name,
+        preset_answers,
+        asks=asks,
+        dry_run=options.dry_run,
+        as_json=options.json,
+        verbose=options.verbose or options.dry_run,
     )
 
 
@@ -138,9 +145,9 @@ def add_recipe(
     for question in recipe.questions:
         if question.kind == PASSWORD:
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
-    print(*keep_lines, "Next:", f"  {format_up_command(path)}     brings it to the Pis", filled.then, sep="\n")
     if services := services_named(new_inventory, recipe.key):
-        show_lines(describe_survival(new_inventory, recipe.key, services))
+        show_lines(*keep_lines, describe_survival(new_inventory, recipe.key, services))
+    show_next_steps(f"To bring it to the Pis: {format_up_command(path)}", filled.then)
     return 0
 
 

@@ -18,7 +18,7 @@ from picluster.apps.recipes.commands.files import create_secrets_and_files
 from picluster.apps.recipes.question import FREE_ADDRESS, NODE, RecipeQuestion, list_member_names
 from picluster.apps.recipes.recipe import FilledRecipe, ServiceRecipe, append_recipe_sections
 from picluster.core.console.command import Command
-from picluster.core.console.dialogue import show_lines
+from picluster.core.console.dialogue import show_lines, show_message
 from picluster.core.console.options import JsonOption, word
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -97,9 +97,9 @@ def run(options: ImportOptions) -> int:
         *(f"{file}  a file that the Compose file mounts" for file in files),
         *(f"{file}  {describe_secret_file(text)}" for file, text in secret_files.items()),
         *describe_conversion_notes(imported),
-        *describe_next_steps(new_volumes, inventory, node, path),
         survival,
     )
+    show_message("\n".join(describe_next_steps(new_volumes, inventory, node, path)))
     return 0
 
 

@@ -14,6 +14,7 @@ from picluster.core.console.options import Completion, DryRunOption, JsonOption,
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import replace_file
+from picluster.core.texts.layout import format_next_steps
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of, services_named
@@ -105,15 +106,12 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
             return 0
         backup_file = replace_file(path, document.encode(editor.text))
         if not as_json:
-            show_lines(
-                f"✓ {name} is out of the inventory (as it was before: {backup_file.name})",
-                "Next:",
-                f"  {format_up_command(path)}",
-            )
-            for volume in unused_volumes:
-                show_lines(
-                    f"  picluster services remove {volume.name} --delete-data     then deletes its data, if you want that"
-                )
+            steps = [f"To take it off the Pis: {format_up_command(path)}"]
+            steps += [
+                f"If its data is to go too: picluster services remove {volume.name} --delete-data"
+                for volume in unused_volumes
+            ]
+            show_lines(f"✓ {name} is out of the inventory (as it was before: {backup_file.name})", *format_next_steps(steps))
     if as_json:
         remaining_data = [{"volume": volume.name, "nodes": list(volume.nodes)} for volume in unused_volumes]
         print(

@@ -22,6 +22,7 @@ from picluster.core.console.command import Command
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import create_file, replace_file, replace_file_without_backup
+from picluster.core.texts.layout import format_next_steps
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import find_inventory, format_up_command
@@ -47,7 +48,7 @@ def run(options: RenewOptions) -> int:
     if not changed:
         show_lines(f"{path} has no service from a recipe")
     if any(changed):
-        show_lines("Next:", f"  {format_up_command(path)}     brings it to the Pis")
+        show_lines(*format_next_steps([f"To bring it to the Pis: {format_up_command(path)}"]))
     return 0
 
 

@@ -9,6 +9,7 @@ from picluster.apps.commands.app_plan import PlannedApp
 from picluster.apps.commands.app_sites import has_guards, warn_of_unread_proxy
 from picluster.apps.commands.import_services import DIFFERENT, NOT_CARRIED_OVER, NOT_NEEDED
 from picluster.apps.routes.route import Route
+from picluster.core.texts.layout import join_paragraphs
 from picluster.errors import Mistake
 
 OTHER = ""
@@ -29,16 +30,16 @@ class _Note:
 class GroupedNotes:
     """The notes on several new apps, grouped by the apps that they apply to."""
 
-    def __init__(self, apps: Sequence[PlannedApp]) -> None:
+    def __init__(self, apps: Sequence[PlannedApp], *, verbose: bool = True) -> None:
         self._notes: dict[tuple[str, str], _Note] = {}
         for app in apps:
             for heading, mistakes in ((NOT_CARRIED_OVER, app.imported.left), (DIFFERENT, app.imported.changed)):
                 for mistake in mistakes:
                     self._add_note(app.name, heading, f"{mistake.wrong}. {mistake.mend}.").occurrences.append(mistake)
-            for key in app.imported.own:
+            for key in app.imported.own if verbose else ():
                 self._add_note(app.name, NOT_NEEDED, key)
             routes = {warn_of_unread_proxy([fate.route]): fate.route for fate in app.sites.fates}
-            for paragraph in _join_paragraphs(app.notes):
+            for paragraph in join_paragraphs(app.notes):
                 if route := routes.get(paragraph):
                     kind = f"{'guarded' if has_guards(route) else 'open'} routes of {route.proxy}"
                     self._add_note(app.name, OTHER, kind).routes.append(route)
@@ -89,14 +90,3 @@ def _describe_note(note: _Note) -> Iterator[str]:
     else:
         yield f"{mark} {note.text}"
         yield from (f"    {str(mistake).removesuffix(f': {note.text}')}" for mistake in note.occurrences)
-
-
-def _join_paragraphs(lines: Sequence[str]) -> list[str]:
-    """Join each line with the indented lines that continue it, and return these paragraphs."""
-    paragraphs: list[str] = []
-    for line in lines:
-        if paragraphs and line.startswith(" "):
-            paragraphs[-1] += f"\n{line}"
-        else:
-            paragraphs.append(line)
-    return paragraphs

@@ -33,6 +33,10 @@ class LinkFate:
     doubt: str = ""
     """The reservation that is added to the verdicts on its apps; empty if there is none."""
 
+    @property
+    def needs_attention(self) -> bool:
+        return self.outcome in (LinkOutcome.OPENS, LinkOutcome.BREAKS) or bool(self.doubt)
+
     def describe(self) -> str:
         """Return the line for the plan, marked with `!` if the port or link breaks, or becomes open to the house."""
         return f"{'!' if self.outcome in (LinkOutcome.OPENS, LinkOutcome.BREAKS) else ' '} {self.text}"

@@ -39,12 +39,11 @@ class LinkPlan:
     links: Sequence[LinkFate] = ()
     advice: Sequence[str] = ()
 
-    def describe(self) -> Iterator[str]:
+    def describe(self, *, verbose: bool = True) -> Iterator[str]:
         """Yield the paragraphs "Ports:" and "Links:" of the plan, and then the advice."""
         for heading, fates in (("Ports:", self.ports), ("Links:", self.links)):
-            if fates:
-                yield heading
-                yield from (fate.describe() for fate in fates)
+            if lines := [fate.describe() for fate in fates if verbose or fate.needs_attention]:
+                yield from (heading, *lines)
         yield from self.advice
 
     def qualify_verdict(self, app: str, verdict: str) -> str:

@@ -32,6 +32,10 @@ class MountFate:
     size_bytes: int | None = None
     warnings: tuple[str, ...] = ()
 
+    @property
+    def needs_attention(self) -> bool:
+        return self.fate is not MountOutcome.OWN or bool(self.warnings)
+
     def as_json(self) -> dict[str, object]:
         """Return the mount's source, fate, explanation, size and warnings as fields for `--json`."""
         return {

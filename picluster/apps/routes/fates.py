@@ -49,6 +49,12 @@ class RouteFate:
         login = self.route.access.login if self.is_new_site else None
         return [user for user, password_hash in login.hashes.items() if password_hash == LOCKED] if login else []
 
+    @property
+    def needs_attention(self) -> bool:
+        """Whether there is more to say than that the route moves with its app, and with all of its guards."""
+        has_remark = self.advice or self.password_files or self.locked_users or self.route.access.lost_effects
+        return self.outcome is not RouteOutcome.MOVES or bool(has_remark)
+
     def describe(self) -> str:
         """Return the sentence on what becomes of the route, followed by any advice."""
         return ". ".join(filter(None, (self._describe_outcome(), self.advice)))

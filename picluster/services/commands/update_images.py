@@ -18,6 +18,7 @@ from picluster.core.model.services import Service
 from picluster.core.model.text_encoding import Document
 from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import replace_file_without_backup
+from picluster.core.texts.layout import format_next_steps
 from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.inventory_option import find_inventory, format_up_command
@@ -40,6 +41,7 @@ from picluster.services.image_versions import (
 from picluster.services.system.image_registry import TAG, ImageRegistry
 
 NEWEST = "newest"
+MOST_CURRENT_LINES = 3
 DATABASE_WARNING = "A new major version may not open its data: make a dump first, as its makers describe"
 
 
@@ -72,6 +74,10 @@ class ImageUpdates:
         return bool(self.before) and self.before != self.latest
 
     @property
+    def is_up_to_date(self) -> bool:
+        return bool(self.latest) and not (self.has_moved or self.newer or self.problem)
+
+    @property
     def is_held_back(self) -> bool:
         """Whether the tag, such as `latest`, now names a version that may not open the data, and the owner has not chosen
         it."""
@@ -98,8 +104,12 @@ def run(options: UpdateOptions) -> int:
     images = open_container_images(path, show_activity)
     services = _select_services(inventory, path, options.service, options.to)
     findings, failures = _look_up_all(services, images)
+    current = [finding for finding in findings if finding.is_up_to_date]
+    summarized = current if len(current) > MOST_CURRENT_LINES and not options.service else []
+    if summarized and not options.json:
+        show_lines(f"✓ {len(summarized)} of {len(findings) + len(failures)} containers are up to date")
     for finding in findings:
-        if not options.json:
+        if not options.json and finding not in summarized:
             show_lines(*_describe_finding(finding))
         finding.chosen = _choose_tag(finding, options.to, yes=options.yes, dry_run=options.dry_run, as_json=options.json)
     digests = {
@@ -114,6 +124,8 @@ def run(options: UpdateOptions) -> int:
                 changed_files |= dict.fromkeys(_write_tag(path, finding, images))
                 digests.pop(finding.image, None)
         images.pin_digests(digests)
+    for failure in failures:
+        show_message(f"✗ {failure}")
     if options.json:
         print(
             json.dumps(
@@ -124,11 +136,8 @@ def run(options: UpdateOptions) -> int:
     elif (changed_files or digests) and not options.dry_run:
         show_lines(
             *(f"✓ {file} has the new tag" for file in changed_files),
-            "Next:",
-            f"  {format_up_command(path)}     brings them to the Pis",
+            *format_next_steps([f"Nothing has changed on the Pis yet. To install this: {format_up_command(path)}"]),
         )
-    for failure in failures:
-        show_message(f"✗ {failure}")
     return 1 if failures else 0
 
 

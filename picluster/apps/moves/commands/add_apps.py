@@ -17,7 +17,7 @@ from picluster.apps.moves.commands.survey_report import (
     describe_changes,
     describe_proposal,
 )
-from picluster.core.console.dialogue import ask_at_terminal, show_lines, show_message
+from picluster.core.console.dialogue import ask_at_terminal, show_lines, show_message, show_progress
 from picluster.core.system.files import replace_file
 from picluster.inventory import load
 from picluster.inventory.files import read_document
@@ -32,6 +32,7 @@ def add_apps(
     asks: bool,
     dry_run: bool,
     as_json: bool,
+    verbose: bool = False,
 ) -> int:
     """Print which Compose projects can become apps, write the chosen ones into the inventory at `path`, and return the exit
     code.
@@ -45,7 +46,7 @@ def add_apps(
     with _open_survey(path, document.text, preset_answers, docker_host, selection) as survey:
         offer = survey.propose(survey.project_names)
         if not as_json:
-            show_lines(*describe_proposal(offer, document.text))
+            show_lines(*describe_proposal(offer, document.text, verbose=verbose))
         offered_names = [app.name for app in offer.apps]
         chosen_names = _ask_for_apps(offered_names) if asks and offered_names else offered_names
         final_proposal = offer
@@ -60,7 +61,9 @@ def add_apps(
         # The report reads the fetched files, which a dry run deletes at the end.
         if as_json:
             _print_json(offer, final_proposal)
-        elif lines := list(_describe_choice(offer, final_proposal, is_move=bool(docker_host), dry_run=dry_run)):
+        elif lines := list(
+            _describe_choice(offer, final_proposal, is_move=bool(docker_host), dry_run=dry_run, verbose=verbose)
+        ):
             show_lines(*lines)
     return 0 if offered_names else 1
 
@@ -69,17 +72,19 @@ def _print_json(offer: Proposal, final_proposal: Proposal) -> None:
     fields = {
         app.name: build_candidate_json(app, proposal) for proposal in (offer, final_proposal) for app in proposal.candidates
     }
-    print(json.dumps(list(fields.values()), indent=2))
+    show_lines(json.dumps(list(fields.values()), indent=2), verbatim=True)
 
 
-def _describe_choice(offer: Proposal, final_proposal: Proposal, *, is_move: bool, dry_run: bool) -> Iterator[str]:
+def _describe_choice(
+    offer: Proposal, final_proposal: Proposal, *, is_move: bool, dry_run: bool, verbose: bool
+) -> Iterator[str]:
     offered_names = {app.name for app in offer.apps}
     for app in final_proposal.candidates:
         if app.why_not and app.name in offered_names:
             yield f"{app.name} stays: {app.why_not}"
     if final_proposal.apps:
-        yield from describe_changes(final_proposal, offer)
-        yield from describe_added_apps(final_proposal, is_move=is_move, dry_run=dry_run)
+        yield from describe_changes(final_proposal, offer, verbose=verbose)
+        yield from describe_added_apps(final_proposal, is_move=is_move, dry_run=dry_run, verbose=verbose)
 
 
 @contextmanager
@@ -97,6 +102,7 @@ def _open_survey(
         return
     host_name, project_name = split_host_argument(docker_host)
     with log_in_to_docker_host(host_name, load(text, str(path)), path) as host:
+        show_progress(f"reading what Docker runs on {host.name}")
         survey = DockerSurvey(path, text, preset_answers, host, project_name or selection)
         try:
             yield survey

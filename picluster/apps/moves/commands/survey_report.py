@@ -11,47 +11,56 @@ from picluster.apps.moves.commands.survey import Candidate, Proposal
 from picluster.apps.recipes.commands.keep_choice import describe_keep
 from picluster.apps.routes.fates import RouteOutcome, describe_route_fates, qualify_verdict
 from picluster.core.model.readable_sizes import format_size
+from picluster.core.texts.layout import format_next_steps, format_table
 from picluster.inventory.apps import services_named
 from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.images.known_images import find_known_image
-from picluster.inventory.survival import can_survive_node_failure, describe_survival
+from picluster.inventory.survival import APP_SURVIVES, can_survive_node_failure, describe_survival, find_loss_s
+
+MOST_NAMES = 5
 
 
-def describe_proposal(proposal: Proposal, earlier_text: str) -> Iterator[str]:
-    """Yield the lines that offer the projects: warnings, a table of what each would become, and notes.
+def describe_proposal(proposal: Proposal, earlier_text: str, *, verbose: bool) -> Iterator[str]:
+    """Yield the lines that offer the projects: a table of what each would become, and what needs attention.
 
     `earlier_text` is the present inventory; warnings about sites that it already causes are not repeated.
     """
-    yield from (line for lines in proposal.warnings.values() for line in lines)
-    width = max(len("found"), *(len(candidate.name) for candidate in proposal.candidates))
-    yield f"{'found':<{width}}  would become"
+    rows = [("  found", "would become")]
     for candidate in proposal.candidates:
-        fate = _describe_app(candidate.added, proposal) if candidate.added else _describe_refusal(candidate, proposal)
-        yield f"{candidate.name:<{width}}  {fate}"
-    for paragraph in _list_paragraphs(proposal):
+        if app := candidate.added:
+            rows.append((f"{'!' if _has_reservation(app, proposal) else '✓'} {app.name}", _describe_app(app, proposal)))
+        else:
+            rows.append((f"· {candidate.name}", _describe_refusal(candidate, proposal)))
+    yield from format_table(rows)
+    if proposal.apps and not verbose:
+        yield "Those with a tick can fail over. --dry-run shows each mount, port and route."
+    yield from (line for lines in proposal.warnings.values() for line in lines)
+    for paragraph in _list_paragraphs(proposal, verbose=verbose):
         yield from paragraph
     for warning in find_new_warnings(proposal.text, earlier_text, str(proposal.sites.path)):
         if warning.key.startswith("sites."):
             yield f"! {warning.key}: {warning.wrong}. {warning.mend}"
 
 
-def describe_changes(proposal: Proposal, earlier: Proposal) -> Iterator[str]:
+def describe_changes(proposal: Proposal, earlier: Proposal, *, verbose: bool) -> Iterator[str]:
     """Yield the lines of each paragraph of notes that says something which the `earlier` proposal did not.
 
     The proposal changes when the owner chooses only some of the apps.
     """
-    shown_lines = {line for paragraph in _list_paragraphs(earlier) for line in paragraph}
-    for paragraph in _list_paragraphs(proposal):
+    shown_lines = {line for paragraph in _list_paragraphs(earlier, verbose=verbose) for line in paragraph}
+    for paragraph in _list_paragraphs(proposal, verbose=verbose):
         if not shown_lines.issuperset(paragraph):
             yield from paragraph
 
 
-def _list_paragraphs(proposal: Proposal) -> Iterator[list[str]]:
-    """Yield the paragraphs that follow the table of apps, each as a list of lines: notes, mounts, routes and links."""
+def _list_paragraphs(proposal: Proposal, *, verbose: bool) -> Iterator[list[str]]:
+    """Yield the paragraphs that follow the table. What works as before is left out, unless `verbose` is set."""
     yield from map(list, proposal.notes.values())
-    yield list(describe_mounts(fate for app in proposal.apps for fate in app.folders.fates))
-    yield list(describe_route_fates(proposal.sites.fates))
-    yield list(proposal.links.describe())
+    yield list(
+        describe_mounts(mount for app in proposal.apps for mount in app.folders.fates if verbose or mount.needs_attention)
+    )
+    yield list(describe_route_fates([route for route in proposal.sites.fates if verbose or route.needs_attention]))
+    yield list(proposal.links.describe(verbose=verbose))
 
 
 def _describe_refusal(candidate: Candidate, proposal: Proposal) -> str:
@@ -68,7 +77,10 @@ def _describe_app(app: PlannedApp, proposal: Proposal) -> str:
     """Return the table's text for a new app: its address, sites, nodes and data size, and any limits on its failover."""
     inventory = proposal.inventory
     parts = services_named(inventory, app.name)
-    places = ", ".join([str(app.keys["address"]), *(site for part in parts for site in part.sites)])
+    address = str(app.keys["address"])
+    if floating := inventory.configuration.find_address(address):
+        address = f"{floating.address}, shared with {floating.name}"
+    places = ", ".join([address, *(site for part in parts for site in part.sites)])
     nodes = dict.fromkeys(f" on {' and '.join(volume.nodes)}" for part in parts for volume in part.volumes)
     facts = [format_size(app.data_bytes)] if app.data_bytes else []
     facts += [f"{share} stays where it is" for part in parts if part.container for share in part.container.shares]
@@ -76,48 +88,45 @@ def _describe_app(app: PlannedApp, proposal: Proposal) -> str:
     return f"{places}{''.join(nodes)}   {'; '.join(dict.fromkeys(facts))}".rstrip()
 
 
-def describe_added_apps(proposal: Proposal, *, is_move: bool, dry_run: bool) -> Iterator[str]:
-    """Yield the final report: each app's sections and notes, the notes that apps share, the next step and the verdicts.
-
-    `is_move` says that the apps come from a Docker host, so that the next step mentions copying their data. A dry run has no
-    next step.
-    """
+def describe_added_apps(proposal: Proposal, *, is_move: bool, dry_run: bool, verbose: bool) -> Iterator[str]:
+    """Yield the report after the question: the notes on the apps, verdicts with a reservation, and the next step."""
     apps = proposal.apps
-    inventory = proposal.inventory
-    notes = GroupedNotes(apps)
+    notes = GroupedNotes(apps, verbose=verbose)
     for app in apps:
-        yield from ("", *(f"    {line}" for line in app.sections.splitlines()), *notes.describe_own_notes(app.name))
-    if proposal.sites.sections:
-        yield from ("", *(f"    {line}" for line in proposal.sites.sections.splitlines()))
+        yield from _quote_sections(app.sections) if verbose else ()
+        yield from notes.describe_own_notes(app.name)
+    yield from _quote_sections(proposal.sites.sections) if verbose else ()
     yield from notes.describe_shared_notes()
-    yield from ("", f"{proposal.sites.path}  {'would get' if dry_run else 'has'} {', '.join(app.name for app in apps)}")
-    keep_lines = describe_keep(part for app in apps if app.is_keep_chosen for part in services_named(inventory, app.name))
-    yield from keep_lines
+    names = ", ".join(app.name for app in apps) if verbose or len(apps) <= MOST_NAMES else f"{len(apps)} more apps"
+    yield f"{proposal.sites.path}  {'would get' if dry_run else 'has'} {names}"
+    keep_lines = describe_keep(
+        part for app in apps if app.is_keep_chosen for part in services_named(proposal.inventory, app.name)
+    )
+    yield from keep_lines if verbose else keep_lines[:1]
+    losses_s = [loss_s for app in apps if (loss_s := find_loss_s(services_named(proposal.inventory, app.name)))]
+    is_loss_stated = bool(keep_lines) and len(losses_s) > 1 and len(set(losses_s)) == 1
+    for app in apps:
+        if verbose or _has_reservation(app, proposal) or (losses_s and not is_loss_stated):
+            yield _describe_verdict(app, proposal, with_loss=not is_loss_stated)
     if not dry_run:
-        effect = "copies their data while they run, asks, and moves them in" if is_move else "brings them to the Pis"
-        yield from ("Next:", f"  {format_up_command(proposal.sites.path)}     {effect}")
-    yield from _describe_verdicts(proposal, is_keep_explained=bool(keep_lines))
+        purpose = "To move them in, with their data" if is_move else "To bring them to the Pis"
+        yield from format_next_steps([f"{purpose}: {format_up_command(proposal.sites.path)}"])
 
 
-def _describe_verdicts(proposal: Proposal, *, is_keep_explained: bool) -> Iterator[str]:
-    """Yield a line for each app that says whether it can fail over.
+def _quote_sections(sections: str) -> list[str]:
+    return ["", *(f"    {line}" for line in sections.splitlines())] if sections else []
 
-    If several apps would lose changes, all for the same time, and the lines on `keep` have said so, that is not repeated.
-    `is_keep_explained` says that the report has those lines.
-    """
-    services = {app.name: services_named(proposal.inventory, app.name) for app in proposal.apps}
-    losses_s = [max((volume.copy_s for part in parts for volume in part.volumes), default=0) for parts in services.values()]
-    losses_s = [loss_s for loss_s in losses_s if loss_s]
-    is_loss_stated = is_keep_explained and len(losses_s) > 1 and len(set(losses_s)) == 1
-    for app in proposal.apps:
-        verdict = describe_survival(proposal.inventory, app.name, services[app.name])
-        if app.name in proposal.apps_leaving_data and can_survive_node_failure(
-            proposal.inventory, app.name, services[app.name]
-        ):
-            verdict = f"! {app.name} would lose the files outside its mounts, in the move and at each restart on the Pis."
-        if is_loss_stated:
-            verdict = verdict.replace(f", and loses about the last {losses_s[0]} s of its changes", "")
-        yield proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.fates))
+
+def _describe_verdict(app: PlannedApp, proposal: Proposal, *, with_loss: bool) -> str:
+    services = services_named(proposal.inventory, app.name)
+    verdict = describe_survival(proposal.inventory, app.name, services, with_loss=with_loss)
+    if app.name in proposal.apps_leaving_data and can_survive_node_failure(proposal.inventory, app.name, services):
+        verdict = f"! {app.name} would lose the files outside its mounts, in the move and at each restart on the Pis."
+    return proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.fates))
+
+
+def _has_reservation(app: PlannedApp, proposal: Proposal) -> bool:
+    return _describe_verdict(app, proposal, with_loss=False) != f"✓ {app.name} {APP_SURVIVES}."
 
 
 def build_candidate_json(candidate: Candidate, proposal: Proposal) -> dict[str, object]:
