@@ -10,7 +10,7 @@ from picluster.backup.versions import ALSO_SUFFIX, CLOCK_TOLERANCE_S, PlaceRecor
 from picluster.core.model.backup import BACKUP_RECORDS_PATH, LATE_S
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
-from picluster.core.texts.amounts import format_duration
+from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.monitoring.doctor.checks import Check, Checks
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, good, hint, warning
@@ -28,7 +28,7 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
         return
     inventory_option = f" -i {evidence.place}" if evidence.place else ""
     if inventory.backup is None:
-        names = " and ".join(service.name for service in services)
+        names = join_with_and(dict.fromkeys(service.app_name for service in services))
         yield hint(
             f"the data of {names} has no backup", f'Add [backup] with to = "{inventory.nodes[-1].name}" to the inventory'
         )
@@ -53,17 +53,17 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
         holders = {node for view in views if view.name == service.name for node in view.runs_on}
         first_records = {node: records[service.name] for node, records in records_by_node.items() if service.name in records}
         record = merge_backup_records(first_records, now_s, holders)
-        yield from _judge_service_record(service.name, record, now_s, inventory_option)
+        yield from _judge_service_record(service.app_name, record, now_s, inventory_option)
         second_records = {
             node: records[service.name + ALSO_SUFFIX]
             for node, records in records_by_node.items()
             if service.name + ALSO_SUFFIX in records
         }
         if inventory.backup.also and (failure := merge_backup_records(second_records, now_s, holders).failure):
-            text = f"the last backup of {service.name} to {inventory.backup.also} failed: {failure}"
-            yield warning(text, "Then try again", f"picluster backup {service.name}{inventory_option}")
+            text = f"the last backup of {service.app_name} to {inventory.backup.also} failed: {failure}"
+            yield warning(text, "Then try again", f"picluster backup {service.app_name}{inventory_option}")
         if _has_data_only_on_backup_node(inventory, service) and not inventory.backup.also:
-            text = f"the backup of {service.name} is on the node that has its data, {inventory.backup.node}"
+            text = f"the backup of {service.app_name} is on the node that has its data, {inventory.backup.node}"
             yield warning(text, "If that card fails, both are lost. Name another node, or a disk, in [backup]")
 
 

@@ -32,6 +32,7 @@ from picluster.backup.versions import ALSO_SUFFIX, Record, Version, merge_backup
 from picluster.core.console.command import Command
 from picluster.core.console.options import Completion, flag, option, words
 from picluster.core.model.inventory import Inventory
+from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.texts.amounts import format_duration
 from picluster.errors import BackupError
@@ -308,7 +309,7 @@ def describe_backup_result(result: Mapping[str, Any]) -> str:
     to_place = f" to {result['place']}" if result.get("place") else ""
     if result["failure"]:
         return f"✗ {result['service']}{to_place}: {result['failure']}"
-    amount = f"{result['bytes'] / 1e6:.1f} MB in {result['files']} files, {result['changed_files']} new or changed"
+    amount = f"{format_size(result['bytes'])} in {result['files']} files, {result['changed_files']} new or changed"
     note = f"\n    ! {result['note']}" if result["note"] else ""
     on_node = f" on {result['node']}" if result.get("node") else ""
     return f"✓ {result['service']}{on_node}{to_place}: {amount}, {result['took_s']:.1f} s{note}"

@@ -182,4 +182,4 @@ def _translate_mark_errors() -> Iterator[None]:
     try:
         yield
     except (OSError, Failure, VolumeError) as error:
-        raise BackupError(f"the mark that identifies the service's data cannot be read or written: {error}") from error
+        raise BackupError(f"the attribute that identifies the service's data cannot be read or written: {error}") from error

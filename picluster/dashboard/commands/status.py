@@ -1,6 +1,7 @@
 """Show the current state of a cluster.
 
     picluster status                print the services, nodes and problems once
+    picluster status --verbose      also print all addresses, the voters, the links and events
     picluster status home --json    print the state of the cluster home as JSON
 
 On a node, the command asks the local agent. On any other machine, or if you name an inventory, it listens to the
@@ -13,6 +14,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from picluster.agent.commands.agent_access import RunDirOption, read_local_status, uses_local_agent
@@ -20,7 +22,8 @@ from picluster.agent.commands.observer_session import ObserverOptions, observe_c
 from picluster.core.balance import describe_balance_hint
 from picluster.core.conditions.cluster import build_status_json
 from picluster.core.console.command import Command
-from picluster.core.console.options import flag
+from picluster.core.console.dialogue import show_lines
+from picluster.core.console.options import VerboseOption, flag
 from picluster.core.model.serialization import to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health
 from picluster.core.vitals import Reading, judge
@@ -30,7 +33,7 @@ from picluster.inventory.commands.inventory_option import inventory_option
 EXIT_CODES = {Health.HEALTHY: 0, Health.DEGRADED: 1, Health.DOWN: 2}
 
 
-class StatusOptions(ObserverOptions, RunDirOption):
+class StatusOptions(ObserverOptions, RunDirOption, VerboseOption):
     inventory: Path | None = inventory_option(
         "the cluster's inventory",
         "on a node its agent is asked; elsewhere the only one, here or in inventory/",
@@ -42,7 +45,7 @@ class StatusOptions(ObserverOptions, RunDirOption):
 def run(options: StatusOptions) -> int:
     """Print the cluster's state as text or JSON, and return 0 if it is healthy, 1 if degraded, and 2 if down. The state
     comes from the local agent if `uses_local_agent`, and otherwise from observing the cluster."""
-    prepare = (lambda: None) if options.json else load_renderer
+    prepare = (lambda: None) if options.json else partial(load_renderer, verbose=options.verbose)
     if uses_local_agent(options.inventory, options.run_dir):
         status = read_local_status(options.run_dir)
         snapshot = status.cluster
@@ -53,15 +56,10 @@ def run(options: StatusOptions) -> int:
         fields = {**build_status_json(snapshot), "not_believed": not_believed}
         print(json.dumps({**fields, "readings": to_plain(judge_node_readings(snapshot))}, indent=2))
     else:
-        print(render_status(snapshot), end="")
-        print(
-            "",
-            *filter(
-                None,
-                (advise_if_no_node_answered(snapshot), describe_waiting_updates(snapshot), describe_balance_hint(snapshot)),
-            ),
-            sep="\n",
-        )
+        print(render_status(snapshot, verbose=options.verbose), end="")
+        hints = (advise_if_no_node_answered(snapshot), describe_waiting_updates(snapshot), describe_balance_hint(snapshot))
+        for hint in filter(None, hints):
+            show_lines(hint)
     return EXIT_CODES[snapshot.health]
 
 
@@ -87,20 +85,21 @@ def describe_waiting_updates(snapshot: ClusterSnapshot) -> str:
     return f"security updates wait: {waiting}. To install them: picluster system-update" if waiting else ""
 
 
-def render_status(snapshot: ClusterSnapshot) -> str:
+def render_status(snapshot: ClusterSnapshot, *, verbose: bool = False) -> str:
     """Return the cluster's state as the dashboard draws it, or as a few plain lines on nodes, which lack the library
     rich."""
-    return load_renderer()(snapshot)
+    return load_renderer(verbose=verbose)(snapshot)
 
 
-def load_renderer() -> Callable[[ClusterSnapshot], str]:
+def load_renderer(*, verbose: bool = False) -> Callable[[ClusterSnapshot], str]:
     """Import and return the function that turns a snapshot into text: the dashboard's, or the plain summary without
     rich."""
     try:
         from picluster.dashboard.export import render_for_stdout  # noqa: PLC0415  nodes lack rich
+        from picluster.dashboard.status_text import render_overview  # noqa: PLC0415  as above
     except ModuleNotFoundError:
-        return summarize_cluster
-    return render_for_stdout
+        return partial(summarize_cluster, verbose=verbose)
+    return render_for_stdout if verbose else render_overview
 
 
 COMMAND = Command(StatusOptions, run, only_looks=True)

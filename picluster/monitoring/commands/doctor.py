@@ -17,9 +17,11 @@ import json
 import os
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from picluster.core.console.command import Command
+from picluster.core.console.dialogue import fit_to_terminal
 from picluster.core.console.options import Completion, flag, words
 from picluster.core.portable.host import LINUX
 from picluster.core.vitals import Verdict
@@ -65,7 +67,10 @@ def run(options: DoctorOptions) -> int:
     elif options.json:
         print(json.dumps(output.as_json(diagnoses), indent=2))
     else:
-        print("\n".join(output.format_diagnoses(diagnoses, colour_heading, everything=options.all)))
+        services = evidence.inventory.services if evidence.inventory else ()
+        apps = {name: service.app_name for service in services for name in (service.name, service.app_name)}
+        wrap = partial(fit_to_terminal, stream=sys.stdout)
+        print(*output.format_diagnoses(diagnoses, colour_heading, everything=options.all, apps=apps, wrap=wrap), sep="\n")
     return output.exit_code(diagnoses)
 
 

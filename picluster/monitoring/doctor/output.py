@@ -1,32 +1,36 @@
 """Findings as lines for people and as JSON.
 
+    ! secrets copied
+        …
     ✗ firewall  pi2
         its agent receives nothing from pi1 and pi3, whose agents run
         Agents that receive nothing from each other form no majority. ufw runs there, and has to allow UDP port 7654:
         picluster run -i home -l pi2 --root -- ufw allow 7654/udp
-    ! secrets copied
-        …
     35 checks, 1 bad and 1 worth a look
 
-Bad findings come first. A finding of several nodes is shown once, with one command for all of them. Hints (`→`) and what
-could not be checked are always shown; good findings only on request.
+Bad findings come last, where they stay on the screen. A finding of several nodes is shown once, with one command for all of
+them, and one of many apps is shown for the first of them. Hints (`→`) and what could not be checked are always shown; good
+findings only on request.
 """
 
 from __future__ import annotations
 
-import textwrap
+import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from picluster.core.texts.amounts import join_with_and
 from picluster.core.vitals import Verdict
-from picluster.monitoring.doctor.checks import Check, Diagnosis
+from picluster.monitoring.doctor.checks import Diagnosis
 from picluster.monitoring.doctor.evidence import NODES
 from picluster.monitoring.doctor.findings import Finding
 
 HINT = "→"
 SIGNS = {Verdict.BAD: "✗", Verdict.WARNING: "!", Verdict.UNKNOWN: "?", Verdict.GOOD: "✓"}
-"""The symbol of each verdict, in the order in which the verdicts are shown."""
-COLUMNS = 110
+"""The symbol of each verdict, the worst first."""
+MOST_ALIKE = 2
+"""If more apps have the same finding, it is shown once."""
+AMOUNT = re.compile(r"<?\b\d[\d.]* (?:s|min|h|d|%|[kMG]B)(?!\w)")
 INDENT = " " * 4
 Paint = Callable[[Verdict, str], str]
 """Colours a heading by its verdict, or returns it as it is."""
@@ -40,19 +44,29 @@ def exit_code(diagnoses: Sequence[Diagnosis]) -> int:
     return 1 if counts[Verdict.WARNING] else 0
 
 
-def format_diagnoses(diagnoses: Sequence[Diagnosis], paint: Paint, *, everything: bool = False) -> Iterator[str]:
-    """Yield the lines of the doctor's output: the findings, worst first, and a summary.
-
-    Good findings are included only if they are hints, or if `everything` is set.
-    """
-    for verdict, sign in SIGNS.items():
+def format_diagnoses(
+    diagnoses: Sequence[Diagnosis],
+    paint: Paint,
+    *,
+    everything: bool = False,
+    apps: Mapping[str, str] | None = None,
+    wrap: Callable[[str], str] = str,
+) -> Iterator[str]:
+    """`apps` has the app for each name of an app or a service. `wrap` is applied to sentences, and not to commands."""
+    for verdict, sign in reversed(SIGNS.items()):
         for diagnosis in diagnoses:
-            for finding, nodes in _group_equal_findings(diagnosis.findings_with(verdict)):
+            findings = _group_equal_findings(diagnosis.findings_with(verdict))
+            for finding, nodes, other_apps in _group_by_wording(findings, {} if everything else apps or {}):
                 if verdict is Verdict.GOOD and not (everything or finding.mend):
                     continue
-                mark = HINT if verdict is Verdict.GOOD and finding.mend else sign
-                yield paint(verdict, f"{mark} {diagnosis.check.name}") + (f"  {', '.join(nodes)}" if nodes else "")
-                yield from _format_details(diagnosis.check, finding, nodes)
+                is_hint = verdict is Verdict.GOOD and bool(finding.mend)
+                yield paint(verdict, f"{HINT if is_hint else sign} {diagnosis.check.name}") + (
+                    f"  {', '.join(nodes)}" if nodes else ""
+                )
+                reason = "" if is_hint and not everything else diagnosis.check.why
+                yield from _format_details(finding, reason, nodes, wrap)
+                if other_apps:
+                    yield wrap(f"{INDENT}The same goes for {join_with_and(other_apps)}; --all shows each.")
     yield _format_summary(diagnoses)
 
 
@@ -87,14 +101,31 @@ def _group_equal_findings(findings: Sequence[Finding]) -> Iterator[tuple[Finding
     yield from ((group[0], [finding.about for finding in group if finding.about]) for group in groups.values())
 
 
-def _format_details(check: Check, finding: Finding, nodes: Sequence[str]) -> Iterator[str]:
-    """Yield the indented lines below a finding's heading: the observation, why it matters, the fix and its command."""
-    yield from _wrap_sentence(finding.seen)
+def _group_by_wording(
+    findings: Iterable[tuple[Finding, list[str]]], apps: Mapping[str, str]
+) -> Iterator[tuple[Finding, list[str], list[str]]]:
+    """Yield each finding with its nodes, and with the further apps for which only the name and amounts differ."""
+    groups: dict[object, list[tuple[Finding, list[str], str]]] = {}
+    for finding, nodes in findings:
+        words = re.findall(r"[\w-]+", AMOUNT.sub("", " ".join((*nodes, finding.seen, finding.mend, finding.command))))
+        app = next((apps[word] for word in words if word in apps), "")
+        wording = tuple(word for word in words if apps.get(word) != app) if app else finding
+        groups.setdefault(wording, []).append((finding, nodes, app))
+    for group in groups.values():
+        names = list(dict.fromkeys(app for _, _, app in group))
+        if len(names) > MOST_ALIKE:
+            yield *group[0][:2], names[1:]
+        else:
+            yield from ((finding, nodes, []) for finding, nodes, _ in group)
+
+
+def _format_details(finding: Finding, reason: str, nodes: Sequence[str], wrap: Callable[[str], str]) -> Iterator[str]:
+    yield wrap(INDENT + finding.seen)
     if finding.verdict is Verdict.GOOD and not finding.mend:
         return
     command = _fill_in_command(finding, nodes)
-    explanation = ". ".join(f"{sentence[0].upper()}{sentence[1:]}" for sentence in (check.why, finding.mend) if sentence)
-    yield from _wrap_sentence(f"{explanation}{':' if command else '.'}")
+    explanation = ". ".join(f"{sentence[0].upper()}{sentence[1:]}" for sentence in (reason, finding.mend) if sentence)
+    yield wrap(f"{INDENT}{explanation}{':' if command else '.'}")
     if command:
         yield f"{INDENT}{command}"
 
@@ -102,13 +133,6 @@ def _format_details(check: Check, finding: Finding, nodes: Sequence[str]) -> Ite
 def _fill_in_command(finding: Finding, nodes: Sequence[str]) -> str:
     """Return the finding's command with these nodes in place of the placeholder."""
     return finding.command.replace(NODES, ",".join(nodes))
-
-
-def _wrap_sentence(sentence: str) -> list[str]:
-    """Wrap the sentence into indented lines."""
-    return textwrap.wrap(
-        sentence, COLUMNS, initial_indent=INDENT, subsequent_indent=INDENT, break_long_words=False, break_on_hyphens=False
-    )
 
 
 def _count_verdicts(diagnoses: Sequence[Diagnosis]) -> Counter[Verdict]:

@@ -49,4 +49,8 @@ def check_secrets_backup(evidence: Evidence) -> Iterator[Finding]:
     fix = "Save an encrypted copy elsewhere; the command also notes the backup"
     directory = secrets_state.directory
     command = f"tar -cz {directory} | gpg -c >/media/stick/secrets.tgz.gpg && touch {directory}/{BACKUP_MARKER}"
-    yield hint("no backup yet: the cluster is new", fix, command) if is_new else warning(observation, fix, command)
+    yield (
+        hint("the keys for your Pis have no backup yet: the cluster is new", fix, command)
+        if is_new
+        else warning(observation, fix, command)
+    )

@@ -1,4 +1,4 @@
-"""What people and programs read: the bad first, the same once, quiet where all is well."""
+"""What people and programs read: the bad last, the same once, quiet where all is well."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ import json
 from dataclasses import replace
 
 from picluster.core.vitals import Verdict
-from picluster.monitoring.doctor.checks import all_checks, run_checks
+from picluster.monitoring.doctor.checks import Diagnosis, all_checks, run_checks
 from picluster.monitoring.doctor.evidence import Evidence, PowerSaving, Unreached
+from picluster.monitoring.doctor.findings import warning
 from picluster.monitoring.doctor.output import as_json, exit_code, format_diagnoses
 from tests.monitoring.doctor.scene import HEALTHY, NOW_S, spoiled
 
@@ -31,6 +32,19 @@ def test_what_a_new_cluster_has_still_to_do_is_no_fault() -> None:
     assert exit_code(run_checks(new)) == 0
 
 
+def test_what_holds_for_many_apps_is_shown_once_and_what_differs_is_kept():
+    apps = {f"app{number}": f"app{number}" for number in range(10)}
+    findings = [
+        warning(f"the backup of {app} is {age} h old", "", f"picluster backup {app}") for age, app in enumerate(apps)
+    ]
+    diagnoses = [Diagnosis(all_checks()[0], (*findings, warning("the backup of app3 failed", "", "picluster backup app3")))]
+    brief, whole = (
+        "\n".join(format_diagnoses(diagnoses, lambda _, words: words, apps=apps, everything=flag)) for flag in (False, True)
+    )
+    assert (brief.count("h old"), whole.count("h old"), brief.count("app3 failed")) == (1, 10, 1)
+    assert all(app in brief for app in apps)
+
+
 def test_everything_is_shown_on_request() -> None:
     shown = told(HEALTHY, everything=True)
     assert all(any(line.startswith(f"✓ {check.name}") for line in shown) for check in all_checks())
@@ -43,11 +57,11 @@ def test_what_could_not_be_looked_at_is_said_and_is_no_health() -> None:
     assert exit_code(run_checks(blind)) == 0
 
 
-def test_the_bad_comes_first_and_decides_on_the_exit_code() -> None:
+def test_the_bad_comes_last_and_decides_on_the_exit_code() -> None:
     assert exit_code(run_checks(NO_COPY)) == 1
     worse = replace(NO_COPY, unreached={"pi9": Unreached("no answer")})
     heads = [line for line in told(worse) if line[0] in "✗!?"]
-    assert heads == ["✗ reached  pi9", "! secrets copied"]
+    assert heads == ["! secrets copied", "✗ reached  pi9"]
     assert told(worse)[-1] == f"{len(all_checks())} checks, 1 bad and 1 worth a look"
     assert exit_code(run_checks(worse)) == 2
 
