@@ -49,7 +49,7 @@ from tests.machines.support.journals import excerpts
 from tests.machines.support.prepared_cards import PreparedWorld
 from tests.machines.support.snapshots import Snapshot, snapshot
 from tests.machines.support.stage import refused
-from tests.machines.support.terminal import Answer, Said, typed
+from tests.machines.support.terminal import COLUMNS, Answer, Said, typed
 from tests.own_network import outside
 from tests.scenarios.stage import Setting, reported
 
@@ -78,6 +78,7 @@ class FreshStage:
         self.world = world
         self.is_asking = False
         """Whether the client runs for `holder`. It takes a third of a core, so it rests while a command is typed."""
+        self.columns = COLUMNS
         self.desk = world.directory / "desk"
         self.desk.mkdir(mode=0o700)
         # Of its own, so that nobody's edits are new software in the midst of a test.
@@ -113,7 +114,9 @@ class FreshStage:
             self.world.set_client_running(going=False)
         command = [sys.executable, "-m", "picluster.cli.main", *words]
         with self.world.controller.enter():
-            said = typed(command, answers, directory=self.desk, environment=self.environment, most_s=most_s)
+            said = typed(
+                command, answers, directory=self.desk, environment=self.environment, most_s=most_s, columns=self.columns
+            )
         assert code in (None, said.code), f"picluster {' '.join(words)} ended with {said.code}. It showed:\n{said.screen}"
         return said
 

@@ -96,6 +96,8 @@ def serving(images, network):
             images.asked.append(self.path)
             *_, name, kind, which = ["", "", *self.path.split("/")]
             content = images.blobs.get(images.tags.get(f"{name}:{which}") or images.tags.get(which, which))
+            if kind == "tags" and (tags := [tag.partition(":")[2] for tag in images.tags if tag.startswith(f"{name}:")]):
+                content = json.dumps({"tags": tags}).encode()
             self.send_response(200 if content or self.path == "/v2/" else 404)
             if content and kind == "manifests":
                 self.send_header("Content-Type", json.loads(content).get("mediaType", MANIFEST))

@@ -16,7 +16,7 @@ from pathlib import Path
 
 Answer = str | Callable[[str], str]
 
-COLUMNS = "160"
+COLUMNS = 160
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +39,7 @@ def typed(
     environment: Mapping[str, str],
     most_s: float = 60.0,
     raw: bool = False,
+    columns: int = COLUMNS,
     within: AbstractContextManager[object] | None = None,
     meanwhile: Callable[[], object] | None = None,
 ) -> Said:
@@ -50,7 +51,9 @@ def typed(
     with within or nullcontext():
         pid, terminal = pty.fork()
         if pid == 0:
-            _become(command, directory, environment)
+            if columns != COLUMNS:  # without a size, no sentence is wrapped
+                termios.tcsetwinsize(0, (24, columns))
+            _become(command, directory, {**environment, "COLUMNS": str(columns)})
     text, seen, left = "", 0, list(answers)
     try:
         while (data := _read(terminal, began + most_s, meanwhile)) is not None:
@@ -93,7 +96,7 @@ def screen(text: str) -> str:
 def _become(command: Sequence[str], directory: Path, environment: Mapping[str, str]) -> None:
     try:
         os.chdir(directory)
-        os.execvpe(command[0], list(command), {**environment, "TERM": "xterm", "COLUMNS": COLUMNS})  # noqa: S606  it has a terminal now
+        os.execvpe(command[0], list(command), {**environment, "TERM": "xterm"})  # noqa: S606  it has a terminal now
     finally:
         os._exit(127)
 
