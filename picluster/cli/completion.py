@@ -140,7 +140,7 @@ class Offers:
 
 def first_words() -> dict[str, str]:
     """Return the words that may follow `picluster`, with their help lines."""
-    return {**VERBS, **{name: list_subcommands("services")[name].summary for name in COMPOSE_WORDS}}
+    return {**VERBS, **COMPOSE_WORDS}
 
 
 def collect_offers() -> dict[str, Offers]:

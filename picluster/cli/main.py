@@ -18,7 +18,8 @@ from functools import partial
 
 from picluster import __version__
 from picluster.cli.command_line import parse_line, replace_page_paths
-from picluster.cli.verbs import COMPOSE_WORDS, EVERYDAY, GROUPS, VERB_SYNONYMS, VERBS
+from picluster.cli.help_text import format_all_verbs, format_short_help
+from picluster.cli.verbs import COMPOSE_WORDS, VERB_SYNONYMS, VERBS
 from picluster.core.portable.console import prepare_output
 from picluster.core.portable.host import NAME, WINDOWS, drop_forbidden_path_entries
 from picluster.errors import InventoryError, PiclusterError
@@ -171,39 +172,8 @@ def discard_output() -> None:
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def format_short_help() -> str:
-    """Return the short help with the everyday verbs, which fits a terminal of 80 columns and 24 lines.
-
-    A pipe gets all verbs instead, since scripts read them from there.
-    """
-    width = max(map(len, EVERYDAY))
-    return "\n".join(
-        [
-            "usage: picluster VERB …   (picluster VERB --help)",
-            "",
-            "Keeps containers and Docker Compose apps running when a Raspberry Pi dies.",
-            "",
-            *(f"  {verb:<{width}}  {text}" for verb, text in EVERYDAY.items()),
-            f"  As in Docker Compose: {', '.join(COMPOSE_WORDS)}",
-            "",
-            f"All {len(VERBS)} verbs: picluster help all      The manual: picluster docs",
-        ]
-    )
-
-
-def format_all_verbs() -> str:
-    """Return the help that lists every verb with its summary, in groups."""
-    width = max(map(len, VERBS))
-    lines = ["usage: picluster VERB …   (picluster VERB --help)"]
-    for verb, text in VERBS.items():
-        if verb in GROUPS:
-            lines += ["", f"{GROUPS[verb]}:"]
-        lines.append(f"  {verb:<{width}}  {text}")
-    return "\n".join([*lines, "", f"Short for `picluster services COMMAND`: {', '.join(COMPOSE_WORDS)}"])
-
-
 def suggest_verbs(word: str) -> str:
-    """Return a "Did you mean" sentence with the verbs that resemble this word, or the list of all verbs if none does."""
+    """Return a "Did you mean" sentence with the verbs that resemble this word, or the way to the help if none does."""
     import difflib  # noqa: PLC0415  only for unknown verbs
 
     compose_verbs = [verb for verb in difflib.get_close_matches(word, [*VERBS, *COMPOSE_WORDS], 1, 0.8) if verb not in VERBS]
@@ -213,7 +183,7 @@ def suggest_verbs(word: str) -> str:
     similar_verbs = similar_verbs or [verb for verb in VERBS if len(word) > 1 and verb.startswith(word)]
     if similar_verbs:
         return f"Did you mean {' or '.join(f'picluster {verb}' for verb in similar_verbs)}? All verbs: picluster help all"
-    return f"The verbs are:\n\n{format_all_verbs()}"
+    return "The everyday verbs: picluster help. All verbs: picluster help all"
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 VERBS = {
-    "demo": "run virtual Pis on this machine: pull a plug, and watch the address move",
+    "demo": "run virtual Pis here: pull a plug, and watch another take over",
     "lab": "run virtual Pis that boot, and stay up between commands (root)",
     "new": "create a cluster: its inventory and its secrets",
     "check": "check an inventory and summarise it",
@@ -11,19 +11,19 @@ VERBS = {
     "image": "download system images and write SD cards",
     "up": "set up all nodes as the inventory says; shows the plan first",
     "notify": "get a message on your phone when something fails",
-    "services": "add, list, update and remove containers, Compose apps and other services",
-    "edit": "edit a file in a service's volume, on whichever node has the data",
+    "services": "add, update and remove Compose apps, containers and services",
+    "edit": "edit a file in a service's volume, on the node that has it",
     "volumes": "show the volumes and the age of their copies",
-    "certificates": "list the certificates of your sites; write the root certificate for phones",
+    "certificates": "list your sites' certificates; write the root one for phones",
     "vpn": "list, add or remove the devices that may connect from outside",
     "backup": "back up the data of services, and list the versions",
     "restore": "restore a service's data from a backup",
-    "recover": "bring the cluster back after Pis, cards or this computer were lost",
+    "recover": "get the cluster back after Pis, cards or this computer are lost",
     "rehearse": "test a restore without touching the running service",
-    "status": "show a running cluster's state; exit code 0 healthy, 1 degraded, 2 down",
+    "status": "show the state; exit code 0 healthy, 1 degraded, 2 down",
     "watch": "show the live dashboard of a running cluster",
     "events": "show the events of all agents, sorted by time",
-    "availability": "show the availability of the floating addresses: outages, moves, holders",
+    "availability": "show the outages, moves and holders of the floating addresses",
     "doctor": "find problems on nodes and in the network, with their fixes",
     "logs": "show the log of an app or service, or those of the agents",
     "lights": "explain the status LEDs, or show how each board is lit",
@@ -43,42 +43,57 @@ VERBS = {
     "upgrade": "upgrade picluster on the nodes, one at a time",
     "system-update": "install Debian's updates on the nodes, one at a time",
     "node": "add, remove or replace a node of a running cluster",
-    "float": "let the address of your old Docker machine float, or give it back",
+    "float": "let your old Docker machine's address float, or give it back",
     "key": "create or rotate the cluster key",
     "forget-host": "forget a node's host key, after its card was flashed again",
     "reset": "uninstall picluster from a node",
     "inventory": "list the nodes of an inventory, also for Ansible",
-    "agent": "run the daemon that holds floating addresses",
-    "companion": "run the daemon for health checks, sensors, LEDs and HTTP",
-    "executor": "run the daemon that starts and stops services with their addresses",
-    "replicator": "run the daemon that copies the data of services to other nodes",
-    "notifier": "run the daemon that sends notifications",
-    "reload": "reload configuration, inventory and keys on this node",
     "docs": "show the manual",
     "completion": "print the completion script for a shell",
     "simulate": "test the failover rules under seeded faults",
+    "agent": "run the daemon that holds floating addresses",
+    "companion": "run the daemon for health checks, sensors, LEDs and HTTP",
+    "executor": "run the daemon that starts and stops services",
+    "replicator": "run the daemon that copies the data of services to other nodes",
+    "notifier": "run the daemon that sends notifications",
+    "reload": "reload configuration, inventory and keys on this node",
 }
 """The verbs with their help lines."""
-COMPOSE_WORDS = ("ps", "start", "stop", "restart", "exec", "cp", "update", "rollback")
-"""Parts of `services` that work without that word."""
-EVERYDAY = {
-    "demo": "try it on virtual Pis: pull a plug, and watch",
-    "new": "create a cluster",
-    "image": "write an SD card",
-    "services": "add, update and remove containers and Compose apps",
-    "up": "set up the Pis, or apply your changes; shows the plan first",
-    "notify": "get a message on your phone when something fails",
-    "drill": "crash a Pi on purpose, and measure the outage",
-    "status": "show whether all is well; `watch` is the live dashboard",
-    "logs": "show the log of an app or a Pi",
-    "doctor": "find problems and their fixes; --report for a bug report",
-    "backup": "back up the data of your apps",
-    "restore": "restore an app's data from a backup",
-    "recover": "get everything back after Pis or this computer were lost",
-    "system-update": "install Debian's updates, one Pi at a time",
-    "node": "add, remove or replace a Pi",
+COMPOSE_WORDS = {
+    "ps": "list your apps, and where each runs",
+    "start": "start an app that was stopped",
+    "stop": "stop an app until you start it again",
+    "restart": "restart an app",
+    "exec": "run a command or a shell in an app's container",
+    "cp": "copy files into an app's container, or out of it",
+    "update": "look for newer images of your apps; `up` installs them",
+    "rollback": "undo an app's last update, also in its data",
 }
-"""The verbs of `picluster --help`, which has to fit one screen."""
+"""Parts of `services` that work without that word, with their help lines."""
+EVERYDAY = {
+    "Set up": {
+        "demo": "try it on virtual Pis: pull a plug, and watch",
+        "new, image": "create a cluster; write its SD cards",
+        "services": "add and remove containers and Compose apps",
+        "up": "set up the Pis, or apply your changes; asks first",
+        "notify, drill": "get failures on your phone; crash a Pi as a test",
+    },
+    "Every day": {
+        "status, watch": "show whether all is well; open the live dashboard",
+        "ps, logs": "list your apps; show the log of an app or a Pi",
+        "stop, start, restart": "stop an app, start it again, or both",
+        "exec, cp": "run a command in a container; copy files in or out",
+        "update, rollback": "look for newer images; undo an app's last update",
+        "system-update": "install Debian's updates, one Pi at a time",
+        "backup, restore": "back up the data of your apps; get it back",
+    },
+    "When something is wrong": {
+        "doctor": "find problems and fixes; --report for a bug report",
+        "node": "replace, add or remove a Pi",
+        "recover": "get all back after Pis or this computer were lost",
+    },
+}
+"""The sections of `picluster --help`, which has to fit one screen."""
 PACKAGES = {
     "agent": ("agent", "companion", "reload"),
     "backup": ("backup", "restore", "rehearse"),
@@ -109,8 +124,8 @@ GROUPS = {
     "status": "Inspect",
     "move": "Operate",
     "upgrade": "Change the cluster",
-    "agent": "On each node",
     "docs": "More",
+    "agent": "On each node",
 }
 """The headings of the help, each before the first verb of its group."""
 VERB_SYNONYMS = {

@@ -20,7 +20,7 @@ from picluster.agent.system.control import ControlSocket
 from picluster.cli.command_line import load_verb, parse_line
 from picluster.cli.docs import FORMER_NAMES
 from picluster.cli.main import main, replace_page_paths
-from picluster.cli.verbs import EVERYDAY, GROUPS, VERBS, module_of
+from picluster.cli.verbs import COMPOSE_WORDS, EVERYDAY, GROUPS, VERBS, module_of
 from picluster.failover.wire import Keyring
 from picluster.lab.processes import build_lab_environment
 from tests.machines.support.terminal import typed
@@ -72,6 +72,7 @@ def test_every_module_of_the_command_line_is_a_verb() -> None:
     modules = {path.stem for path in (ROOT / "picluster" / "cli").glob("*.py")} - {"__init__"}
     assert modules - {verb.replace("-", "_") for verb in VERBS} == {
         "command_line",
+        "help_text",
         "inspection",
         "main",
         "released_options",
@@ -104,18 +105,29 @@ def test_a_verb_that_there_is_not_is_answered_with_the_one_that_is_meant(
     assert f"Did you mean picluster {meant}?" in said.err
 
 
+def test_a_word_like_no_verb_does_not_scroll_its_error_away(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["xyzzy"]) == 2
+    [line] = capsys.readouterr().err.splitlines()
+    assert line.endswith("picluster help all")
+
+
 def test_the_first_help_fits_one_screen_and_leads_to_all_verbs_on_a_terminal() -> None:
     shown = typed([*PICLUSTER, "--help"], directory=ROOT, environment=build_lab_environment()).text
     assert len(shown.splitlines()) < 24
     assert max(map(len, shown.splitlines())) < 80
     assert all(word in shown for word in ("container", "Compose", "picluster help all"))
-    assert set(EVERYDAY) <= set(VERBS)
+    described = {verb for section in EVERYDAY.values() for verbs in section for verb in verbs.split(", ")}
+    assert described - set(VERBS) == set(COMPOSE_WORDS)
 
 
 def test_the_help_has_each_verb_once_in_a_group(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["help", "all"]) == 0
     lines = capsys.readouterr().out.splitlines()
-    assert [line.split()[0] for line in lines if line.startswith("  ")] == list(VERBS)
+    listed = [line.split()[0] for line in lines if line.startswith("  ")]
+    assert [verb for verb in listed if verb not in COMPOSE_WORDS] == list(VERBS)
+    assert [verb for verb in listed if verb not in VERBS] == list(COMPOSE_WORDS)
+    assert listed[-6:] == ["agent", "companion", "executor", "replicator", "notifier", "reload"]
+    assert [line for line in lines if len(line) > 80] == []
     assert set(GROUPS) <= set(VERBS)
     assert next(iter(VERBS)) in GROUPS
     assert main(["help", "up"]) == 0
