@@ -22,7 +22,7 @@ from pathlib import Path
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.lab.cluster_files import SERVICE_PORT, Stack, write_cluster_files
 from picluster.lab.link_faults import Flaws, start_faulty_cable
-from picluster.lab.processes import ClientFeed, kill_programs, start_module_and_wait, start_program
+from picluster.lab.processes import READY_TIMEOUT_S, ClientFeed, kill_programs, start_module_and_wait, start_program
 from picluster.lab.switch import Switch
 from picluster.lab.world import Fault, World
 
@@ -51,7 +51,17 @@ class NamespaceWorld(World):
         self._switch = Switch()
         obstacle = self._switch.find_filter_obstacle()
         self.cannot = {Fault.PARTITION: obstacle, Fault.LOSS: obstacle} if obstacle else {}
+        for name in (CLIENT, AUDITOR):
+            self._machines[name] = self._connect_new_namespace(name, MACS[name], ADDRESSES[name])
+        self.asked_address = stack.floating["web"]
         self.client = self._start_client()
+
+    def redirect_client(self, address: str) -> None:
+        """Replace the client by one that asks this address, and wait until it runs. Its counts begin at zero."""
+        kill_programs([self.client.process])
+        self.asked_address = address
+        self.client = self._start_client()
+        self.client.read_records(READY_TIMEOUT_S)
 
     def machine(self, name: str) -> NetworkNamespace:
         """Return the network namespace of a Pi with power, of the client, or of a guest."""
@@ -127,9 +137,7 @@ class NamespaceWorld(World):
             machine.close()
 
     def _start_client(self) -> ClientFeed:
-        """Connect the client and the auditor to the switch, start their program, and return the feed of its records."""
-        for name in (CLIENT, AUDITOR):
-            self._machines[name] = self._connect_new_namespace(name, MACS[name], ADDRESSES[name])
+        """Start the program of the client and the auditor, and return the feed of its records."""
         with self._machines[AUDITOR].enter():
             wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ARP))
             answers = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -141,8 +149,8 @@ class NamespaceWorld(World):
             return ClientFeed(start_program(command, self.log(CLIENT), keep=inherited_fds, reading=True), self.stack.names)
 
     def _client_command(self) -> list[str]:
-        """Return the command line of a client that sends requests to the floating address web."""
-        target = (self.stack.floating["web"], str(SERVICE_PORT))
+        """Return the command line of a client that sends requests to `asked_address`."""
+        target = (self.asked_address, str(SERVICE_PORT))
         return [sys.executable, "-m", "picluster.lab.client", *target, "--nodes", *self.stack.names]
 
     def _boot(self, name: str) -> list[subprocess.Popen[bytes]]:

@@ -4,7 +4,8 @@
 
 A request is eight bytes, its number; the answer is the same eight bytes and the name. The program binds the floating address
 whether or not this node has it now (IP_FREEBIND, man 7 ip), as proxies on such addresses do. So it need not know the holder:
-the kernel delivers requests only while this node has the address.
+the kernel delivers requests only while this node has the address. With 0.0.0.0 it answers at every address that the
+node gets, for a cluster whose owner chooses them later.
 """
 
 from __future__ import annotations
@@ -17,8 +18,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 # These options are from linux/in.h and in6.h; Python's socket module does not name them.
+IP_PKTINFO = 8
 IP_FREEBIND = 15
 IPV6_FREEBIND = 78
+EVERY_ADDRESS = "0.0.0.0"  # noqa: S104  of a virtual Pi
 REQUEST_BYTES = 8
 PRIORITY = 1
 """A real-time priority above ordinary processes and below the agent. Fresh Pis run this file alone, so it imports nothing of
@@ -30,6 +33,9 @@ def open_socket(address: str, port: int) -> socket.socket:
     ipv6 = ":" in address
     udp_socket = socket.socket(socket.AF_INET6 if ipv6 else socket.AF_INET, socket.SOCK_DGRAM)
     udp_socket.setsockopt(*((socket.IPPROTO_IPV6, IPV6_FREEBIND) if ipv6 else (socket.IPPROTO_IP, IP_FREEBIND)), 1)
+    if address == EVERY_ADDRESS:
+        # Passed back with the answer, this makes the address that was asked its source, which the gate goes by.
+        udp_socket.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
     udp_socket.setblocking(False)
     udp_socket.bind((address, port))
     return udp_socket
@@ -39,8 +45,8 @@ def answer_requests(udp_socket: socket.socket, name: bytes) -> None:
     """Answer all waiting requests. If sending fails, the answer is lost: the address has just been removed."""
     while True:
         try:
-            request, client = udp_socket.recvfrom(64)
-            udp_socket.sendto(request[:REQUEST_BYTES] + name, client)
+            request, destination, _, client = udp_socket.recvmsg(64, 64)
+            udp_socket.sendmsg([request[:REQUEST_BYTES] + name], destination, 0, client)
         except BlockingIOError:
             return
         except OSError:

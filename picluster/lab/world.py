@@ -13,6 +13,7 @@ import signal
 import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -22,8 +23,9 @@ from picluster.agent.observation.entry import open_observer
 from picluster.agent.observation.observer import SnapshotFeed
 from picluster.agent.requests import GetStatus
 from picluster.agent.system.control import ask
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.model.status import read_status
-from picluster.errors import LabError
+from picluster.errors import ControlError, LabError
 from picluster.failover.system.boot_state import STANDBY_FILE_NAME
 from picluster.inventory.files import read_inventory
 from picluster.lab.cluster_files import Stack, agent_command
@@ -106,8 +108,18 @@ class World(ABC):
 
     def status(self, name: str) -> dict[str, str]:
         """Ask the Pi's agent for the state of every node, by name. Raises ControlError if the agent does not answer."""
+        return {node.name: node.state.value for node in self._read_snapshot(name).nodes}
+
+    def read_floating_addresses(self) -> dict[str, str]:
+        """Return the cluster's floating IPv4 addresses by name, from the first agent that answers; empty if none does."""
+        for name in sorted(set(self.running) - self.frozen):
+            with suppress(ControlError):
+                return {view.name: view.address for view in self._read_snapshot(name).addresses if ":" not in view.address}
+        return {}
+
+    def _read_snapshot(self, name: str) -> ClusterSnapshot:
         answer = ask(self.run_dir(name), GetStatus(), timeout_s=ANSWER_TIMEOUT_S)
-        return {node.name: node.state.value for node in read_status(answer.get("status")).cluster.nodes}
+        return read_status(answer.get("status")).cluster
 
     def plug(self, name: str) -> None:
         """Give the Pi power, so that it boots and its agent is a new incarnation."""

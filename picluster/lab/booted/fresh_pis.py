@@ -31,6 +31,7 @@ from picluster.lab.booted.machines import CONTROLLER, MachineWorld, run_world
 from picluster.lab.booted.stock_system import REPOSITORY, WITNESS_MAC, Card, write_card, write_shared_layer
 from picluster.lab.cluster_files import SERVICE_PORT, Stack
 from picluster.lab.processes import kill_programs, start_module_and_wait
+from picluster.lab.responder import EVERY_ADDRESS
 
 BOOT_TIMEOUT_S = 30.0
 SSH_TIMEOUT_S = 0.5
@@ -170,7 +171,7 @@ class FreshWorld(MachineWorld):
             self._cards[name],
             name=name,
             port=SERVICE_PORT,
-            floating=self.stack.floating.values(),
+            floating=(EVERY_ADDRESS,),
             addresses=self.stack.pi(name).addresses,
         )
 

@@ -17,6 +17,7 @@ control socket:
     {"do": "down"}                              → {"ok": true}, and the lab ends
 
 The client takes a sixth of a core at real-time priority, so it runs only during requests that show who answers.
+Their answers name the `address` that it asked.
 
 All programs that it starts run in a PID namespace below it, so they end with it, even if it is killed.
 """
@@ -67,6 +68,8 @@ class LabDaemon:
         self._world = world
         self._callers = callers
         self._director = Director(world)
+        self._addresses = dict(world.stack.floating)
+        """The floating addresses that an agent has reported last, or until then those that the lab proposes."""
         self._ending = False
         self._counts_until_s = 0.0
         self._controller_group = ControlGroup(f"{secrets.token_hex(4)}-{CONTROLLER}")
@@ -101,6 +104,14 @@ class LabDaemon:
             if self._world.is_counting and time.monotonic() > self._counts_until_s:
                 self._world.set_client_running(going=False)
         return 0
+
+    def _follow_cluster(self) -> None:
+        """Let the client ask the cluster's address `web`, or else its first. The owner of fresh Pis may choose any."""
+        self._addresses = self._world.read_floating_addresses() or self._addresses
+        address = self._addresses.get("web") or next(iter(self._addresses.values()))
+        if address != self._world.asked_address:
+            self._world.set_client_running(going=False)  # so that `_find_holder` waits for the first answer
+            self._world.redirect_client(address)
 
     def _find_holder(self) -> str:
         """Return the Pi that answers at the floating address, or an empty string. Resume the client for `CLIENT_AWAKE_S`."""
@@ -204,6 +215,7 @@ class LabDaemon:
         This waits until a Pi answers again or `RECOVERY_TIMEOUT_S` have passed. It does not wait if no Pi has power. Nor
         does it if no Pi had the address, unless the operation `revives` a Pi and there was a holder earlier.
         """
+        self._follow_cluster()
         previous_holder = self._find_holder()
         client_log = self._world.client.ledger
         since_ns = time.monotonic_ns()
@@ -214,6 +226,7 @@ class LabDaemon:
             self._director.wait(lambda: bool(self._director.holder), RECOVERY_TIMEOUT_S)
         outage = client_log.measure_outage(since_ns, time.monotonic_ns())
         return {
+            "address": self._world.asked_address,
             "held": previous_holder,
             "then": self._find_holder() if self._world.powered else "",
             "outage_ms": round(outage.outage_ms, 1),
@@ -223,9 +236,11 @@ class LabDaemon:
 
     def _build_status(self) -> dict[str, Plain]:
         """Return the answer to a status request: all Pis, the floating addresses, the holder, and any double answers."""
+        self._follow_cluster()
         return {
             "pis": [self._build_pi_status(name) for name in self._world.stack.names],
-            "addresses": dict(self._world.stack.floating),
+            "addresses": dict(self._addresses),
+            "address": self._world.asked_address,
             "answering": self._find_holder(),
             "without_link": self._list_pis_without_link(),
             "double_ms": self._world.client.ledger.double_ms,

@@ -97,6 +97,11 @@ class MachineWorld(NamespaceWorld):
         self.is_counting = going
         self.client.process.send_signal(signal.SIGCONT if going else signal.SIGSTOP)
 
+    def redirect_client(self, address: str) -> None:
+        """Replace the client by one that asks this address, and is suspended if the former one was."""
+        super().redirect_client(address)
+        self.set_client_running(going=self.is_counting)
+
     def cut_all(self) -> None:
         """Cut the power of all Pis at once: none of them notices that another one is gone."""
         names = list(self.powered)

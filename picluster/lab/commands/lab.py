@@ -28,9 +28,9 @@ from picluster.lab.booted.stock_system import PASSWORD
 from picluster.lab.cluster_files import FEWEST_PIS, FLOATING, MOST_PIS, Stack
 
 FRESH_LAB_INSTRUCTIONS = f"""
-Each has the host name raspberrypi and the user pi with the password {PASSWORD}, also for sudo.
-Their network has no internet, and a client that keeps requesting {FLOATING["web"]}. Continue as with real Pis:
-  picluster lab run picluster new lab --address web={FLOATING["web"]}
+Each has the host name raspberrypi, and the user pi with the password {PASSWORD},
+also for sudo. Their network has no internet. Continue as with real Pis:
+  picluster lab run picluster new lab
   picluster lab run picluster up
 To let picluster pull their plugs:  picluster lab plugs >>inventory/lab.toml"""
 UP_DETAILS = """\
@@ -252,13 +252,21 @@ def print_answer(answer: Mapping[str, Any], *, in_json: bool) -> None:
 def describe_status(status: Mapping[str, Any]) -> str:
     """Return the lab's status as text: a line for each Pi, the holder of the address, and the ports that are off."""
     lines = [f"{pi['name']:<6}{pi['power']:<8}{pi['state']:<12}{'  '.join(pi['addresses'])}" for pi in status["pis"]]
-    address = status["addresses"]["web"]
-    lines.append(
-        f"{status['answering'] or 'nobody'} answers for {address}; two at once: {status['double_ms']:.0f} ms when asked"
-    )
+    if all(pi["state"] == "fresh" for pi in status["pis"]):
+        lines.append("picluster runs on no Pi, so there is no floating address")
+    else:
+        holder = status["answering"] or "nobody"
+        lines.append(
+            f"{holder} answers for {get_asked_address(status)}; two at once: {status['double_ms']:.0f} ms when asked"
+        )
     if status.get("without_link"):
         lines.append(describe_ports(status["without_link"]))
     return "\n".join(lines)
+
+
+def get_asked_address(answer: Mapping[str, Any]) -> str:
+    """Return the address that the client asked. A lab that an earlier release has started names none."""
+    return str(answer.get("address", FLOATING["web"]))
 
 
 def describe_ports(without_link: list[str]) -> str:
@@ -270,20 +278,20 @@ def describe_ports(without_link: list[str]) -> str:
 
 
 def describe_outcome(outcome: Mapping[str, Any]) -> str:
-    """Return a line that says who answered before and after an action, and how long the outage was. `outcome` is the
-    daemon's answer to the action. The line has no figures if nobody answered at either time, or no Pi has power any
+    """Return a text that says who answered before and after an action, and how long the outage was. `outcome` is the
+    daemon's answer to the action. The text has no figures if nobody answered at either time, or no Pi has power any
     more."""
+    address = get_asked_address(outcome)
     if not outcome["held"] and not outcome["then"]:
-        return "done; nobody answers for the floating address"
+        return f"done; nobody answered for {address}, before or after"
     if not outcome["then"] and not outcome["lost"]:
-        return f"{outcome['held']} answered; now no Pi has power"
-    previous_holder = outcome["held"] or "nobody"
-    holder = outcome["then"] or "nobody"
-    holders_text = (
-        f"{previous_holder} keeps answering" if previous_holder == holder else f"{previous_holder} answered, then {holder}"
-    )
-    outage_text = f"dark for {outcome['outage_ms']:.0f} ms, {outcome['lost']} requests lost"
-    return f"{holders_text}; {outage_text}; two at once: {outcome['double_ms']:.0f} ms"
+        return f"{outcome['held']} answered for {address}; now no Pi has power"
+    holders_text = f"{outcome['held'] or 'nobody'} answered for {address}, then {outcome['then'] or 'nobody'}"
+    if outcome["held"] == outcome["then"]:
+        holders_text = f"{outcome['held']} keeps answering for {address}"
+    duration = f"{outcome['outage_ms']:,.0f} ms{'' if outcome['then'] else ' so far'}"
+    outage_text = f"no answer for {duration}, {outcome['lost']:,} requests lost" if outcome["lost"] else "no request lost"
+    return f"{holders_text}\n{outage_text}; two at once: {outcome['double_ms']:.0f} ms"
 
 
 COMMAND = CommandGroup(
