@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from picluster.cli.docs import find_manual_pages
+from picluster.cli.docs import FORMER_NAMES, find_manual_pages
 
 ROOT = Path(__file__).parents[1]
 PAGES = sorted((*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")))
@@ -40,9 +40,23 @@ def test_the_table_of_contents_lists_every_page():
 
 
 def test_messages_name_headings_that_are_there():
-    """As in "`picluster docs agent`, Real time"."""
+    """As in "`picluster docs provisioning`, Real time"."""
     source = "\n".join(path.read_text(encoding="utf-8") for path in (ROOT / "picluster").rglob("*.py"))
     named = re.findall(r"`picluster docs ([a-z-]+)`, ([A-Z][\w ]*\w)", source)
     assert named
     for name, heading in named:
         assert heading.lower().replace(" ", "-") in headings(find_manual_pages()[name]), f"{name}.md has no {heading}"
+
+
+def test_a_former_name_leads_to_a_page_and_hides_none():
+    pages = set(find_manual_pages())
+    assert set(FORMER_NAMES.values()) <= pages
+    assert not pages & set(FORMER_NAMES)
+
+
+def test_the_source_names_pages_that_are_there():
+    files = [file for pattern in ("*.py", "*.service") for file in (ROOT / "picluster").rglob(pattern)]
+    source = "\n".join(file.read_text(encoding="utf-8") for file in files)
+    named = set(re.findall(r"(?<!/)docs/[a-z]+/[a-z-]+\.md", source))
+    assert named
+    assert [name for name in named if not (ROOT / name).exists()] == []
