@@ -1,4 +1,4 @@
-"""docs/guides/lights.md agrees with the code on LEDs, pins and buttons."""
+"""docs/guides/lights.md agrees with the code on pins and the button."""
 
 from __future__ import annotations
 
@@ -7,13 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from picluster.cli.main import main
 from picluster.lights.button import STAGES
 from picluster.lights.pin_header import PHYSICAL
-from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, NO_AGENT, SERVICE_DOWN, Light
+from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, NO_AGENT, SERVICE_DOWN
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/lights.md").read_text(encoding="utf-8")
-LOOKS = {state.value: light for state, light in LIGHTS.items()}
-LOOKS |= {"service down": SERVICE_DOWN, "identify": IDENTIFYING, "no agent": NO_AGENT, "gone, on a panel": LOST}
 
 
 def test_every_pin_that_is_named_with_its_place_has_that_place() -> None:
@@ -22,16 +21,15 @@ def test_every_pin_that_is_named_with_its_place_has_that_place() -> None:
     assert all(PHYSICAL[int(number)] == int(place) for number, place in named)
 
 
-@pytest.mark.parametrize("name", LOOKS)
-def test_the_table_of_states(name: str) -> None:
-    assert f"| {name} | {look(LOOKS[name])} | {LOOKS[name].reason} |\n" in PAGE
+def test_the_times_of_the_button() -> None:
+    standby, shutdown, ignored = (stage.length_label.removeprefix("under ") for stage in STAGES[:3])
+    sentences = f"for {standby} to begin or end standby, and for {shutdown} to shut down. After {ignored} it"
+    assert sentences in " ".join(PAGE.split())
 
 
-def look(light: Light) -> str:
-    return f"{light.colour.value}, {light.pattern.name.lower()}" if light.colour else "dark"
-
-
-def test_the_table_of_the_button() -> None:
-    for stage in STAGES:
-        meanwhile = stage.light.colour.value if stage.light and stage.light.colour else "as without it"
-        assert f"| {stage.length_label} | {stage.meaning} | {meanwhile} |\n" in PAGE
+def test_the_command_that_the_page_names_explains_every_state(capsys: pytest.CaptureFixture[str]) -> None:
+    assert "`picluster lights` lists" in PAGE
+    assert main(["lights"]) == 0
+    printed = capsys.readouterr().out
+    lights = (*LIGHTS.values(), SERVICE_DOWN, IDENTIFYING, NO_AGENT, LOST)
+    assert [light for light in lights if light.reason not in printed] == []

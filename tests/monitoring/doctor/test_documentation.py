@@ -11,10 +11,6 @@ PAGE = Path(__file__).parents[3] / "docs/help/doctor.md"
 
 
 def test_the_page_has_every_check_in_its_order() -> None:
-    group, listed = "", []
-    for line in PAGE.read_text(encoding="utf-8").splitlines():
-        if heading := re.fullmatch(r"### (.+)", line):
-            group = heading[1].lower()
-        elif row := re.match(r"\| \*\*(.+?)\*\* \|", line):
-            listed.append((group, row[1]))
+    rows = re.findall(r"(?m)^\| \*\*(.+?)\*\* \| (.+) \|$", PAGE.read_text(encoding="utf-8"))
+    listed = [(group, name) for group, names in rows for name in names.split(", ")]
     assert listed == [(check.group, check.name) for check in all_checks()]
