@@ -93,7 +93,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # Nodes have no pip, and need none.
         has_pip = importlib.util.find_spec("pip") is not None
         name, purpose = CONSOLE_LIBRARIES[library]
-        fix = f"{sys.executable} -m pip install {name}" if has_pip else f"picluster {command_line[0]}, on your own machine"
+        fix = f"{sys.executable} -m pip install {name}" if has_pip else f"{program}, on your own machine"
         problem = f"the Python library {name} is missing, {purpose}"
         print(f"{program}: {problem}; run: {fix}", file=sys.stderr)
         return 2
@@ -111,7 +111,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def dispatch(arguments: Sequence[str]) -> int:
-    """Print the help or the version, or run the verb that the arguments name, and return the exit code.
+    """Print the first screen, the help or the version, or run the verb that the arguments name, and return the exit code.
 
     The code is 2 without arguments, and for an unknown verb. Raises PiclusterError for a verb that this system does not
     support, unless its help is asked for.
@@ -121,8 +121,14 @@ def dispatch(arguments: Sequence[str]) -> int:
     if set(arguments) in ({"all", "--help"}, {"--all", "--help"}):
         print(format_all_verbs())
         return 0
+    is_terminal = sys.stdout is not None and sys.stdout.isatty()
+    if not arguments and is_terminal:
+        from picluster.cli.first_screen import build_first_screen  # noqa: PLC0415  the agent has to start quickly
+
+        print(build_first_screen())
+        return 2
     if not arguments or arguments[0] in ("-h", "--help", "help"):
-        print(format_short_help() if sys.stdout is not None and sys.stdout.isatty() else format_all_verbs())
+        print(format_short_help() if is_terminal else format_all_verbs())
         return 0 if arguments else 2
     if arguments[0] in ("--version", "version"):
         print(f"picluster {__version__}")

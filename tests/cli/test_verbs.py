@@ -72,6 +72,7 @@ def test_every_module_of_the_command_line_is_a_verb() -> None:
     modules = {path.stem for path in (ROOT / "picluster" / "cli").glob("*.py")} - {"__init__"}
     assert modules - {verb.replace("-", "_") for verb in VERBS} == {
         "command_line",
+        "first_screen",
         "help_text",
         "inspection",
         "main",
