@@ -21,6 +21,8 @@ from picluster.dashboard.panels.footer import Key
 
 CommandArguments = tuple[str, ...]
 """A verb and its arguments."""
+MENU_KEYS = "123456789abcdefghijklm"
+"""Without `n` and `q`, which people press to cancel."""
 MESSAGE_S = 8.0
 """How long a message stays."""
 
@@ -76,7 +78,7 @@ class ClusterActions:
         Key("r", "restart", "restart the chosen service"),
         Key("m", "move", "move the chosen service, or move one to the chosen node"),
         Key("s", "standby", "the chosen node holds no address from now on, or takes part again"),
-        Key("d", "drill", "cut the chosen holder, and measure the outage"),
+        Key("d", "drill", "crash the chosen holder, and measure the outage"),
         Key("i", "identify", "the lamps of the chosen node blink, to find it"),
     )
 
@@ -247,6 +249,8 @@ def _choose_action(key: str, snapshot: ClusterSnapshot, chosen: str) -> CommandA
     """
     node = next((node for node in snapshot.nodes if node.name == chosen), None)
     row = next((row for row in list_workloads(snapshot) if row_key(row.name) == chosen), None)
+    if node is not None and key == "m" and node.state in (NodeState.SILENT, NodeState.LEFT):
+        return f"{node.name} does not answer, so nothing can move to it"
     if node is not None and key != "r":
         build_confirmation = {
             "s": _build_standby_confirmation,
@@ -301,7 +305,8 @@ def _build_standby_confirmation(node: NodeView, _snapshot: ClusterSnapshot) -> C
     """Return the y/n question for putting a node on standby, or for making it active again if it is on standby."""
     if node.state is NodeState.STANDBY:
         return Confirmation(f"{node.name}: take part again?  y/n", {"y": ("active", node.name)})
-    consequence = f"; {' and '.join(node.holds)} moves to another node" if node.holds else ""
+    moving = "move to other nodes" if node.holds[1:] else "moves to another node"
+    consequence = f"; {join_with_and(node.holds)} {moving}" if node.holds else ""
     return Confirmation(f"{node.name}: hold no address from now on{consequence}?  y/n", {"y": ("standby", node.name)})
 
 
@@ -318,7 +323,7 @@ def _build_move_to_node_confirmation(node: NodeView, snapshot: ClusterSnapshot) 
         if node.name in floating.candidates and floating.holder not in (None, node.name)
     ]
     if not movable and node.holds:
-        return f"{node.name} holds {' and '.join(node.holds)} already"
+        return f"{node.name} holds {join_with_and(node.holds)} already"
     if not movable:
         return f"no address can move to {node.name}"
     if len(movable) == 1:
@@ -326,7 +331,7 @@ def _build_move_to_node_confirmation(node: NodeView, snapshot: ClusterSnapshot) 
         return Confirmation(
             f"move {only_address.name} from {only_address.holder} to {node.name}?  y/n", {"y": build_command(only_address)}
         )
-    choices = {str(number): floating for number, floating in enumerate(movable[:9], 1)}
+    choices = dict(zip(MENU_KEYS, movable, strict=False))
     menu = "  ".join(f"{key} {floating.name}" for key, floating in choices.items())
     return Confirmation(
         f"move what to {node.name}?  {menu}  Esc", {key: build_command(floating) for key, floating in choices.items()}

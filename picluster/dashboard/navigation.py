@@ -9,6 +9,8 @@ import enum
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+HELP_SECTIONS = ("keys", "lamps", "columns")
+
 
 class Page(enum.Enum):
     OVERVIEW = "overview"
@@ -36,14 +38,18 @@ class Navigation:
     """Words that a node must have to be shown."""
     typing: bool = False
     """Whether the user types the filter."""
+    help_section: str = HELP_SECTIONS[0]
+    """The section with which the help page begins if it does not fit the screen."""
 
     def handle_key(self, key: str, names: Sequence[str]) -> Navigation | None:
         """Return the navigation after this key, or None if it is no navigation key. `names` are the selectable rows and
         nodes."""
         if self.typing:
             return self._edit_filter(key)
-        if key in {"up", "down", "home", "end"} and self.page is not Page.HELP:
-            return replace(self, chosen=self._move_selection(key, names))
+        if key in {"up", "down", "home", "end"}:
+            if self.page is Page.HELP:
+                return replace(self, help_section=_move_selection(self.help_section, key, HELP_SECTIONS))
+            return replace(self, chosen=_move_selection(self.chosen, key, names))
         match key:
             case "?":
                 return self._toggle_page(Page.HELP)
@@ -61,22 +67,13 @@ class Navigation:
 
     def _toggle_page(self, page: Page) -> Navigation:
         """Return the navigation with this page open, or back at the overview if the page was open already."""
-        return replace(self, page=Page.OVERVIEW if self.page is page else page)
+        return replace(self, page=Page.OVERVIEW if self.page is page else page, help_section=HELP_SECTIONS[0])
 
     def _go_back(self) -> Navigation:
         """Return the navigation after Esc, which closes the page, or else clears the filter, or else the selection."""
         if self.page is not Page.OVERVIEW:
             return replace(self, page=Page.OVERVIEW)
         return replace(self, filter="") if self.filter else replace(self, chosen="")
-
-    def _move_selection(self, key: str, names: Sequence[str]) -> str:
-        """Return the name that is selected after the key up, down, home or end; empty if there are no names."""
-        if not names:
-            return ""
-        if self.chosen not in names:
-            return names[-1 if key in {"up", "end"} else 0]
-        index = {"home": 0, "end": len(names) - 1, "up": names.index(self.chosen) - 1}.get(key, names.index(self.chosen) + 1)
-        return names[max(0, min(len(names) - 1, index))]
 
     def _edit_filter(self, key: str) -> Navigation:
         """Return the navigation after a key while the filter is typed. Enter keeps the filter, and Esc clears it."""
@@ -90,3 +87,13 @@ class Navigation:
             case "space":
                 return replace(self, filter=f"{self.filter} ")
         return replace(self, filter=self.filter + key) if len(key) == 1 else self
+
+
+def _move_selection(chosen: str, key: str, names: Sequence[str]) -> str:
+    """Return the name that is selected after the key up, down, home or end; empty if there are no names."""
+    if not names:
+        return ""
+    if chosen not in names:
+        return names[-1 if key in {"up", "end"} else 0]
+    index = {"home": 0, "end": len(names) - 1, "up": names.index(chosen) - 1}.get(key, names.index(chosen) + 1)
+    return names[max(0, min(len(names) - 1, index))]

@@ -33,7 +33,7 @@ from picluster.dashboard.panels import (
     trends,
     trouble,
 )
-from picluster.dashboard.panels.footer import Key, draw_help_page, draw_key_line
+from picluster.dashboard.panels.footer import Key, draw_help_page, draw_key_line, draw_prompt
 from picluster.dashboard.panels.node_detail import draw_node_page
 from picluster.dashboard.panels.service_detail import draw_service_page
 from picluster.provision.nodes import command_output
@@ -47,8 +47,8 @@ BANNER_MIN_HEIGHT = 36
 """The height from which a wide screen has room for large letters."""
 LINES_FOR_OTHERS = 8
 """The number of lines that the problems leave to services and nodes."""
-QUORUM_IF_ROOM = Panel(quorum.LINE.draw, lambda _snapshot, _frame: (0, 0, 0, 1))
-ROOM_FOR_EVENTS = Panel(events.PANEL.draw, lambda _snapshot, _frame: (2, 3, 4, 5, 5, 8, 8, 200))
+QUORUM_IF_ROOM = Panel(quorum.LINE.draw, lambda snapshot, _frame: (0,) if snapshot.is_waiting else (0, 0, 0, 1))
+ROOM_FOR_EVENTS = Panel(events.PANEL.draw, lambda _snapshot, _frame: (2, 2, 3, 5, 5, 8, 8, 200))
 """The panel of events, with heights that do not depend on their number, so that the cards keep their size."""
 ONE_COLUMN = (services.PANEL, cards.PANEL, QUORUM_IF_ROOM, demo_client.PANEL, cluster_notices.PANEL, ROOM_FOR_EVENTS)
 PRINTED_PANELS = (
@@ -83,8 +83,11 @@ def draw_screen(snapshot: ClusterSnapshot, width: int, height: int, view: View) 
     """Return the whole dashboard as exactly `height` lines of exactly `width` cells."""
     navigation = view.browsing
     frame = Frame(width, view.glyphs, view.past, navigation.chosen, navigation.filter)
-    footer_lines = [_draw_footer(view, frame)] if view.interactive and height > 3 else []
-    footer_lines = [*command_output.render_command_output(view.report, frame, max(0, height - 4)), *footer_lines]
+    footer_lines = _draw_footer(view, frame)[3 - height :] if view.interactive and height > 3 else []
+    footer_lines = [
+        *command_output.render_command_output(view.report, frame, max(0, height - 3 - max(1, len(footer_lines)))),
+        *footer_lines,
+    ]
     header_lines = headline.PANEL.draw(snapshot, frame, 1)[: max(0, height - len(footer_lines))]
     body_height = max(0, height - len(header_lines) - len(footer_lines))
     body = _draw_body(snapshot, frame, body_height, view)[:body_height]
@@ -112,9 +115,13 @@ def _draw_body(snapshot: ClusterSnapshot, frame: Frame, height: int, view: View)
         case Page.OVERVIEW:
             return spacer + _draw_overview(snapshot, frame, height, interactive=view.interactive)
         case Page.HELP:
-            return spacer + draw_help_page(view.keys, frame, height)
+            return spacer + draw_help_page(view.keys, view.browsing.help_section, frame, height)
         case Page.PROBLEMS:
-            return spacer + trouble.draw_problems_page(snapshot, frame, height)
+            return (
+                spacer
+                + trouble.draw_problems_page(snapshot, frame, height)
+                + cluster_notices.draw_all_notices(snapshot, frame)
+            )
         case Page.LINKS:
             return spacer + _draw_nodes_page(snapshot, frame, height)
     row = next((row for row in list_workloads(snapshot) if row_key(row.name) == frame.chosen), None)
@@ -152,11 +159,23 @@ def _draw_nodes_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> li
     )
 
 
-def _draw_footer(view: View, frame: Frame) -> Line:
-    """Return the screen's last line: the filter while it is typed, or else a question or message, or else the keys."""
+def _draw_footer(view: View, frame: Frame) -> list[Line]:
+    """Return the screen's last lines: the filter while it is typed, or else a question or message, or else the keys."""
     navigation = view.browsing
     prompt = f"show only: {navigation.filter}_   (Enter keeps it, Esc shows all)" if navigation.typing else view.prompt
-    return draw_key_line(view.keys, prompt, frame)
+    return draw_prompt(prompt, frame) if prompt else [draw_key_line(_list_keys(view), frame)]
+
+
+def _list_keys(view: View) -> tuple[Key, ...]:
+    """Return the keys for the last line. If anything hides a part of the overview, the way back comes first."""
+    navigation = view.browsing
+    if navigation.page is Page.HELP:
+        return Key("Esc", "back"), Key("↑↓", "scroll")
+    if view.report or navigation.page is not Page.OVERVIEW:
+        return Key("Esc", "back"), *view.keys
+    if navigation.filter:
+        return Key("Esc", f'show all, not only "{navigation.filter}"'), *view.keys
+    return view.keys
 
 
 def measure_full_height(snapshot: ClusterSnapshot, width: int) -> int:

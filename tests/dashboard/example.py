@@ -314,7 +314,7 @@ def after_cut(snapshot: ClusterSnapshot) -> ClusterSnapshot:
     addresses = (
         replace(one, holder="pi1", held_for_s=14, last_move=move, successors=("pi3",))
         if one.holder == "pi2"
-        else replace(one, successors=one.successors[:1])
+        else replace(one, successors=tuple(name for name in one.successors if name != "pi2"))
         for one in snapshot.addresses
     )
     services = (
@@ -323,11 +323,11 @@ def after_cut(snapshot: ClusterSnapshot) -> ClusterSnapshot:
         else one
         for one in snapshot.services
     )
-    first, _, third = snapshot.nodes
+    first, second, third = snapshot.nodes
     return replace(
         snapshot,
         clock="03:12:18",
-        nodes=(replace(first, holds=("dns", "home-assistant", "mqtt")), replace(_silent(2, 18.0), version="0.3.0"), third),
+        nodes=(replace(first, holds=(*first.holds, *second.holds)), replace(_silent(2, 18.0), version="0.3.0"), third),
         addresses=tuple(addresses),
         quorum=QuorumView(PIS, ("pi1", "pi3"), 2),
         services=tuple(replace(one, nodes=tuple(there for there in one.nodes if there.node != "pi2")) for one in services),
@@ -339,6 +339,34 @@ def after_cut(snapshot: ClusterSnapshot) -> ClusterSnapshot:
             event("03:12:09.0", "mqtt runs on pi1"),
             event("03:12:09.4", "home-assistant runs on pi1"),
         ),
+    )
+
+
+def ten_apps() -> ClusterSnapshot:
+    """`HOUSE` with ten apps, each at an address of its own."""
+    names = (
+        "gitea",
+        "home-assistant",
+        "immich",
+        "miniflux",
+        "mqtt",
+        "node-red",
+        "paperless",
+        "radicale",
+        "syncthing",
+        "vaultwarden",
+    )
+    holders = {name: PIS[number % 3] for number, name in enumerate(names)}
+    data = DataView(True, False, 12, 41, BackupState.FRESH, 85_000)
+    return replace(
+        HOUSE,
+        nodes=tuple(replace(pi, holds=names[number::3]) for number, pi in enumerate(HOUSE.nodes)),
+        addresses=tuple(
+            _address(name, number, 790_000, holder, *(pi for pi in PIS if pi != holder))
+            for number, (name, holder) in enumerate(holders.items(), 60)
+        ),
+        services=tuple(_moving(name, holder, 790_000, data, f"https://{name}.home/") for name, holder in holders.items()),
+        events=(),
     )
 
 

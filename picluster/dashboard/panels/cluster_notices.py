@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from picluster.core.console.canvas import Frame, Line, Panel
+from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import PLAIN, WARNING
 from picluster.core.model.snapshot import BackupState, ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
@@ -17,34 +17,33 @@ def _list_notices(snapshot: ClusterSnapshot) -> tuple[str, ...]:
     return *snapshot.notices, f"No backup yet of {subject}. To make one now: picluster backup"
 
 
-def _draw_all_notices(snapshot: ClusterSnapshot, frame: Frame) -> list[Line]:
-    """Return all notices as lines wrapped to the panel's width, each notice after a warning sign."""
+def _choose_mark(snapshot: ClusterSnapshot, frame: Frame) -> Piece:
+    """Return a warning sign, or a dot in the demo, whose notices are hints."""
+    return (f"{frame.glyphs.dot} ", PLAIN) if snapshot.client else (f"{frame.glyphs.attention} ", WARNING)
+
+
+def draw_all_notices(snapshot: ClusterSnapshot, frame: Frame) -> list[Line]:
+    """Return all notices as lines wrapped to the panel's width, each notice after its mark."""
     lines: list[Line] = []
     for notice in _list_notices(snapshot):
         for number, text in enumerate(frame.wrap(notice, max(1, frame.inner_width - 2))):
-            lines.append(frame.draw_row((frame.glyphs.attention + " " if number == 0 else "  ", WARNING), (text, PLAIN)))
+            lines.append(frame.draw_row(("  ", PLAIN) if number else _choose_mark(snapshot, frame), (text, PLAIN)))
     return lines
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return all notices if they fit into `height` lines, and otherwise one line with their number and the first."""
-    lines = _draw_all_notices(snapshot, frame)
+    """Return all notices if they fit into `height` lines, and otherwise one line with the first and the key for all."""
+    lines = draw_all_notices(snapshot, frame)
     if len(lines) <= height:
         return lines
-    notice_count = len(_list_notices(snapshot))
-    text = (
-        _list_notices(snapshot)[0]
-        if notice_count == 1
-        else f"{notice_count} notices, the first: {_list_notices(snapshot)[0]}"
-    )
-    return [frame.draw_row((frame.glyphs.attention + " ", WARNING), (frame.fit(text, frame.inner_width - 2), PLAIN))][
-        :height
-    ]
+    advice = "  (! shows all)"
+    first = frame.fit(_list_notices(snapshot)[0], frame.inner_width - 2 - len(advice)).rstrip()
+    return [frame.draw_row(_choose_mark(snapshot, frame), (first + advice, PLAIN))][:height]
 
 
 def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
     """Return the panel's useful heights: one line, and the lines of all notices. Both are 0 without notices."""
-    return min(1, len(_list_notices(snapshot))), len(_draw_all_notices(snapshot, frame))
+    return min(1, len(_list_notices(snapshot))), len(draw_all_notices(snapshot, frame))
 
 
 PANEL = Panel(_draw, _list_heights)

@@ -7,6 +7,7 @@ from picluster.core.console.palette import ALARM, BAD, NAME, PLAIN, QUIET, STRON
 from picluster.core.model.snapshot import ClientView, ClusterSnapshot
 from picluster.core.texts.amounts import format_milliseconds
 
+MOST_LINES = 4
 TITLE = "client  "
 
 
@@ -50,20 +51,19 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     client = snapshot.client
     if client is None:
         return []
-    if height < 2:
-        return [frame.draw_row((TITLE, STRONG), *_format_status(client, frame, frame.inner_width - len(TITLE)))][:height]
-    lines = [frame.draw_heading("client"), frame.draw_row(*_format_status(client, frame, frame.inner_width))]
+    lines = [frame.draw_row((TITLE, STRONG), *_format_status(client, frame, frame.inner_width - len(TITLE)))]
     if client.recent:
         style = STRONG if client.answered_by else BAD
-        lines.append(frame.draw_row((frame.fit(client.recent, frame.inner_width), style)))
+        texts = frame.wrap(client.recent, max(8, frame.inner_width - len(TITLE)))
+        lines += [frame.draw_row((" " * len(TITLE) + text, style)) for text in texts]
     return lines[:height]
 
 
-def _list_heights(snapshot: ClusterSnapshot, _frame: Frame) -> tuple[int, ...]:
+def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
     """Return the panel's useful heights in lines, or only 0 if there is no demo client."""
     if snapshot.client is None:
         return (0,)
-    return 1, 1, 3 if snapshot.client.recent else 2
+    return 1, len(_draw(snapshot, frame, MOST_LINES))
 
 
 PANEL = Panel(_draw, _list_heights)

@@ -61,8 +61,8 @@ def _mentions(text: str, name: str) -> bool:
     return re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", text) is not None
 
 
-def _draw_event(event: EventView, frame: Frame, *, is_resolved: bool = False) -> list[Line]:
-    """Return up to three lines with an event's time, severity mark and text. A resolved problem is dimmed.
+def _draw_event(event: EventView, frame: Frame, most_lines: int = LINES_AT_MOST, *, is_resolved: bool = False) -> list[Line]:
+    """Return up to `most_lines` lines with an event's time, severity mark and text. A resolved problem is dimmed.
 
     `is_resolved` says that the problem is over, and has no effect on an event that only informs.
     """
@@ -70,9 +70,9 @@ def _draw_event(event: EventView, frame: Frame, *, is_resolved: bool = False) ->
     mark = {Severity.INFO: glyphs.dot, Severity.WARNING: glyphs.attention, Severity.BAD: glyphs.bad}[event.severity]
     indent = cell_len(event.clock) + 4
     texts = frame.wrap(event.text, max(8, frame.inner_width - indent))
-    if len(texts) > LINES_AT_MOST:
-        rest = " ".join(texts[LINES_AT_MOST - 1 :])
-        texts = [*texts[: LINES_AT_MOST - 1], frame.fit(rest, max(8, frame.inner_width - indent))]
+    if len(texts) > most_lines:
+        rest = " ".join(texts[most_lines - 1 :])
+        texts = [*texts[: most_lines - 1], frame.fit(rest, max(8, frame.inner_width - indent))]
     style = QUIET if is_resolved and event.severity is not Severity.INFO else SEVERITIES[event.severity]
     first_line = frame.draw_row(
         (f"{event.clock}  ", QUIET), (f"{mark} ", style if style is not PLAIN else QUIET), (texts[0], style)
@@ -84,8 +84,9 @@ def _draw_latest_events(events: Sequence[EventView], snapshot: ClusterSnapshot, 
     """Return a title and as many of the latest events as fit into `height` lines, the oldest first. Resolved ones are
     dimmed."""
     lines: list[Line] = []
+    most_lines = max(1, min(LINES_AT_MOST, height - 1))
     for event in reversed(events):
-        event_lines = _draw_event(event, frame, is_resolved=_is_resolved(event, snapshot))
+        event_lines = _draw_event(event, frame, most_lines, is_resolved=_is_resolved(event, snapshot))
         if len(event_lines) + len(lines) + 1 > height:
             break
         lines = [*event_lines, *lines]

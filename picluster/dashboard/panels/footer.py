@@ -9,6 +9,7 @@ from rich.cells import cell_len
 
 from picluster.core.console.canvas import Frame, Line
 from picluster.core.console.palette import PLAIN, QUIET, STRONG, WARNING
+from picluster.dashboard.navigation import HELP_SECTIONS
 from picluster.lights.lamp_glyphs import draw_state_legend
 
 
@@ -23,12 +24,13 @@ class Key:
     """The explanation on the help page."""
 
 
+TERM_CELLS = 13
 PERMANENT_KEYS = (Key("?", "help"), Key("q", "quit"))
 NAVIGATION_KEYS = (
-    Key("up/down", "choose", "choose a service or a node: the keys then apply to it"),
+    Key("up/down", "choose", "choose a service or a node"),
     Key("Enter", "look into", "all its details; Esc goes back"),
     Key("Tab", "nodes", "all readings, the quorum, and the links between the nodes"),
-    Key("!", "problems", "all problems"),
+    Key("!", "problems", "all problems and notices"),
     Key("/", "filter", "show only those with these words: a name, a state, a role"),
 )
 COLUMN_MEANINGS = (
@@ -36,7 +38,7 @@ COLUMN_MEANINGS = (
     ("copy", "the age of the data that the successor has"),
     ("volume", "how full its fullest volume is"),
     ("backup", "the age of its last backup"),
-    ("links", "a cell for each node, in the order of the lines: does it receive from it?"),
+    ("links", "whether it receives from each node; Tab explains the signs"),
     ("trip", "the round trip between it and this dashboard"),
     ("jitter", "how much its heartbeats come early or late"),
     ("loss", "on its worst link: of datagrams to it, and from it"),
@@ -44,10 +46,19 @@ COLUMN_MEANINGS = (
 )
 
 
-def draw_key_line(keys: Sequence[Key], prompt: str, frame: Frame) -> Line:
-    """Return the footer: the prompt if there is one, and otherwise all keys that fit, always with help and quit."""
-    if prompt:
-        return frame.draw_row((frame.fit(prompt, frame.inner_width), WARNING))
+def draw_prompt(prompt: str, frame: Frame) -> list[Line]:
+    """Return a question or message in as many lines as it needs. Choices, which two spaces part, stay whole."""
+    texts: list[str] = []
+    for part in prompt.split("  "):
+        if texts and cell_len(f"{texts[-1]}  {part}") <= frame.inner_width:
+            texts[-1] += f"  {part}"
+        else:
+            texts += frame.wrap(part, frame.inner_width)
+    return [frame.draw_row((text, WARNING)) for text in texts]
+
+
+def draw_key_line(keys: Sequence[Key], frame: Frame) -> Line:
+    """Return the line with all keys that fit, always with help and quit."""
     room = frame.inner_width - sum(_measure_key_width(key) for key in PERMANENT_KEYS)
     visible_keys: list[Key] = []
     for key in keys:
@@ -65,18 +76,23 @@ def _measure_key_width(key: Key) -> int:
     return cell_len(key.keys) + cell_len(key.word) + 3
 
 
-def draw_help_page(keys: Sequence[Key], frame: Frame, height: int) -> list[Line]:
-    """Return the help page, which explains the keys, lamps and columns, cut to `height` lines."""
-    return [
-        frame.draw_heading("keys"),
-        *_draw_definitions([(key.keys, key.meaning) for key in (*keys, *NAVIGATION_KEYS) if key.meaning], frame),
-        frame.draw_heading("lamps"),
-        *draw_state_legend(frame),
-        frame.draw_heading("columns"),
-        *_draw_definitions(COLUMN_MEANINGS, frame),
-    ][:height]
+def draw_help_page(keys: Sequence[Key], first_section: str, frame: Frame, height: int) -> list[Line]:
+    """Return the help page, which explains the keys, lamps and columns. If it is too long, it begins at `first_section`."""
+    bodies = (
+        _draw_definitions([(key.keys, key.meaning) for key in (*keys, *NAVIGATION_KEYS) if key.meaning], frame),
+        draw_state_legend(frame),
+        _draw_definitions(COLUMN_MEANINGS, frame),
+    )
+    sections = [[frame.draw_heading(title), *body] for title, body in zip(HELP_SECTIONS, bodies, strict=True)]
+    if sum(map(len, sections)) > height:
+        sections = sections[HELP_SECTIONS.index(first_section) :]
+    return [line for section in sections for line in section][:height]
 
 
 def _draw_definitions(pairs: Sequence[tuple[str, str]], frame: Frame) -> list[Line]:
-    """Return a line for each (term, meaning), with the terms in a bold column."""
-    return [frame.draw_row((frame.fit(term, 11) + "  ", STRONG), (meaning, PLAIN)) for term, meaning in pairs]
+    """Return the wrapped lines of each (term, meaning), with the terms in a bold column."""
+    return [
+        frame.draw_row((frame.fit("" if number else term, TERM_CELLS), STRONG), (text, PLAIN))
+        for term, meaning in pairs
+        for number, text in enumerate(frame.wrap(meaning, max(8, frame.inner_width - TERM_CELLS)))
+    ]

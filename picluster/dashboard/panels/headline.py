@@ -6,7 +6,7 @@ from rich.cells import cell_len
 
 from picluster.core.console.canvas import Frame, Line, Panel
 from picluster.core.console.palette import HEALTH, PLAIN, QUIET, STRONG
-from picluster.core.model.snapshot import ClusterSnapshot, Health
+from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
 from picluster.core.texts.survival import describe_counts
 
 
@@ -23,6 +23,9 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     right_text = f"{name}  {snapshot.clock}"
     room = max(0, frame.inner_width - cell_len(right_text) - 2)
     health_text = f"{glyph} {health.value}"
+    if snapshot.is_waiting:
+        style = QUIET
+        health_text = f"{glyphs.states[NodeState.STARTING]} waiting"
     counts_text = frame.fit(f"  {describe_counts(snapshot)}", room - cell_len(health_text))
     line = frame.draw_row(
         (health_text, style), (counts_text, PLAIN), ("  ", PLAIN), (name, STRONG), (f"  {snapshot.clock}", QUIET)

@@ -99,11 +99,13 @@ def draw_links_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> lis
     if len(snapshot.nodes) < 2:
         return [frame.draw_row(("there are no links yet", QUIET))][:height]
     legend: list[Line] = [
-        frame.draw_row((f"{glyph}  ", style), (meaning, QUIET)) for glyph, style, meaning in _list_legend_entries(frame)
+        frame.draw_row((glyph, style), (f"  {meaning}", QUIET)) for glyph, style, meaning in _list_legend_entries(frame)
     ]
-    fault_lines = [frame.draw_row((text, BAD)) for text in describe_link_faults(snapshot)] or [
-        frame.draw_row((_describe_faultless_links(snapshot), PLAIN))
-    ]
+    fault_lines = [
+        frame.draw_row((text, BAD))
+        for fault in describe_link_faults(snapshot)
+        for text in frame.wrap(fault, frame.inner_width)
+    ] or [frame.draw_row((_describe_faultless_links(snapshot), PLAIN))]
     lines = [
         *_draw(snapshot, frame, 1 + len(snapshot.nodes)),
         frame.draw_blank_row(),
@@ -121,6 +123,7 @@ def _list_legend_entries(frame: Frame) -> Iterable[tuple[str, Style, str]]:
     yield "3", WARNING, "it receives, and loses three tenths"
     yield glyphs[PathState.BROKEN], BAD, "neither receives from the other, though both run"
     yield glyphs[PathState.ONE_WAY], ALARM, "it receives nothing, but the other does: a one-way fault"
+    yield glyphs[PathState.AWAY], QUIET, "the node of the column is away"
 
 
 def _measure_name_width(nodes: Sequence[NodeView]) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
-from picluster.core.console.palette import BAD, GOOD, NAME, PLAIN, QUIET, STRONG
+from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG
 from picluster.core.console.recent_history import MEASURES, SLICE_NS, SLICES_KEPT, Measure
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import format_duration
@@ -48,9 +48,13 @@ def _draw_summary(entry: NodeRow, frame: Frame) -> Iterator[Line]:
     node = entry.node
     glyph, light = draw_state_lamp(node.state, entry.light, frame)
     yield frame.draw_heading(node.name)
-    holds: list[Piece] = [("  holds ", PLAIN), (", ".join(node.holds), NAME)] if node.holds else []
-    note = f"  {node.note}" if node.note else ""
-    yield frame.draw_row((f"{glyph} ", light), (node.state.value, word_style(node.state)), *holds, (note, PLAIN))
+    is_away = node.state in NOT_SENDING_STATES
+    last_heard = f"last heard {format_duration(node.heard_s)} ago" if is_away and node.heard_s is not None else ""
+    holds = f"holds {', '.join(node.holds)}" if node.holds else ""
+    indent = len(node.state.value) + 4
+    first, *rest = frame.wrap("; ".join(filter(None, (holds, node.note, last_heard))), max(8, frame.inner_width - indent))
+    yield frame.draw_row((f"{glyph} ", light), (node.state.value, word_style(node.state)), (f"  {first}", PLAIN))
+    yield from (frame.draw_row((" " * indent + text, PLAIN)) for text in rest)
     vote = "votes" if node.voter else "does not vote"
     facts = (
         f"{node.role.value}, {vote}",

@@ -6,14 +6,18 @@ from rich.style import Style
 
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG, WARNING
-from picluster.core.model.snapshot import ClusterSnapshot, QuorumView
+from picluster.core.model.snapshot import ClusterSnapshot, NodeState, QuorumView
+from picluster.core.texts.amounts import spell_count
 from picluster.dashboard.summary_sentence import describe_reserve
 
 
-def format_reserve(quorum: QuorumView) -> tuple[str, Style]:
+def format_reserve(snapshot: ClusterSnapshot) -> tuple[str, Style]:
     """Return the text that says how many more voters may fail, with a style for how serious that is."""
+    quorum = snapshot.quorum
     if not quorum.is_held:
         return describe_reserve(quorum), BAD
+    if cut_off := sum(node.voter and node.state is NodeState.NO_QUORUM for node in snapshot.nodes):
+        return f"{spell_count(cut_off)} cut off", WARNING  # alive, but no reserve for the others
     return describe_reserve(quorum), GOOD if quorum.spare_votes else WARNING
 
 
@@ -45,7 +49,7 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     Lines beyond `height` are cut off.
     """
     quorum = snapshot.quorum
-    reserve_text, style = format_reserve(quorum)
+    reserve_text, style = format_reserve(snapshot)
     return [
         frame.draw_heading("quorum"),
         frame.draw_row(*draw_voter_marks(quorum, frame), (f"  {reserve_text}", style)),
@@ -60,7 +64,7 @@ def _draw_line(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Lin
     The list is empty if `height`, the number of available lines, is 0.
     """
     quorum = snapshot.quorum
-    reserve_text, style = format_reserve(quorum)
+    reserve_text, style = format_reserve(snapshot)
     start: list[Piece] = [("quorum  ", STRONG), *draw_voter_marks(quorum, frame), (f"  {reserve_text}", style)]
     room = frame.inner_width - sum(len(text) for text, _ in start)
     count_texts = (

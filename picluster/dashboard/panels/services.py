@@ -190,12 +190,13 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
 def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
     """Return the table's useful heights in lines.
 
-    They grow in small steps, so that a long table gets what is left after the other panels.
+    They grow in small steps, so that a long table gets what is left after the other panels. Eight rows are
+    the second choice where ten do not fit.
     """
     count = len(list_visible_workloads(snapshot, frame.filter))
     if not count:
         return (0,)
-    return *(1 + min(count, rows) for rows in (2, 6, 8)), *range(11, count + 1), count + 1
+    return *(1 + min(count, rows) for rows in (2, 6, 10, 8)), *range(12, count + 1), count + 1
 
 
 PANEL = Panel(_draw, _list_heights)
