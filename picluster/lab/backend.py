@@ -19,11 +19,13 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from types import FrameType
+from typing import TYPE_CHECKING
 
 from picluster.errors import LabError
 from picluster.lab.cluster_files import Stack
-from picluster.lab.loopback import LoopbackWorld
-from picluster.lab.world import World
+
+if TYPE_CHECKING:
+    from picluster.lab.world import World
 
 MEMORY_MOUNT_POINTS = ("/dev/shm", "/run", "/mnt", "/srv", "/var/tmp", "/tmp")  # noqa: S108  nothing is written to the real ones
 """Every Linux has one of these directories. A file system in memory is mounted on the first one that has no needed files."""
@@ -120,6 +122,8 @@ def _run_namespace_world(stack: Stack, body: Callable[[World], int]) -> int:
 
 def _run_loopback_world(stack: Stack, body: Callable[[World], int]) -> int:
     """Create a `LoopbackWorld`, call `body` with it, close it even after a signal, and return the body's exit code."""
+    from picluster.lab.loopback import LoopbackWorld  # noqa: PLC0415  the demo first says that it is starting
+
     with _exit_cleanly_on_signals(), LoopbackWorld(stack) as world:
         return body(world)
 

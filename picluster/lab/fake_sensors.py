@@ -1,7 +1,5 @@
-"""The sensor readings of virtual Pis, which are those of the machine that they run on. This module reads them once and sends
-them to all agents, since a companion for each agent would take 12 MB of memory for the same readings. A Pi that is to be hot
-gets a high temperature.
-"""
+"""Made-up sensor readings for the demo's Pis. Those of this machine would show its load or its full disk as a fault of
+every Pi."""
 
 from __future__ import annotations
 
@@ -13,13 +11,14 @@ from dataclasses import replace
 
 from picluster.agent.requests import SensorReadings
 from picluster.agent.system.control import ask
-from picluster.agent.system.sensors import Sensors
+from picluster.core.model.vitals import Vitals
 from picluster.errors import ControlError
 from picluster.lab.world import World
 
 PERIOD_S = 5.0
 POLL_INTERVAL_S = 0.25
 """Interval at which changes of `World.hot` are sent."""
+IDLE_BOARD = Vitals(temperature_c=48.0, throttled=0, load_percent=5, memory_percent=20)
 HOT_C = 86.0
 """A temperature at which a Pi throttles."""
 THROTTLED_BITS = 0xC000C
@@ -30,7 +29,7 @@ ANSWER_TIMEOUT_S = 0.5
 
 @contextmanager
 def send_sensor_readings(world: World) -> Iterator[None]:
-    """Send this machine's sensor readings to all running agents from a thread, while the context lasts. The Pis in
+    """Send an idle board's readings to all running agents from a thread, while the context lasts. The Pis in
     `world.hot` get a high temperature and throttling instead."""
     ended = threading.Event()
     thread = threading.Thread(target=_send_until_ended, args=(world, ended), name="sensors", daemon=True)
@@ -44,7 +43,6 @@ def send_sensor_readings(world: World) -> Iterator[None]:
 
 def _send_until_ended(world: World, ended: threading.Event) -> None:
     """Send readings to all agents every `PERIOD_S`, and whenever a Pi becomes hot or cool, until `ended` is set."""
-    sensors = Sensors()
     hot_pis = world.hot
     next_send_s = 0.0
     while not ended.wait(POLL_INTERVAL_S):
@@ -52,8 +50,7 @@ def _send_until_ended(world: World, ended: threading.Event) -> None:
             continue
         hot_pis = world.hot
         next_send_s = time.monotonic() + PERIOD_S
-        host_vitals = sensors.read()
         for name in world.stack.names:
-            vitals = replace(host_vitals, temperature_c=HOT_C, throttled=THROTTLED_BITS) if name in hot_pis else host_vitals
+            vitals = replace(IDLE_BOARD, temperature_c=HOT_C, throttled=THROTTLED_BITS) if name in hot_pis else IDLE_BOARD
             with suppress(ControlError):
                 ask(world.run_dir(name), SensorReadings(vitals), ANSWER_TIMEOUT_S)

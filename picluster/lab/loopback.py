@@ -30,7 +30,7 @@ RELAY_DEAD = "the relay between the Pis has died, so nothing can be cut or lost.
 class LoopbackWorld(World):
     """A lab whose Pis are plain processes on 127.0.0.1."""
 
-    description = "plain processes on 127.0.0.1; their floating address is a port that only the holder binds"
+    description = "the Pis are processes, and their address is a local port"
     observer_hosts = (HOST,)
     remarks: Mapping[Fault, str] = {
         Fault.PARTITION: "the client stays on the holder's side here, and is answered until the lease ends; "

@@ -85,7 +85,7 @@ class World(ABC):
     @property
     def running(self) -> Collection[str]:
         """The Pis that have power, and an agent that was not stopped on purpose."""
-        return [name for name in self._powered if name not in self._agentless]
+        return [name for name in list(self._powered) if name not in self._agentless]  # another thread may plug one in
 
     def run_dir(self, name: str) -> Path:
         """Return the directory with the control socket of a Pi's agent."""

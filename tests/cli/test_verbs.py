@@ -306,7 +306,7 @@ WITHOUT_RICH = "import sys; sys.modules['rich'] = None; from picluster.cli.main 
     ("verb", "code"), [("status", 0), ("watch", 2), ("demo", 2), ("check", 0), ("key", 0), ("agent", 0)]
 )
 def test_without_the_library_that_draws_a_verb_works_or_says_how_to_get_it(verb: str, code: int) -> None:
-    command = [sys.executable, "-c", WITHOUT_RICH, verb, "--help"]
+    command = [sys.executable, "-c", WITHOUT_RICH, verb, "--script" if verb == "demo" else "--help"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False, env=build_lab_environment())
     assert done.returncode == code
     assert "Traceback" not in done.stderr
@@ -318,7 +318,9 @@ HEAVY = {"asyncio", "cryptography", "fabric", "paramiko", "rich", "zeroconf"}
 LOADED = "import sys; from picluster.cli.main import main; main([sys.argv[1], '--help']); print('loaded:', *sys.modules)"
 
 
-@pytest.mark.parametrize("verb", ["key", "new", "check", "standby", "active", "move", "identify", "reload", "reboot", "up"])
+@pytest.mark.parametrize(
+    "verb", ["key", "new", "check", "standby", "active", "move", "identify", "reload", "reboot", "up", "demo"]
+)
 def test_a_verb_loads_nothing_heavy_before_it_is_needed(verb: str) -> None:
     """Those that speak SSH at once have to."""
     command = [sys.executable, "-c", LOADED, verb]

@@ -13,47 +13,21 @@ Exit code 0: all went well; 1: two Pis answered at once, or none took over.
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from picluster.core.console.command import Command
 from picluster.core.console.options import Options, flag, option
-from picluster.core.model.inventory import DEFAULT_PORT
-from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.core.portable.terminal import Terminal
-from picluster.core.system.network.http_server import Listener, listen, serve_in_background
-from picluster.dashboard.animation import Frame, render_animated_svg
 from picluster.dashboard.asciicast import Recording
-from picluster.dashboard.export import render_svg
-from picluster.dashboard.live import run as run_dashboard
-from picluster.dashboard.panels.footer import Key
-from picluster.dashboard.screen import View, draw_screen
-from picluster.errors import KernelError, LabError, PiclusterError
+from picluster.errors import PiclusterError
 from picluster.lab.backend import Mode, ModeChoice, choose_mode, run_lab
 from picluster.lab.cluster_files import FEWEST_PIS, MOST_PIS, Stack
-from picluster.lab.demo import report as demo_report
-from picluster.lab.demo.keys import DemoOperator
-from picluster.lab.demo.script import SCENES, Director, Scene, SceneResult
-from picluster.lab.fake_sensors import send_sensor_readings
-from picluster.lab.world import World
-from picluster.monitoring.web.routes import Routes
 
-SETTLING_S = 3.5
-"""How long an observer needs until later changes count as new events."""
-POLL_INTERVAL_S = 0.1
-PAGE_HOST = "127.0.0.1"
-PICTURE_WIDTH = 96
-"""The width of the drawn terminal, in cells."""
-PICTURE_HEIGHT = 30
-"""The height of the drawn terminal, in lines."""
-ANIMATION_HEIGHT = 22
-FRAME_S = 0.4
-BEFORE_CUT_S = 3.0
-"""How long the animation shows the healthy cluster."""
-AFTER_CUT_S = 10.0
-"""How long the animation shows the takeover."""
+if TYPE_CHECKING:
+    from picluster.lab.world import World
 
 
 class DemoOptions(Options):
@@ -93,17 +67,21 @@ def run(options: DemoOptions) -> int:
     `--picture` or the lack of a terminal imply the script. A PiclusterError during the demo is printed with the ends of the
     logs, and gives 1. Pictures, a recording and copies of the logs are written if the options ask for them."""
     stack = Stack(options.nodes, diary=True)
+    print(f"starting {stack.size} virtual Pis …", file=sys.stderr if options.json else sys.stdout, flush=True)
+    from picluster.lab.commands import demo_players  # noqa: PLC0415  takes seconds on a busy computer
+    from picluster.lab.demo import report as demo_report  # noqa: PLC0415  as above
+
     choice = choose_mode(Mode(options.mode))
     scripted = options.script or options.json or options.picture or not Terminal.usable()
     # The paths are resolved before the lab gets its own file system.
     picture = options.picture.resolve() if options.picture else None
     keep_logs = options.keep_logs.resolve() if options.keep_logs else None
-    play: Callable[[World, ModeChoice], int] = partial(play_script, as_json=options.json, picture=picture)
+    play: Callable[[World, ModeChoice], int] = partial(demo_players.play_script, as_json=options.json, picture=picture)
     if options.animation:
-        play = partial(play_animation, options.animation.resolve())
+        play = partial(demo_players.play_animation, options.animation.resolve())
     elif not scripted:
         recording = Recording(options.record.open("w", encoding="utf-8"), "picluster demo") if options.record else None
-        play = partial(play_interactively, open_status_page_port(), recording)
+        play = partial(demo_players.play_interactively, demo_players.open_status_page_port(), recording)
 
     def play_and_keep_logs(world: World) -> int:
         try:
@@ -116,180 +94,6 @@ def run(options: DemoOptions) -> int:
                 world.copy_logs(keep_logs)
 
     return run_lab(choice.mode, stack, play_and_keep_logs)
-
-
-def open_status_page_port() -> Listener:
-    """Open the port of the status page, before the lab gets its own network: browsers are outside of it."""
-    try:
-        return listen(DEFAULT_PORT, PAGE_HOST)
-    except KernelError:
-        return listen(0, PAGE_HOST)
-
-
-def play_interactively(page: Listener, recording: Recording | None, world: World, choice: ModeChoice) -> int:
-    """Power on all Pis, and show the dashboard with its keys until the user quits. Meanwhile the status page is served on
-    the listening socket `page`, and the agents get made-up sensor readings. Return 0."""
-    for name in world.stack.names:
-        world.plug(name)
-    page_notice = f"for your browser: http://{PAGE_HOST}:{page.getsockname()[1]}/"
-    operator = DemoOperator(world, (*notices_of(world, choice), page_notice))
-    try:
-        with (
-            send_sensor_readings(world),
-            serve_in_background(page, Routes("", operator.observer_snapshot, time.monotonic).page),
-        ):
-            run_dashboard(operator.snapshot, Keyboard(operator), recording)
-    finally:
-        operator.close()
-    return 0
-
-
-def notices_of(world: World, choice: ModeChoice) -> tuple[str, ...]:
-    """Return the notice for the dashboard that says which kind of lab runs."""
-    return (f"{choice.mode.value} mode: {world.description}",)
-
-
-class Keyboard:
-    """The keys of the demo for the dashboard. Each means one Pi, or the holder of the address, so no question is needed."""
-
-    asking = False
-    report: tuple[str, ...] = ()
-
-    def __init__(self, operator: DemoOperator) -> None:
-        self._operator = operator
-        self.keys = tuple(Key(key.keys, key.word, key.meaning) for key in operator.key_meanings)
-
-    @property
-    def prompt(self) -> str:
-        """The result of the last key, which the dashboard shows for a few seconds."""
-        return self._operator.prompt
-
-    def turn(self) -> None:
-        """Do nothing in the dashboard's periodic turn, since the demo has its own loop."""
-
-    def press(self, key: str, _snapshot: ClusterSnapshot, _chosen: str) -> None:
-        """Pass a pressed key to the demo's operator, which carries it out."""
-        self._operator.press(key)
-
-
-def play_and_save_picture(scene: Scene, director: Director, operator: DemoOperator, file: Path) -> SceneResult:
-    """Play the scene with a running observer, save the dashboard afterwards as SVG, and return the scene's result. This
-    waits for the dashboard to settle before and after the scene, and closes `operator`.
-
-    Raises LabError if the file cannot be written.
-    """
-    try:
-        settled_s = time.monotonic() + SETTLING_S
-        while time.monotonic() < settled_s:
-            operator.snapshot()
-            time.sleep(POLL_INTERVAL_S)
-        operator.track_external_action(director.format_title(scene))
-        result = director.play(scene)
-        # The address moves long before its last holder counts as silent.
-        snapshot = operator.snapshot()
-        deadline_s = time.monotonic() + SETTLING_S
-        while all(node.state is not NodeState.SILENT for node in snapshot.nodes) and time.monotonic() < deadline_s:
-            time.sleep(POLL_INTERVAL_S)
-            snapshot = operator.snapshot()
-        picture = render_svg(snapshot, PICTURE_WIDTH, PICTURE_HEIGHT, View(keys=Keyboard(operator).keys))
-    finally:
-        operator.close()
-    save_picture(file, picture)
-    return result
-
-
-def play_animation(file: Path, world: World, _choice: ModeChoice) -> int:
-    """Start the Pis, pull the plug of the one that runs the service, and save the dashboard around the takeover to
-    `file` as an animated SVG. Print where it is, and return 0. Raises LabError if the service does not run, or no other
-    Pi took over."""
-    director = Director(world)
-    director.start()
-    operator = DemoOperator(world)
-    view = View(keys=Keyboard(operator).keys)
-    screens: list[tuple[float, ClusterSnapshot]] = []
-
-    def record_screens(seconds: float) -> None:
-        end_s = time.monotonic() + seconds
-        while time.monotonic() < end_s:
-            screens.append((time.monotonic(), operator.snapshot()))
-            director.wait(lambda: False, FRAME_S)
-
-    try:
-        if not director.wait_for_service_node():
-            raise LabError("the demo's service did not start")
-        record_screens(SETTLING_S)
-        screens.clear()
-        record_screens(BEFORE_CUT_S)
-        if not (unplugged := director.wait_for_service_node()):
-            raise LabError("the demo's service has stopped")
-        operator.press(str(world.stack.pi(unplugged).number % 10))
-        record_screens(AFTER_CUT_S)
-    finally:
-        operator.close()
-    if (successor := director.wait_for_service_node()) in ("", unplugged):
-        raise LabError(f"no other Pi took over the service of {unplugged}")
-    frames = [
-        Frame(at_s - screens[0][0], draw_screen(snapshot, PICTURE_WIDTH, ANIMATION_HEIGHT, view))
-        for at_s, snapshot in screens
-    ]
-    title = f"picluster demo: {unplugged} loses its power, and {successor} takes over"
-    save_picture(file, render_animated_svg(frames, frames[-1].at_s + FRAME_S, PICTURE_WIDTH, title))
-    print(f"{title}; saved as {file}")
-    return 0
-
-
-def save_picture(file: Path, picture: str) -> None:
-    """Write the text of an SVG picture to the file. Raises LabError if that fails."""
-    try:
-        file.write_text(picture, encoding="utf-8")
-    except OSError as error:
-        raise LabError(f"{file} cannot be written: {error.strerror}. Name another file") from error
-
-
-def play_script(world: World, choice: ModeChoice, *, as_json: bool, picture: Path | None = None) -> int:
-    """Start the Pis, play the scenes without keys, and print their results. At the first failure, stop, print the ends of
-    the logs, and return 1; otherwise return 0. With `picture`, the dashboard after the power cut is saved there.
-
-    With JSON on standard output, progress goes to standard error.
-    """
-    stream = sys.stderr if as_json else sys.stdout
-    results: list[SceneResult] = []
-    started_s = 0.0
-    failure = ""
-
-    def print_progress(text: str, end: str = "\n") -> None:
-        print(text, end=end, file=stream, flush=True)
-
-    print_progress(f"{world.stack.size} virtual Pis, {world.description}\n({choice.mode.value} mode: {choice.reason})")
-    director = Director(world)
-    try:
-        started_s = director.start()
-        print_progress(
-            f"ready after {started_s:.1f} s: {director.wait_for_holder()} holds web; a client asks 1,000 times a second\n"
-        )
-        print_progress(demo_report.HEADING)
-        for scene in SCENES:
-            if stream.isatty():
-                print_progress(demo_report.format_progress(director.format_title(scene)), end="\r")
-            if picture and scene.name == "cut":
-                results.append(
-                    play_and_save_picture(scene, director, DemoOperator(world, notices_of(world, choice)), picture)
-                )
-            else:
-                results.append(director.play(scene))
-            print_progress(demo_report.format_row(results[-1]))
-            if results[-1].failure:
-                break
-        print_progress(f"\n{demo_report.summarize_results(results)}")
-    except PiclusterError as error:
-        failure = str(error)
-        print_progress(f"FAILED  {failure}")
-    failed = bool(failure) or any(result.failure for result in results)
-    if failed:
-        print_progress(demo_report.read_log_tails(world.logs))
-    if as_json:
-        print(demo_report.format_json(choice.mode.value, choice.reason, world.stack, started_s, results, failure))
-    return int(failed)
 
 
 COMMAND = Command(DemoOptions, run)

@@ -1,13 +1,15 @@
 """The keys of the interactive demo: each causes a fault or a command, and the client's log gives its result.
 
-`picluster.lab.commands.demo` connects them to the dashboard.
+`picluster.lab.commands.demo_players` connects them to the dashboard.
 """
 
 from __future__ import annotations
 
+import os
 import time
 from collections import deque
 from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -17,8 +19,10 @@ from picluster.agent.system.control import ask
 from picluster.core.model.snapshot import ClientView, ClusterSnapshot, NodeState, NodeView
 from picluster.errors import LabError, PiclusterError
 from picluster.lab.client_log import RATE, Outage
+from picluster.lab.demo.script import START_TIMEOUT_S
 from picluster.lab.world import ANSWER_TIMEOUT_S, Fault, World
 
+BUSY_NOTICE = "This computer is busy: outages may be longer, and web may move by itself."
 LOSS_PERCENT = 20
 PROMPT_S = 4.0
 WINDOW_NS = 1_100_000_000
@@ -46,8 +50,8 @@ class Action:
 
 
 class DemoOperator:
-    """The source of the dashboard's snapshots, which also carries out the keys. No method takes more than a few
-    milliseconds."""
+    """The source of the dashboard's snapshots, which also carries out the keys. Pis boot in a thread, since that takes
+    seconds on a busy computer; only a key that causes another fault waits for it."""
 
     def __init__(self, world: World, notices: tuple[str, ...] = ()) -> None:
         self._world = world
@@ -57,6 +61,9 @@ class DemoOperator:
         self._prompt_until = 0.0
         self._pending: deque[Action] = deque()
         self._last_outage_text = ""
+        self._plugged_s: dict[str, float] = {}
+        self._booter = ThreadPoolExecutor(1)
+        self._boots: dict[str, Future[None]] = {}
         self._actions: dict[str, Callable[[], str]] = {
             "s": self._toggle_standby,
             "m": self._move_to_next_pi,
@@ -79,9 +86,9 @@ class DemoOperator:
             ),
             KeyMeaning("s", "standby", "the holder of web steps aside; again: it takes part again"),
             KeyMeaning("m", "move", "hand web to the next Pi"),
-            KeyMeaning("p", "partition", "cut the holder off from the others, carriers up; again: heal"),
-            KeyMeaning("f", "freeze", "stop the holder's agent between two instructions; again: go on"),
-            KeyMeaning("l", "loss", f"lose {LOSS_PERCENT} % of all that the Pis tell each other; again: nothing"),
+            KeyMeaning("p", "partition", "cut the holder off from the others; again: mend the network"),
+            KeyMeaning("f", "freeze", "let the holder's agent hang; again: it goes on"),
+            KeyMeaning("l", "loss", f"lose {LOSS_PERCENT} % of the packets between the Pis; again: lose none"),
             KeyMeaning("h", "heat", "let the holder's board get too hot; again: it cools down"),
         )
 
@@ -116,22 +123,62 @@ class DemoOperator:
         """
         if key.isdecimal() and key not in self._actions:
             raise LabError(f"there is no pi{int(key) or 10} here, only pi1 to pi{self._world.stack.size}; see --nodes")
-        return self._actions[key]() if key in self._actions else ""
+        if key not in self._actions:
+            return ""
+        if not key.isdecimal():
+            self._finish_boots()
+        return self._actions[key]()
+
+    def _finish_boots(self) -> None:
+        """Wait until all Pis that were plugged in have their programs. Raises LabError if one did not start."""
+        wait(self._boots.values())
+        while self._boots:
+            self._boots.popitem()[1].result()
+
+    def _has_power(self, name: str) -> bool:
+        return name in self._boots or name in self._world.powered
 
     def snapshot(self) -> ClusterSnapshot:
         """Return the cluster's latest snapshot, with the client's figures and notes about the faults added."""
         self._world.client.read_records()
         self._report_finished_actions()
-        latest = self._feed.latest()
+        if all(boot.done() for boot in self._boots.values()):
+            try:
+                self._finish_boots()
+            except PiclusterError as error:
+                self._show_prompt(str(error))
+        latest = blame_computer_for_lateness(self._feed.latest(), os.getloadavg()[0] / (os.cpu_count() or 1))
         nodes = tuple(self._add_fault_note(node) for node in latest.nodes)
-        return replace(latest, nodes=nodes, client=self._build_client_view(), notices=(*self._notices, *latest.notices))
+        notices = (*filter(None, [self._suggest_key(latest)]), *self._notices, *latest.notices)
+        return replace(latest, nodes=nodes, client=self._build_client_view(), notices=notices)
+
+    def _suggest_key(self, snapshot: ClusterSnapshot) -> str:
+        """Return which key ends a fault that lasts, or else which pulls the holder's plug; empty without a holder."""
+        world = self._world
+        digits = {pi.name: pi.number % 10 for pi in world.stack.pis}
+        web = snapshot.find_address("web")
+        holder = web.holder if web else None
+        suggestions = (
+            *((not self._has_power(name), f"{digit} to plug {name} in again") for name, digit in digits.items()),
+            (world.isolated_pis, "p to mend the network"),
+            (world.frozen, "f to let the frozen agent go on"),
+            (world.loss_percent, "l to end the loss of packets"),
+            (world.hot, "h to cool the hot Pi down"),
+            (any(node.state is NodeState.STANDBY for node in snapshot.nodes), "s to end the standby"),
+            *(
+                (name == holder, f"{digit} to pull the plug of {name}, which answers at the address web")
+                for name, digit in digits.items()
+            ),
+        )
+        return next((f"Press {text}." for applies, text in suggestions if applies), "")
 
     def observer_snapshot(self) -> ClusterSnapshot:
         """Return the observer's latest snapshot of the cluster, unchanged. This is safe to call from any thread."""
         return self._feed.latest()
 
     def close(self) -> None:
-        """Stop the observer of the cluster."""
+        """Stop the observer of the cluster, after any boot that has begun."""
+        self._booter.shutdown(cancel_futures=True)
         self._feed.close()
 
     def _show_prompt(self, text: str) -> None:
@@ -143,10 +190,12 @@ class DemoOperator:
 
     def _toggle_power(self, name: str) -> str:
         """Cut the Pi's power if it has any, else plug it in. Return a description of what was done."""
-        if name in self._world.powered:
+        if self._has_power(name):
+            self._finish_boots()
             self._world.cut(name)
             return f"{name}: power cable pulled"
-        self._world.plug(name)
+        self._plugged_s[name] = time.monotonic()
+        self._boots[name] = self._booter.submit(self._world.plug, name)
         return f"{name}: plugged in"
 
     def _toggle_standby(self) -> str:
@@ -200,8 +249,9 @@ class DemoOperator:
         """Start or stop dropping `LOSS_PERCENT` of the frames between the Pis. Return a description."""
         self._require_fault_support(Fault.LOSS)
         self._world.set_packet_loss(0 if self._world.loss_percent else LOSS_PERCENT)
-        share = f"{self._world.loss_percent} %" if self._world.loss_percent else "nothing"
-        return f"{share} of all that the Pis tell each other is lost"
+        if not self._world.loss_percent:
+            return "no more packets are dropped"
+        return f"{LOSS_PERCENT} % of the packets between the Pis are dropped"
 
     def _toggle_heat(self) -> str:
         """Cool all hot Pis or, if there is none, let the holder report a high temperature. Return a description."""
@@ -264,7 +314,7 @@ class DemoOperator:
         """Return the node with a note about its fault, such as "no power", which the observer cannot know."""
         world = self._world
         note = ""
-        if node.name not in world.powered:
+        if not self._has_power(node.name):
             note = "no power"
         elif node.name in world.frozen:
             note = "agent frozen"
@@ -272,14 +322,33 @@ class DemoOperator:
             note = "cut off"
         elif node.name in world.list_crashed_pis():
             note = "agent has ended"
+        elif self._is_booting(node):
+            return replace(node, state=NodeState.STARTING)
         return replace(node, note=note) if note else node
+
+    def _is_booting(self, node: NodeView) -> bool:
+        """Return whether the node is silent only because it has not been heard since a key plugged it in."""
+        if node.state is not NodeState.SILENT or node.name not in self._plugged_s:
+            return False
+        return time.monotonic() - self._plugged_s[node.name] < min(START_TIMEOUT_S, node.heard_s or START_TIMEOUT_S)
+
+
+def blame_computer_for_lateness(snapshot: ClusterSnapshot, load_per_core: float) -> ClusterSnapshot:
+    """Replace the alarms about agents that woke up late by one notice, since all of them share this computer. A high
+    load gets that notice too: it lengthens the leases."""
+    lateness_ms = max((node.vitals.lateness_ms or 0 for node in snapshot.nodes if node.vitals), default=0)
+    nodes = tuple(
+        replace(node, vitals=replace(node.vitals, lateness_ms=None)) if node.vitals else node for node in snapshot.nodes
+    )
+    notices = (BUSY_NOTICE,) if lateness_ms >= snapshot.slack_ms / 2 or load_per_core > 1 else ()
+    return replace(snapshot, nodes=nodes, notices=(*snapshot.notices, *notices))
 
 
 def describe_outage(action: str, outage: Outage) -> str:
     """Describe the outage that an action caused, such as `pi1 → pi3 in 143 ms, 141 of 1,000 requests lost`."""
     lost = f"{outage.lost:,} of {outage.requests:,} requests lost"
     if not outage.over:
-        return f"{action}: nobody has answered for {outage.outage_ms / 1e3:.1f} s, {lost}"
+        return f"{action}: nobody answered within {outage.outage_ms / 1e3:.1f} s, {lost}"
     if outage.before == outage.after or not outage.before:
         return f"{action}: {lost}" if outage.lost else f"{action}: no request lost"
     return f"{outage.before} → {outage.after} in {outage.outage_ms:.0f} ms, {lost}"

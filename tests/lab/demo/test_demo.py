@@ -25,12 +25,13 @@ from picluster.errors import LabError
 from picluster.lab.backend import Mode, ModeChoice, mount_memory_directory
 from picluster.lab.client_log import RATE
 from picluster.lab.cluster_files import SERVICE_PORT, Stack
-from picluster.lab.commands.demo import play_script, save_picture
+from picluster.lab.commands.demo_players import play_script, save_picture
 from picluster.lab.demo.script import SCENES, Director
 from picluster.lab.loopback import LoopbackWorld
 from picluster.lab.namespaces import NamespaceWorld
-from picluster.lab.processes import start_module_and_wait
+from picluster.lab.processes import build_lab_environment, start_module_and_wait
 from tests.lab.stand_ins import filters_refused
+from tests.machines.support.terminal import typed
 from tests.patience import PATIENCE_S, until
 from tests.scenarios.stage import WHOLE_S
 from tests.support.isolation import isolated, reason_to_skip
@@ -125,9 +126,10 @@ def test_nothing_is_left_behind_however_the_demo_is_ended(place: Path, mode: str
 
 
 @pytest.mark.parametrize("mode", ALL_MODES)
-def test_ctrl_c_ends_it_quietly(place: Path, mode: str) -> None:
+@pytest.mark.parametrize("moment", [b"virtual Pis", b" mode: "])
+def test_ctrl_c_ends_it_quietly(place: Path, mode: str, moment: bytes) -> None:
     with running(place, "--script", "--mode", mode) as (process, _):
-        read_until(process, b"virtual Pis")
+        read_until(process, moment)
         os.killpg(process.pid, signal.SIGINT)
         assert process.stdout is not None
         said = process.stdout.read()
@@ -252,3 +254,14 @@ def test_too_many_pis_are_refused_with_what_to_do() -> None:
     done = subprocess.run(demo("--nodes", "11"), capture_output=True, text=True, timeout=20, check=False)
     assert done.returncode == 2
     assert "a lab has 3 to 10 Pis, not 11: use --nodes with such a number" in done.stderr
+
+
+@pytest.mark.parametrize("mode", ALL_MODES)
+def test_it_says_that_it_is_starting_and_opens_the_dashboard_on_healthy_pis(tmp_path: Path, mode: str) -> None:
+    environment = build_lab_environment() | {"TERM": "xterm"}
+    said = typed(
+        demo("--mode", mode), [("quit", "q")], directory=tmp_path, environment=environment, most_s=WHOLE_S, raw=True
+    )
+    assert said.code == 0
+    assert said.text.startswith("starting 3 virtual Pis")
+    assert re.findall("SAFE|WAIT|DOWN|AT RISK", said.text)[0] == "SAFE"

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import re
+import threading
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 
+from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 from picluster.lab.backend import mount_memory_directory
 from picluster.lab.cluster_files import Stack
-from picluster.lab.demo.keys import DemoOperator
+from picluster.lab.demo.keys import BUSY_NOTICE, DemoOperator, blame_computer_for_lateness
+from picluster.lab.fake_sensors import IDLE_BOARD
 from picluster.lab.loopback import LoopbackWorld
 from picluster.lab.namespaces import NamespaceWorld
 from picluster.lab.world import Fault, World
 from tests import patience
+from tests.dashboard.example import SCENES
 from tests.support.isolation import isolated
 
 pytestmark = pytest.mark.slow
@@ -107,7 +112,7 @@ def test_without_namespaces_every_key_works_too() -> None:
         assert operator.prompt == "the network is whole again"
         until(operator, all_know_each_other)
         operator.press("l")
-        assert operator.prompt == "20 % of all that the Pis tell each other is lost"
+        assert operator.prompt == "20 % of the packets between the Pis are dropped"
         until(operator, lambda seen: any((node.loss_to_percent or 0) > 0 for node in seen.nodes))
         operator.press("l")
         assert world.loss_percent == 0
@@ -142,3 +147,44 @@ def test_what_a_world_cannot_do_its_keys_say() -> None:
         assert not world.directory.joinpath("pi1", "agent.sock").exists()
         operator.close()
     assert not world.directory.exists()
+
+
+def test_a_pi_that_is_plugged_in_again_is_starting_and_the_next_key_is_named() -> None:
+    with LoopbackWorld(Stack(3)) as world:
+        operator = at_work(world)
+        assert "to pull the plug of" in until(operator, all_know_each_other).notices[0]
+        operator.press("1")
+        dark = until(operator, lambda seen: seen.nodes[0].state is NodeState.SILENT)
+        assert dark.notices[0] == "Press 1 to plug pi1 in again."
+        operator.press("1")
+        assert operator.snapshot().nodes[0].state is not NodeState.SILENT
+        operator.close()
+
+
+@pytest.mark.parametrize(
+    ("lateness_ms", "load", "notices"), [(1, 0.5, ()), (900, 0.5, (BUSY_NOTICE,)), (1, 3, (BUSY_NOTICE,))]
+)
+def test_a_busy_computer_is_no_fault_of_the_pis(lateness_ms, load, notices) -> None:
+    vitals = replace(IDLE_BOARD, lateness_ms=lateness_ms)
+    house = SCENES["house"]
+    shown = blame_computer_for_lateness(replace(house, nodes=tuple(replace(pi, vitals=vitals) for pi in house.nodes)), load)
+    assert (list_cluster_problems(shown), shown.notices) == ((), notices)
+
+
+def test_the_screen_goes_on_while_a_pi_boots_slowly() -> None:
+    may_boot = threading.Event()
+
+    class SlowWorld(LoopbackWorld):
+        def plug(self, name):
+            assert may_boot.wait(patience.PATIENCE_S)
+            super().plug(name)
+
+    with SlowWorld(Stack(3)) as world:
+        operator = DemoOperator(world)
+        operator.press("1")
+        operator.press("2")
+        assert [node.note for node in operator.snapshot().nodes] == ["", "", "no power"]
+        may_boot.set()
+        operator.press("1")
+        assert list(world.powered) == ["pi2"]
+        operator.close()
