@@ -28,11 +28,13 @@ from picluster.lab.booted.stock_system import PASSWORD
 from picluster.lab.cluster_files import FEWEST_PIS, FLOATING, MOST_PIS, Stack
 
 FRESH_LAB_INSTRUCTIONS = f"""
-Each has the host name raspberrypi, and the user pi with the password {PASSWORD},
-also for sudo. Their network has no internet. Continue as with real Pis:
+Each has the host name raspberrypi, and the user pi.
+The password, also for sudo, is {PASSWORD}
+Their network has no internet. Continue as with real Pis:
   picluster lab run picluster new lab
   picluster lab run picluster up
-To let picluster pull their plugs:  picluster lab plugs >>inventory/lab.toml"""
+To let picluster pull their plugs, add to lab.toml what this prints:
+  picluster lab plugs"""
 UP_DETAILS = """\
     picluster lab up                       boot three Pis that run picluster
     picluster lab up --fresh --like pi3    boot three slow Pis without picluster
