@@ -36,6 +36,8 @@ LEASE_S = 3
 NOTICING_S = 1
 """How long a replicator takes to learn that its node has the address."""
 START_S = 2
+LOGIN_S = 60
+"""How long a question to a dead Pi takes."""
 
 
 class Interrupted(BaseException):
@@ -106,8 +108,11 @@ class PlayedCluster(Agents):
         self.is_stopped = False
         self.absence = None
         self.has_listed_backups = False
+        self.installations = 0
+        """How often a Pi has got its services, which needs their registries."""
         self.saved_text = text
         """The inventory in the archive that goes into backups."""
+        self._skipped = set()
         self._held_s = 0
         self._started_s = None
         for module, name, value in (
@@ -183,10 +188,11 @@ class PlayedCluster(Agents):
 
     # The agents.
 
-    def skip_nodes(self, _names):
-        pass
+    def skip_nodes(self, names):
+        self._skipped |= set(names)
 
     def fetch_statuses(self):
+        self.clock.passed_s += LOGIN_S * len(set(NAMES) - self.pis.keys() - self._skipped)
         return {name: self.fetch_status(name) for name, pi in self.pis.items() if pi.text}
 
     def fetch_status(self, _node=None):
@@ -241,6 +247,7 @@ class PlayedCluster(Agents):
                 self.saved_text = self.path.read_text()
             if not settings.only or "services" in settings.only:
                 pi.has_services = True
+                self.installations += 1
                 self.has_kept_versions = settings.keeps_versions
             if settings.lost >= set(NAMES) - set(names):
                 pi.journal = None

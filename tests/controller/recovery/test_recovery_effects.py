@@ -1,6 +1,7 @@
 """After `recover`: where the service has started and on which data, who votes, and the exit code."""
 
 import socket
+from dataclasses import replace
 from functools import partial
 from itertools import count
 
@@ -8,6 +9,7 @@ import pytest
 
 from picluster.agent.requests import StartService
 from picluster.controller.edits.holdings import Journal
+from picluster.controller.recovery.plan_description import describe_node_replacement
 from picluster.core.app_marks import AppMark, AppPlace
 from picluster.errors import PiclusterError, ProvisionError, TrustError
 from picluster.inventory.editing import force_voters_in_inventory
@@ -45,6 +47,8 @@ def test_the_service_starts_once_and_on_the_best_data(home_with, capsys, left, s
     assert ("restic has restored it" in capsys.readouterr().out) is (start[1] == "backup")
     assert home.clock.passed_s < 60, "no wait has run into its limit"
     assert home.inventory.configuration.voters == voters
+    needs_services = start[1] == "backup" or NEW_CARD in left.values()
+    assert home.installations == needs_services * len(home.pis) * len(home.questions)
     assert (home.inventory.nodes[0].serial is None) is ("pi1" in home.pis or "pi1" not in voters), "a new board may be pi1"
     assert all(name in home.questions[0] for name in NAMES if name not in home.pis)
     for pi in home.pis.values():
@@ -177,3 +181,42 @@ def test_an_interrupted_edit_is_ended_before_the_data_is_chosen(home_with):
     home.pis["pi2"].journal = Journal(NAMES, ("diary",))
     assert (home.recover(), home.starts, home.pis["pi2"].journal) == (0, [("pi2", "backup")], None)
     assert ["pi1" in question for question in home.questions] == [True, True]
+
+
+@pytest.mark.parametrize("chosen", ["pi1", "pi2"])
+def test_of_two_unrelated_copies_the_owner_chooses_one(home_with, capsys, chosen):
+    record = replace(ONLY_PI1, current=("pi3",), identity="")
+    home = home_with(pi1=COPY, pi2=replace(COPY, identity="other"), record=record)
+    assert (home.recover(), home.starts) == (1, [])
+    assert f"--use diary={chosen}" in capsys.readouterr().out
+    assert (home.recover(choices={"diary": chosen}), home.starts) == (0, [(chosen, f"copy of {chosen}")])
+
+
+def test_a_cluster_that_works_is_left_alone(home_with):
+    home = home_with(pi1=COPY, pi2=COPY, backups=[NEWER])
+    home.clock.sleep(5)
+    home.steps_left = 1
+    assert (home.recover(), home.questions, home.clock.passed_s, home.has_listed_backups) == (0, [], 5, False)
+
+
+def test_a_pi_that_was_given_up_gets_the_inventory_and_leaves_the_service_running(home_with):
+    home = home_with(text=force_voters_in_inventory(TEXT, "", ("pi1",), EPOCH), pi1=COPY, pi2=COPY)
+    home.pis["pi2"].text = TEXT
+    home.clock.sleep(5)
+    assert (home.recover(), home.starts) == (0, [("pi1", "copy of pi1")])
+    assert load_installed(home.pis["pi2"].text).configuration.epoch == EPOCH
+
+
+@cases(
+    "nodes, more, node, is_named, needs_recovery",
+    {
+        "another Pi has a copy": ('["pi1", "pi2"]', "", "pi1", True, False),
+        "it has no data": ('["pi1", "pi2"]', "", "pi3", False, False),
+        "it has the only copy": ('["pi1"]', "", "pi1", True, True),
+        "there is no backup": ('["pi1"]', 'without = ["diary"]', "pi1", True, False),
+    },
+)
+def test_a_replacement_points_to_recover_only_if_a_backup_is_needed(nodes, more, node, is_named, needs_recovery):
+    inventory = load_installed(TEXT.replace('["pi1", "pi2"]', nodes) + more)
+    text = "".join(describe_node_replacement(inventory, node))
+    assert ("diary" in text, "picluster recover" in text) == (is_named, needs_recovery)

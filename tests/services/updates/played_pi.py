@@ -164,10 +164,12 @@ class PlayedPi:
 
     def run_program(self, *arguments):
         self._connect()
-        with redirect_stdout(io.StringIO()) as output:
+        sent = io.BytesIO()  # as through a pipe, the controller gets only what is flushed
+        output = io.TextIOWrapper(sent)
+        with redirect_stdout(output):
             code = program.main(*arguments)
         assert isinstance(code, int)
-        return code, output.getvalue().splitlines()
+        return code, sent.getvalue().decode().splitlines()
 
     def after(self, time_s, action):
         self._planned.append((self.clock.passed_s + time_s, action))

@@ -76,6 +76,7 @@ def test_all_pis_end_with_the_version_that_the_holder_runs(pis, works, at_once):
     assert [(pi.node.read_text("/etc/wiki.conf"), pi.remains) for pi in pis.values()] == [
         ("new" if works else "old", [])
     ] * 3
+    assert not works or outcome.describe().startswith("✓")
     assert [bool(pi.starts) for pi in pis.values()] == [True, False, False]
 
 

@@ -1,22 +1,26 @@
 """After a trial on one Pi: which version answers, on which data it started, and what is left on the card."""
 
+import fcntl
 import os
 import shutil
+from dataclasses import replace
 from math import inf
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from picluster.core.model.backup import REFILLING_MARKER
 from picluster.core.model.service_notes import note_path, seed_note_name
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory
 from picluster.services.rehearsals.system import update_rehearsal
 from picluster.services.updates.items import FileItem, ImageItem
-from picluster.services.updates.node_paths import FAILED, SKIPPED
-from picluster.services.updates.record import Conclusion, TrialResult, UpdateVolume, Verdict
+from picluster.services.updates.node_paths import FAILED, RUN, SKIPPED, run_path
+from picluster.services.updates.record import Conclusion, Phase, TrialResult, UpdateVolume, Verdict
 from picluster.services.updates.requests import FinishUpdate, GetLastUpdate, IsAtWork, SetContainers, StageRollback
 from picluster.services.updates.system import data, updater
+from picluster.services.updates.system.files import UpdateFiles
 from tests.services.updates.played_pi import HOME, WIKI, Behaviour, app
 from tests.support.tables import cases
 
@@ -46,6 +50,12 @@ def test_a_version_that_works_stays_after_one_restart_and_its_watch(pi):
 
     assert pi.update("newer") == TrialResult(Verdict.PROVEN)
     assert (pi.kept_data, len(pi.progress)) == (["old new"], 2)
+    private = (
+        pi.copies,
+        pi.node.locate(RUN),
+        *map(pi.node.state_path, ("updates/wiki/previous.json", "stamps/version-wiki")),
+    )
+    assert [path.stat().st_mode & 0o777 for path in private] == [0o700, 0o700, 0o600, 0o600]
 
 
 @cases(
@@ -240,6 +250,7 @@ def test_only_a_failed_rehearsal_keeps_the_service_untouched(pi, monkeypatch, ve
     pi.stage(with_data=False)
     result = pi.attempt(rehearse=True)
     assert (result.verdict, len(result.notes)) == (verdict or Verdict.PROVEN, 1)
+    assert len(pi.progress) == (1 if verdict is Verdict.REFUSED else 3)
     if verdict is Verdict.REFUSED:
         assert (pi.starts, pi.events) == ([], ["undone"])
         assert_settled(pi, "old", "old")
@@ -254,6 +265,7 @@ def test_data_without_room_for_a_copy_needs_a_backup_or_consent(pi_with, tmp_pat
     pi.behaviours["wiki", "new"] = Behaviour(answers_s=30)  # too late, but it is not stopped without a way back
     pi.broken_programs = set() if has_backup else {"picluster"}
     result = pi.update()
+    assert str(pi.folder) in pi.progress[0]
     if not has_backup:
         assert (result.verdict, result.unsaved, pi.starts) == (Verdict.UNSAVED, (str(pi.folder),), [])
         result = pi.attempt(unsaved=True)
@@ -425,3 +437,55 @@ def test_a_mirror_that_another_pi_has_used_meanwhile_is_neither_committed_nor_pu
     with pytest.raises(ProvisionError):
         pi.update(volumes=(pi.volume,))
     assert (pi.installed.digest, pi.data) == ("old", "written on pi2 by old")
+
+
+def test_nothing_starts_on_a_mirror_that_another_pi_has_half_refilled(mirrored):
+    mirrored.stage(volumes=(mirrored.volume,))
+    (mirrored.folder / REFILLING_MARKER).touch()
+    mirrored.regain_address()
+    assert mirrored.starts == []
+
+
+@pytest.mark.parametrize("needs_database", [True, False])
+def test_only_a_container_that_waits_for_its_database_may_start_twice(pi_with, needs_database):
+    pi = pi_with(app("db", "wiki") + 'after = ["db"]\n' * needs_database)
+    pi.behaviours["db", "new"] = Behaviour(answers_s=5)
+    pi.after(2, lambda: pi.restart("wiki"))
+    result = pi.update(names=("db", "wiki"), with_data=False)
+    assert result.verdict is (Verdict.PROVEN if needs_database else Verdict.UNDONE)
+
+
+def test_a_start_with_new_settings_does_not_wait_for_the_preparation(pi, monkeypatch):
+    monkeypatch.setattr(updater.Updater, "prepare", lambda *_: pi.wait(5) or True)
+    pi.hand_over(with_data=False)
+    assert pi.attempt(stage=True).verdict is Verdict.PROVEN
+    assert pi.clock.passed_s < 17
+
+
+def test_only_one_process_changes_an_update_at_a_time(pi):
+    with (
+        UpdateFiles(pi.node, "wiki").hold_lock(),
+        pi.node.locate(run_path("wiki", "lock")).open() as file,
+        pytest.raises(BlockingIOError),
+    ):
+        fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+
+
+@pytest.mark.parametrize("is_staged_again", [False, True])
+def test_a_version_that_was_proven_just_before_a_power_cut_stays(pi, is_staged_again):
+    pi.stage()
+    files = UpdateFiles(pi.node, "wiki")
+    files.save_record(replace(files.read_open_update(), phase=Phase.PROVEN))
+    if is_staged_again:
+        pi.stage("newer")
+    pi.regain_address()
+    assert (pi.serving, pi.installed.digest, pi.events) == ({"wiki": "new"}, "new", [])
+
+
+def test_an_undo_keeps_the_inventory_of_the_version_that_runs(pi):
+    pi.put("/var/lib/picluster/updates/wiki/restored-older.toml", "")
+    for before in (HOME + WIKI, "the settings that have failed"):
+        pi.stage(inventory_before=before)
+        pi.send(FinishUpdate("wiki", "new", Conclusion.OLD))
+    [file] = pi.node.state_path("updates/wiki").iterdir()
+    assert (file.read_text(), file.stat().st_mode & 0o777) == (HOME + WIKI, 0o600)
