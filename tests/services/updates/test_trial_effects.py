@@ -24,6 +24,7 @@ from picluster.services.updates.system.files import UpdateFiles
 from tests.services.updates.played_pi import HOME, WIKI, Behaviour, app
 from tests.support.tables import cases
 
+pytestmark = pytest.mark.slow
 CRASHES = Behaviour(crashes_s=2, logs=lambda _age_s: "no such table")
 NEW_THEN_OLD = [("wiki", "new", "old"), ("wiki", "old", "old")]
 LAST_UPDATE = GetLastUpdate("wiki", ("wiki",))
