@@ -43,6 +43,8 @@ def open_socket(address: str, port: int) -> socket.socket:
 
 def answer_requests(udp_socket: socket.socket, name: bytes) -> None:
     """Answer all waiting requests. If sending fails, the answer is lost: the address has just been removed."""
+    if sys.platform == "win32":
+        return  # it has no recvmsg, and no lab
     while True:
         try:
             request, destination, _, client = udp_socket.recvmsg(64, 64)

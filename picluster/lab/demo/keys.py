@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import time
 from collections import deque
 from collections.abc import Callable
@@ -147,7 +148,10 @@ class DemoOperator:
                 self._finish_boots()
             except PiclusterError as error:
                 self._show_prompt(str(error))
-        latest = blame_computer_for_lateness(self._feed.latest(), os.getloadavg()[0] / (os.cpu_count() or 1))
+        load = 0.0
+        if sys.platform != "win32":
+            load = os.getloadavg()[0]
+        latest = blame_computer_for_lateness(self._feed.latest(), load / (os.cpu_count() or 1))
         nodes = tuple(self._add_fault_note(node) for node in latest.nodes)
         notices = (*filter(None, [self._suggest_key(latest)]), *self._notices, *latest.notices)
         return replace(latest, nodes=nodes, client=self._build_client_view(), notices=notices)
