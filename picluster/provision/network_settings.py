@@ -1,6 +1,6 @@
 """The part `network` of the wanted state: kernel settings for floating addresses, and Wi-Fi settings for discovery.
 
-NetworkManager needs no settings for the address itself (docs/concepts/kernel-lease.md). A guest is not changed.
+NetworkManager needs no settings for the address itself (docs/concepts/failover.md). A guest is not changed.
 """
 
 from __future__ import annotations

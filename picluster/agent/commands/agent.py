@@ -14,10 +14,10 @@ Its configuration file says which node of which inventory this machine is (docs/
 It logs to standard error. SIGHUP, or `picluster reload`, makes it read the inventory again.
 
 With --check it starts nothing and changes nothing. It prints which parts of the protection this machine's kernel supports,
-and how to get the others; exit code 0 if all are supported, 1 if not. docs/concepts/kernel-lease.md explains the parts.
+and how to get the others; exit code 0 if all are supported, 1 if not. docs/concepts/failover.md explains the parts.
 
 With --clean-up it removes the addresses and kernel rules that a killed agent left on this machine. The systemd unit does so
-whenever the agent has ended (docs/reference/agent.md). While an agent runs it refuses.
+whenever the agent has ended (docs/reference/provisioning.md). While an agent runs it refuses.
 """
 
 from __future__ import annotations

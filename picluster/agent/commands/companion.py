@@ -4,7 +4,7 @@ status page.
     picluster companion --config agent.toml    run the companion of the agent with this configuration file
 
 On a node, systemd starts the companion. It reads the agent's configuration file, and stops on SIGTERM or SIGINT.
-See docs/reference/agent.md.
+See docs/reference/provisioning.md.
 """
 
 from __future__ import annotations

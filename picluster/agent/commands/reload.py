@@ -3,7 +3,7 @@
     picluster reload    apply the files in /etc/picluster without restarting the agent
 
 If a file has an error, or a change needs a restart, the agent keeps its old settings. SIGHUP also reloads,
-but prints nothing. See docs/reference/agent.md.
+but prints nothing. See docs/reference/provisioning.md.
 """
 
 from __future__ import annotations

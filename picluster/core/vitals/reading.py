@@ -25,7 +25,7 @@ class Reading:
     """The value of one sensor, and its verdict."""
 
     name: str
-    """A name that never changes, such as `temperature`; docs/help/vitals.md has them all."""
+    """A name that never changes, such as `temperature`; docs/help/doctor.md has them all."""
     value: str
     """The value as text, such as `81.5 °C`."""
     verdict: Verdict = Verdict.GOOD

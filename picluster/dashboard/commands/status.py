@@ -64,7 +64,7 @@ def run(options: StatusOptions) -> int:
 
 
 def judge_node_readings(snapshot: ClusterSnapshot) -> dict[str, tuple[Reading, ...]]:
-    """Return each node's sensor readings with their verdicts, by node name. docs/help/vitals.md explains the readings."""
+    """Return each node's sensor readings with their verdicts, by node name. docs/help/doctor.md explains the readings."""
     return {node.name: judge(node.vitals, snapshot.slack_ms) for node in snapshot.nodes}
 
 

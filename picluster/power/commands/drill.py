@@ -9,7 +9,7 @@
 
 If the node has a smart plug, its power is cut and restored afterwards. Otherwise its kernel reboots
 immediately. Services are not stopped first. The drill is refused if no other node could take over. It is also
-refused if the cluster already has problems, unless you give --force. See docs/guides/drill.md.
+refused if the cluster already has problems, unless you give --force. See docs/guides/takeovers.md.
 
 Exit code 0: the outage was within the limit and the node is back; 1: the outage was too long or unclear, or the
 node is not back; 2: nothing was done.

@@ -5,7 +5,7 @@
 
 Each node goes on standby, installs, and reboots if it has to. The next one begins when all services answer and all copies
 are current. The command stops at the first failure. After an interruption, run it again.
-See docs/guides/system-updates.md.
+See docs/guides/nodes.md.
 
 This command updates only the operating system. `picluster update` updates the container images of your apps, and
 `picluster upgrade` installs a new version of picluster itself on the nodes.

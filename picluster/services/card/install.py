@@ -39,7 +39,7 @@ class DamagedCard:
             reason = (
                 f"has lost or spoiled {join_with_and(sorted(facts.damaged)[:3])}{' and more' * (len(facts.damaged) > 3)}"
             )
-            meaning = "the card may be failing; see picluster docs damaged-card"
+            meaning = "the card may be failing; see picluster docs card-problems"
             yield Change(self.part, "card", reason, (steps.DiscardDamage(),), meaning=meaning)
 
 

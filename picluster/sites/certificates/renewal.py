@@ -168,7 +168,7 @@ def explain_why_not_issuable(site: str, store: CertificateSnapshot) -> str:
         return (
             f"it is in none of the private domains {', '.join(PRIVATE_DOMAINS)}. For public ones picluster issues no "
             "certificates: whoever steals the key could imitate sites of the internet to your devices. Add a section "
-            "[certificates] to get one from Let's Encrypt (picluster docs public-certificates), rename the site, or "
+            "[certificates] to get one from Let's Encrypt (picluster docs certificates), rename the site, or "
             f"put a certificate of your own with its key into {store.certificate_path(site)}"
         )
     authority_file = f"{store.directory}/authority/{domain}.pem"

@@ -1,1 +1,1 @@
-"""The space of volumes on a card: how their files grow and shrink (docs/guides/volume-space.md)."""
+"""The space of volumes on a card: how their files grow and shrink (docs/guides/volumes.md)."""

@@ -1,4 +1,4 @@
-"""Who learns of connections, and which clients a new holder tickles: "TCP clients" of docs/concepts/kernel-lease.md."""
+"""Who learns of connections, and which clients a new holder tickles: "TCP clients" of docs/concepts/failover.md."""
 
 from ipaddress import ip_address
 from types import SimpleNamespace

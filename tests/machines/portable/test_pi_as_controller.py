@@ -1,4 +1,4 @@
-"""The steps of docs/guides/pi-as-controller.md: one of the nodes is the controller, and then it dies."""
+"""The steps of docs/start/install.md: one of the nodes is the controller, and then it dies."""
 
 import json
 import shutil

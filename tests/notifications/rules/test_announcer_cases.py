@@ -1,5 +1,5 @@
 """When alerts become messages: "One cause, one message" and "Flapping is summed up" of
-docs/reference/notification-rules.md."""
+docs/guides/notifications.md."""
 
 import math
 from dataclasses import replace

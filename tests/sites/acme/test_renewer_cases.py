@@ -1,4 +1,4 @@
-"""Which node requests a certificate, and when: "Renewal of public certificates" of docs/reference/site-rules.md,
+"""Which node requests a certificate, and when: "Renewal" of docs/guides/certificates.md,
 without sockets or lego."""
 
 import errno

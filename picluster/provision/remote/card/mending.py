@@ -40,7 +40,7 @@ def discard_damage(context: StepContext, _step: dict[str, Any]) -> bool:
             # Podman reports an error for a damaged image, although it removes it.
             node.commands.ask("podman", "image", "rm", "--force", "--no-prune", image_id, most_s=600.0)
         if image_ids & read_image_records(node).keys() or read_image_layers(node).keys() & damage.get("layers", ()):
-            raise Failure("Podman keeps a damaged image. Give this node a new card: picluster docs damaged-card")
+            raise Failure("Podman keeps a damaged image. Give this node a new card: picluster docs card-problems")
         forget_files(node, paths)
         node.locate(REPORT).unlink(missing_ok=True)
     except OSError as error:
