@@ -53,7 +53,7 @@ class ControlServer:
             case requests.GetOwnNode():
                 return {"node": to_plain(agent.build_node_view())}
             case requests.GetOwnServices():
-                return {"reports": to_plain(agent.services.build_reports(agent.ports.clock.now_ns()))}
+                return {"reports": to_plain(agent.services.reporter.build_reports(agent.ports.clock.now_ns()))}
             case requests.FollowEvents():
                 return self._subscribe_to_events(caller, request)
             case requests.Standby(until):
@@ -86,13 +86,13 @@ class ControlServer:
         match request:
             case requests.StopService(service) | requests.StartService(service):
                 lasting = isinstance(request, requests.StopService) and request.lasting
-                agent.services.give_order(service, stopped=isinstance(request, requests.StopService), lasting=lasting)
+                agent.services.orders.give_order(service, stopped=isinstance(request, requests.StopService), lasting=lasting)
             case requests.MarkApps(apps, place, number, host):
-                agent.services.apply_app_marks([AppMark(app, AppPlace(place), host, int(number)) for app in apps])
+                agent.services.orders.apply_app_marks([AppMark(app, AppPlace(place), host, int(number)) for app in apps])
             case requests.RestartService(service, reason):
-                agent.services.restart(service, reason)
+                agent.services.orders.restart(service, reason)
             case requests.Maintenance(switch, nodes):
-                agent.services.set_maintenance(now_ns, nodes, on=switch == "on")
+                agent.services.orders.set_maintenance(now_ns, nodes, on=switch == "on")
             case requests.SensorReadings(vitals):
                 agent.local_status.receive_vitals(now_ns, vitals)
             case requests.CheckResult():
@@ -100,7 +100,7 @@ class ControlServer:
             case requests.PowerIsOff(node, problem):
                 agent.handle_fencing_result(node, problem)
             case requests.Updating(service, seconds):
-                agent.services.mark_updating(service, now_ns + round(max(0, min(LONGEST_UPDATING_S, seconds)) * 1e9))
+                agent.services.catalog.mark_updating(service, now_ns + round(max(0, min(LONGEST_UPDATING_S, seconds)) * 1e9))
             case _:
                 self._handle_report(now_ns, request)
 
@@ -117,9 +117,9 @@ class ControlServer:
             case requests.BackupMade():
                 agent.data.receive_backup(now_ns, request)
             case requests.Rehearse() | requests.Rehearsed() | requests.Rehearsing():
-                agent.services.has_news |= agent.services.rehearsals.receive(now_ns, request)
+                agent.services.outbox.has_news |= agent.services.rehearsals.receive(now_ns, request)
             case requests.Witnessed():
-                agent.services.has_news |= agent.services.reachability.receive_own(now_ns, request)
+                agent.services.outbox.has_news |= agent.services.reachability.receive_own(now_ns, request)
             case _:
                 agent.emit(_convert_to_event(request))
 

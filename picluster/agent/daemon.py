@@ -136,7 +136,7 @@ class Agent:
         self.local_status = LocalStatus()
         self.placement = AddressInterfaces(identity.node, settings.inventory, ports.keeper)
         self.member = self._create_member(identity, chance)
-        self._handover_checks = HandoverChecks(self.member, self.services, lambda: self.build_snapshot(""))
+        self._handover_checks = HandoverChecks(self.member, self.services.leases, lambda: self.build_snapshot(""))
         self.cancelled_handovers = self._handover_checks.cancel_reasons
         """The reason why the last handover was cancelled, by address."""
         self._effects = EffectRunner(
@@ -144,7 +144,7 @@ class Agent:
             ports.keeper,
             self.member,
             self.messenger,
-            self.services,
+            self.services.leases,
             self.placement,
             self._terms,
             self.emit,
@@ -153,10 +153,10 @@ class Agent:
         )
         self._carry_out = self._effects.run
         self._network = NetworkChecks(ports.clock, ports.keeper, self.messenger, self.member, self._carry_out, self.emit)
-        self._silent_holders = SilentHolders(self.messenger, self.member, self.services.is_node_in_maintenance)
+        self._silent_holders = SilentHolders(self.messenger, self.member, self.services.orders.maintenance.is_in_maintenance)
         self.latency_meter = LatencyMeter(ports.clock, self.messenger, self.member)
         self._connections = DeadConnections(ports.clients, self.messenger, self.member, self.placement)
-        self._waiting_clients = WaitingClients(ports.clients, self.services, self.placement)
+        self._waiting_clients = WaitingClients(ports.clients, self.services.reporter, self.placement)
 
     def _create_member(self, identity: Identity, chance: Random) -> Member:
         """Remove the addresses that an earlier run left on this machine, and create this node's failover state.
@@ -232,7 +232,7 @@ class Agent:
         for observation in ports.keeper.observations(readable):
             self._carry_out(self._handle_observation(clock.now_ns(), observation))
         self._continue_handovers(readable)
-        if self.services.has_news:
+        if self.services.outbox.has_news:
             self._publish_service_states(clock.now_ns())
             self.on_service_change()
         if now_ns >= self._connections.due_ns:
@@ -256,7 +256,7 @@ class Agent:
             self._carry_out(self.member.handle_services_stopped(clock.now_ns(), address))
         for address, problem in self.services.handovers.take_results().items():
             self._carry_out(self.member.handle_data_copied(clock.now_ns(), address, problem))
-        for address in self.services.take_drained_addresses():
+        for address in self.services.leases.take_drained_addresses():
             self._carry_out(self.member.handle_requests_ended(clock.now_ns(), address))
 
     def _handle_network_changes(self, readable: Collection[int]) -> None:
@@ -273,7 +273,7 @@ class Agent:
     def _greet_observers(self, now_ns: int) -> None:
         """Send the service reports and a heartbeat to new observers. The heartbeat comes last, since it ends their wait."""
         if observers := self._greetings.take_observers_to_greet(now_ns):
-            if self.services.needs_publishing and not self.messenger.list_live_peers(now_ns).isdisjoint(observers):
+            if self.services.reporter.needs_publishing and not self.messenger.list_live_peers(now_ns).isdisjoint(observers):
                 self._publish_service_states(now_ns)
             now_ns = self.ports.clock.now_ns()  # otherwise the time until here would count as part of the round trip
             self.messenger.send_heartbeats(now_ns, self._build_heartbeat(now_ns), observers)
@@ -397,7 +397,7 @@ class Agent:
         measurement is aborted, and the next heartbeat is brought forward.
         """
         settings = self._pending_settings
-        if settings is None or self.services.stop_removed(now_ns, settings.inventory):
+        if settings is None or self.services.leases.stop_removed(now_ns, settings.inventory):
             return
         self._pending_settings = None
         inventory = settings.inventory
@@ -440,7 +440,7 @@ class Agent:
     def _build_own_report(self, now_ns: int) -> PeerReport:
         """Return this node's heartbeat, services and data in the form of a peer's report, for a snapshot."""
         heartbeat = replace(self._build_heartbeat(now_ns), hearings=self.messenger.list_hearings(now_ns))
-        services = self.services.build_summary(now_ns)
+        services = self.services.reporter.build_summary(now_ns)
         data = self._build_data_reports(now_ns)
         return PeerReport(heartbeat, heard_age_ns=0, endpoint="here", services=services, data=data)
 
@@ -486,7 +486,7 @@ class Agent:
         self._effects.retry_address_removals()
         self._apply_pending_settings(now_ns)
         self.services.repeat_requests(now_ns)
-        if self.services.needs_publishing and now_ns >= self._next_service_report_ns:
+        if self.services.reporter.needs_publishing and now_ns >= self._next_service_report_ns:
             self._publish_service_states(now_ns)
         self._waiting_clients.update_queues(now_ns)
         self._connections.share_connections(now_ns)
@@ -509,21 +509,21 @@ class Agent:
         The failover rules are told too, so that an address goes where its services are well. The services' `has_news` is
         cleared, and the next report is scheduled.
         """
-        self.services.has_news = False
+        self.services.outbox.has_news = False
         self._next_service_report_ns = now_ns + SERVICE_REPORT_INTERVAL_NS
         self._waiting_clients.update_queues(now_ns)
         why_late = self._late_renewals.describe_cause(now_ns, self.member.fitness.note)
-        reports = self.services.build_reports(now_ns)
-        for event in self.services.take_new_events(now_ns, why_late, reports):
+        reports = self.services.reporter.build_reports(now_ns)
+        for event in self.services.changes.take_new_events(now_ns, why_late, reports):
             self.emit(event)
-        self.member.maintained = self.services.maintained
-        self._carry_out(self.member.set_unable(now_ns, self.services.find_unservable_addresses(now_ns, reports)))
+        self.member.maintained = self.services.orders.maintained
+        self._carry_out(self.member.set_unable(now_ns, self.services.reporter.find_unservable_addresses(now_ns, reports)))
         data_reports = self._build_data_reports(now_ns)
         # The data goes first, since `status` waits only for the services.
         if data_reports != DataReports() or self._has_sent_data_report:
             self._has_sent_data_report = True
             self.messenger.send_data_reports(now_ns, data_reports)
-        self.messenger.send_services(now_ns, self.services.build_summary(now_ns, reports))
+        self.messenger.send_services(now_ns, self.services.reporter.build_summary(now_ns, reports))
 
     def _build_data_reports(self, now_ns: int) -> DataReports:
         """Return this node's reports on volumes, backups, memory, rehearsals and the way to other nodes."""
@@ -578,7 +578,7 @@ class Agent:
             if self.member.superseded
             else self.member.held_by_peers
         )
-        self.services.kill_paused_services(held_elsewhere)
+        self.services.leases.kill_paused_services(held_elsewhere)
         arriving = now_ns - self._started_ns < self.messenger.silent_ns
         change = self._quorum.detect_change(
             self.inventory.configuration, self.messenger.list_live_voters(now_ns), arriving=arriving

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from picluster.agent.granted_terms import GrantedTerms
-from picluster.agent.hosting.services import LocalServices
+from picluster.agent.hosting.service_leases import ServiceLeases
 from picluster.agent.interface_choice import AddressInterfaces
 from picluster.agent.messenger import Messenger
 from picluster.core.model.events import Event, EventKind, Severity
@@ -50,7 +50,7 @@ class EffectRunner:
         keeper: AddressKeeper,
         member: Member,
         messenger: Messenger,
-        services: LocalServices,
+        services: ServiceLeases,
         placement: AddressInterfaces,
         terms: GrantedTerms,
         emit: Callable[[Event], None],

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from picluster.agent.hosting.services import LocalServices
+from picluster.agent.hosting.service_leases import ServiceLeases
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.services import describe_refusal
@@ -14,7 +14,7 @@ from picluster.failover.member import Member
 class HandoverChecks:
     """Checks the handovers of one agent, and remembers which were forced or cancelled."""
 
-    def __init__(self, member: Member, services: LocalServices, take_snapshot: Callable[[], ClusterSnapshot]) -> None:
+    def __init__(self, member: Member, services: ServiceLeases, take_snapshot: Callable[[], ClusterSnapshot]) -> None:
         self._member = member
         self._services = services
         self._take_snapshot = take_snapshot

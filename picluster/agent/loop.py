@@ -56,5 +56,5 @@ def run_agent_loop(
             if order is Order.RELOAD:
                 reload()
             elif give_up_ns is None:
-                give_up_ns = clock.now_ns() + SHUTDOWN_TIMEOUT_NS + agent.services.longest_stop_ns
+                give_up_ns = clock.now_ns() + SHUTDOWN_TIMEOUT_NS + agent.services.catalog.longest_stop_ns
                 agent.stop()

@@ -4,7 +4,7 @@
     obstacles    of single addresses: none of its interfaces could carry them            it holds the others
     unable       of single addresses: their services do not run there, or not well       others are preferred
 
-`picluster.agent` finds the first two, `picluster.agent.hosting.services` the last.
+`picluster.agent` finds the first two, `picluster.agent.hosting.service_reporter` the last.
 """
 
 from __future__ import annotations

@@ -77,7 +77,7 @@ def test_nobody_is_called_silent_where_no_address_asks_for_it():
 
 def test_who_is_in_maintenance_keeps_its_power():
     bench, _ = held_by_pi2()
-    bench.agent.services.set_maintenance(bench.clock.ns, ["pi2"], on=True)
+    bench.agent.services.orders.set_maintenance(bench.clock.ns, ["pi2"], on=True)
     bench.run(1_000)
     bench.puppets["pi3"].say(Unheard("pi2"))
     bench.run(500)

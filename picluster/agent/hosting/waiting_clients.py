@@ -3,7 +3,7 @@ time. A client that is refused shows an error, or pauses for longer and longer; 
 
 from __future__ import annotations
 
-from picluster.agent.hosting.services import LocalServices
+from picluster.agent.hosting.service_reporter import ServiceReporter
 from picluster.agent.interface_choice import AddressInterfaces
 from picluster.core.ports import TcpClients
 from picluster.core.units import NS_PER_S
@@ -15,7 +15,7 @@ LONGEST_WAIT_NS = 20 * NS_PER_S
 class WaitingClients:
     """Holds back new TCP connections to the services of this node that are about to answer."""
 
-    def __init__(self, clients: TcpClients, services: LocalServices, placement: AddressInterfaces) -> None:
+    def __init__(self, clients: TcpClients, services: ServiceReporter, placement: AddressInterfaces) -> None:
         self._clients = clients
         self._services = services
         self._placement = placement

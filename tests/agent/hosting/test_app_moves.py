@@ -98,21 +98,21 @@ class Home:
         for _ in range(time_s):
             self.now_s, now_ns = self.now_s + 1, (self.now_s + 1) * S
             holder, other = sorted(self.pis.values(), key=lambda pi: pi.name != self.holders[-1])
-            holder.services.hold_address("web", now_ns + 9 * S)
+            holder.services.leases.hold_address("web", now_ns + 9 * S)
             has_left = holder.live()
             other.live()
             for one, two in ((holder, other), (other, holder)):
-                two.services.receive_peer_summary(now_ns, one.services.build_summary(now_ns))
-                self.events += [event.text for event in one.services.take_new_events(now_ns)]
+                two.services.receive_peer_summary(now_ns, one.services.reporter.build_summary(now_ns))
+                self.events += [event.text for event in one.services.changes.take_new_events(now_ns)]
             if has_left:
-                holder.services.release_address("web")
+                holder.services.leases.release_address("web")
                 self.holders, self.is_leaving = [*self.holders, other.name], False
             elif (
                 not self.is_leaving
-                and holder.services.find_unservable_addresses(now_ns)
-                and not other.services.find_unservable_addresses(now_ns)
+                and holder.services.reporter.find_unservable_addresses(now_ns)
+                and not other.services.reporter.find_unservable_addresses(now_ns)
             ):
-                self.is_leaving = holder.services.stop_services("web")
+                self.is_leaving = holder.services.leases.stop_services("web")
         return self
 
     def lose_holder(self, time_s):
@@ -120,14 +120,14 @@ class Home:
         self.holders.append("pi2")
         for _ in range(time_s):
             self.now_s += 1
-            self.pis["pi2"].services.hold_address("web", (self.now_s + 9) * S)
+            self.pis["pi2"].services.leases.hold_address("web", (self.now_s + 9) * S)
             self.pis["pi2"].live()
-            self.pis["pi2"].services.build_reports(self.now_s * S)
+            self.pis["pi2"].services.reporter.build_reports(self.now_s * S)
         self.pis["pi1"] = Pi(self, "pi1")
         return self
 
     def told(self, node, part):
-        [report] = (one for one in self.pis[node].services.build_reports(self.now_s * S) if one.service == part)
+        [report] = (one for one in self.pis[node].services.reporter.build_reports(self.now_s * S) if one.service == part)
         return f"{report.state.value}: {report.note}".removesuffix(": ")
 
 
@@ -157,7 +157,9 @@ def test_only_what_a_move_can_cure_moves_it(lives, holders, part, told):
     home = Home(lives).after(1_500)
     assert len(home.holders) == holders
     assert home.told(home.holders[-1], part).endswith(told)
-    assert all(not pi.services.find_unservable_addresses(home.now_s * S) for pi in home.pis.values()), "each could take over"
+    assert all(not pi.services.reporter.find_unservable_addresses(home.now_s * S) for pi in home.pis.values()), (
+        "each could take over"
+    )
 
 
 @pytest.mark.parametrize("age_s", [0, 10**5])
@@ -234,7 +236,10 @@ def test_a_side_part_moves_its_app_only_once_and_only_if_the_takeover_has_broken
 def test_a_pi_on_which_it_has_failed_takes_it_back_if_no_other_has_its_data(runs_elsewhere):
     home = Home(fails("db", 1, on=["pi1"])).after(130)
     first = home.pis["pi1"]
-    assert (home.holders, list(first.services.find_unservable_addresses(home.now_s * S))) == (["pi1", "pi2"], ["web"])
+    assert (home.holders, list(first.services.reporter.find_unservable_addresses(home.now_s * S))) == (
+        ["pi1", "pi2"],
+        ["web"],
+    )
     lacking = ServiceReport("db", ServiceState.MISSING, reasons=(make_reason(Code.DATA_ELSEWHERE, "pi1"),))
     for _ in range(15):
         home.now_s += 1
@@ -242,4 +247,4 @@ def test_a_pi_on_which_it_has_failed_takes_it_back_if_no_other_has_its_data(runs
         first.services.receive_peer_summary(home.now_s * S, Services((lacking,), ("web",)))
         if runs_elsewhere:
             first.services.receive_peer_summary(home.now_s * S, Services((ServiceReport("db", ServiceState.RUNNING),)))
-    assert bool(first.services.find_unservable_addresses(home.now_s * S)) is runs_elsewhere
+    assert bool(first.services.reporter.find_unservable_addresses(home.now_s * S)) is runs_elsewhere

@@ -84,7 +84,7 @@ def test_a_pause_fails_no_check():
         bench.executor.say(ServiceReport("home", ServiceState.RUNNING, 600))
         bench.step()
         services.record_check(bench.clock.ns, "home", "no answer", passed=False)
-        return services.build_reports(bench.clock.ns)[0].state
+        return services.reporter.build_reports(bench.clock.ns)[0].state
 
     services.record_check(bench.clock.ns, "home", "no answer", passed=False)
     assert state_after_a_failed_check(180) is ServiceState.RUNNING
@@ -119,7 +119,7 @@ def test_only_newer_agents_get_the_history_of_a_grant(version, has_history):
 
 def test_a_version_on_trial_is_not_paused():
     bench = Bench(more=HOME).holding()
-    bench.agent.services.mark_updating("home", bench.clock.ns + 2 * SECOND)
+    bench.agent.services.catalog.mark_updating("home", bench.clock.ns + 2 * SECOND)
     bench.run(1_000)
     assert not requests(bench, Hold)[-1].tasks[0].may_pause
     bench.run(4_500)
@@ -131,7 +131,7 @@ def test_the_phone_hears_of_a_kill_that_no_move_explains(has_moved):
     bench = pause()
     bench.executor.say(ServiceReport("home", ServiceState.STOPPED, reasons=(make_reason(Code.LEASE_KILL, "it was late"),)))
     bench.step()
-    bench.agent.services.kill_paused_services({"web"} if has_moved else ())
+    bench.agent.services.leases.kill_paused_services({"web"} if has_moved else ())
     bench.executor.say(ServiceReport("home", ServiceState.RUNNING))
     bench.step()
     bench.agent.services.record_check(bench.clock.ns, "home", "")

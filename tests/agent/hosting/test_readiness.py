@@ -68,11 +68,11 @@ def test_a_stop_that_needed_sigkill_is_one_event():
 def test_an_address_stays_while_an_update_is_tried():
     bench = just_started()
     services, now_ns = bench.agent.services, bench.clock.ns
-    services.mark_updating("home", now_ns + 1_000_000_000)
+    services.catalog.mark_updating("home", now_ns + 1_000_000_000)
     bench.executor.say(ServiceReport("home", ServiceState.FAILED))
     bench.step()
-    assert services.find_unservable_addresses(now_ns) == {}
-    assert "web" in services.find_unservable_addresses(now_ns + 1_000_000_000)
+    assert services.reporter.find_unservable_addresses(now_ns) == {}
+    assert "web" in services.reporter.find_unservable_addresses(now_ns + 1_000_000_000)
 
 
 def test_a_node_without_the_data_leaves_a_new_address_to_the_others_at_first():

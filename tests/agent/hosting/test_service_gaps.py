@@ -23,18 +23,18 @@ def test_each_gap_of_a_service_has_its_reason():
     assert after(ServiceState.FAILED, Reason(Code.KEEPS_CRASHING)) == f"keeps crashing. {log}"
     bench.executor.say(ServiceReport("home", ServiceState.RUNNING, 60))
     bench.step()
-    bench.agent.services.restart("home")
+    bench.agent.services.orders.restart("home")
     assert after(ServiceState.STOPPING) == "its restart was ordered"
-    bench.agent.services.stop_services("web")
+    bench.agent.services.leases.stop_services("web")
     assert after(ServiceState.STOPPING) == "its address web leaves this node"
 
 
 def test_a_move_is_timed_until_its_service_answers():
     bench = holding()
-    bench.agent.services.release_address("web")
+    bench.agent.services.leases.release_address("web")
     bench.executor.say(ServiceReport("home", ServiceState.STARTING))
     bench.step()
-    bench.agent.services.hold_address("web", bench.clock.ns + 10**9)
+    bench.agent.services.leases.hold_address("web", bench.clock.ns + 10**9)
     bench.run(100)
 
     def move():

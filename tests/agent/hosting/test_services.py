@@ -290,7 +290,7 @@ def test_agents_of_0_1_0_are_not_told_what_they_cannot_read():
 
 def test_a_service_that_is_stopped_by_hand_stays_stopped_on_all_nodes():
     bench = holding()
-    bench.agent.services.give_order("home", stopped=True)
+    bench.agent.services.orders.give_order("home", stopped=True)
     bench.run(1_500)
     assert requests(bench, Hold)[-1].tasks == (replace(TASKS[0], stopped=True),)
     assert bench.puppets["pi2"].heard_of(Services)[-1].orders == (ServiceOrder("home", 1, True),)
@@ -305,49 +305,49 @@ def test_an_agent_that_begins_anew_remembers_what_was_stopped():
     bench = Bench(more=HOME)
     bench.boot.orders = (ServiceOrder("home", 4, True),)
     services = LocalServices(bench.executor, bench.boot, "pi1", bench.inventory)
-    services.hold_address("web", 1)
+    services.leases.hold_address("web", 1)
     assert requests(bench, Hold)[-1].tasks == (replace(TASKS[0], stopped=True),)
 
 
 def test_only_services_of_the_inventory_take_orders():
     bench = holding()
     with pytest.raises(ValueError, match="no service 'hmoe'; there are: home"):
-        bench.agent.services.give_order("hmoe", stopped=True)
+        bench.agent.services.orders.give_order("hmoe", stopped=True)
 
 
 def test_an_order_that_cannot_be_written_down_is_followed_and_said():
     bench = holding()
     bench.boot.full = True
     with pytest.raises(ValueError, match="No space left"):
-        bench.agent.services.give_order("home", stopped=True)
-    assert bench.agent.services.build_summary(bench.clock.ns).orders == (ServiceOrder("home", 1, True),)
+        bench.agent.services.orders.give_order("home", stopped=True)
+    assert bench.agent.services.reporter.build_summary(bench.clock.ns).orders == (ServiceOrder("home", 1, True),)
 
 
 def test_a_stopped_copy_on_every_node_sends_no_address_away_and_starts_when_asked():
     bench = Bench(more=f'{HOME}run = "everywhere"\n').holding()
     services = bench.agent.services
-    services.give_order("home", stopped=True)
+    services.orders.give_order("home", stopped=True)
     bench.executor.say(ServiceReport("home", ServiceState.STOPPED))
     bench.run(10)
-    assert services.find_unservable_addresses(bench.clock.ns) == {}
-    assert services.build_reports(bench.clock.ns)[0].note == "stopped by hand"
-    services.give_order("home", stopped=False)
+    assert services.reporter.find_unservable_addresses(bench.clock.ns) == {}
+    assert services.reporter.build_reports(bench.clock.ns)[0].note == "stopped by hand"
+    services.orders.give_order("home", stopped=False)
     assert requests(bench, Restart) == [Restart("home")]
 
 
 def test_a_restart_by_hand_is_the_executors():
     bench = holding()
-    bench.agent.services.restart("home")
+    bench.agent.services.orders.restart("home")
     assert requests(bench, Restart) == [Restart("home")]
     guard, _ = requests(bench, Guard | Restart)[-2:]
     assert [task.name for task in guard.tasks] == ["home"], "a new executor would not know it"
-    bench.agent.services.give_order("home", stopped=True)
+    bench.agent.services.orders.give_order("home", stopped=True)
     with pytest.raises(ValueError, match="picluster services start home"):
-        bench.agent.services.restart("home")
-    bench.agent.services.give_order("home", stopped=False)
+        bench.agent.services.orders.restart("home")
+    bench.agent.services.orders.give_order("home", stopped=False)
     bench.executor.present = False
     with pytest.raises(ValueError, match="no executor"):
-        bench.agent.services.restart("home")
+        bench.agent.services.orders.restart("home")
 
 
 def test_each_change_of_a_service_is_told_once():
@@ -391,7 +391,7 @@ def test_who_would_take_over_is_known_beforehand():
 
 def test_a_node_that_comes_back_is_told_at_once_what_was_stopped():
     bench = holding()
-    bench.agent.services.give_order("home", stopped=True)
+    bench.agent.services.orders.give_order("home", stopped=True)
     puppet = bench.puppets["pi2"]
     puppet.mute = True
     bench.run(3_000, beating=False)
@@ -420,5 +420,5 @@ def test_a_service_that_still_runs_waits_for_an_executor_that_restarts_slowly(ru
     bench.executor.running = running
     bench.executor.present = False
     bench.run(silence_ms)
-    assert ("web" not in bench.agent.services.find_unservable_addresses(bench.clock.ns)) is stays
+    assert ("web" not in bench.agent.services.reporter.find_unservable_addresses(bench.clock.ns)) is stays
     assert (not bench.told(EventKind.SERVICE_DOWN)) is stays

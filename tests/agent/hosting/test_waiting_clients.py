@@ -69,9 +69,9 @@ def test_they_do_not_wait_for_a_companion_that_does_not_run():
     "end",
     [
         lambda bench: become(bench, ServiceState.FAILED),
-        lambda bench: bench.agent.services.give_order("home", stopped=True),
-        lambda bench: bench.agent.services.set_maintenance(bench.clock.ns, (), on=True),
-        lambda bench: bench.agent.services.release_address("web"),
+        lambda bench: bench.agent.services.orders.give_order("home", stopped=True),
+        lambda bench: bench.agent.services.orders.set_maintenance(bench.clock.ns, (), on=True),
+        lambda bench: bench.agent.services.leases.release_address("web"),
     ],
     ids=["failed", "stopped by hand", "maintenance", "address gone"],
 )

@@ -280,13 +280,13 @@ def test_rec_node_4_a_lost_node_is_waited_for():
 
 def test_in_maintenance_an_unwell_service_does_not_move_its_address():
     bench = holding()
-    bench.agent.services.set_maintenance(bench.clock.ns, [], on=True)
+    bench.agent.services.orders.set_maintenance(bench.clock.ns, [], on=True)
     for state in (ServiceState.FAILED, ServiceState.UNWELL, ServiceState.STOPPED):
         report(bench, state)
         bench.run(3_000)
     assert not requests(bench, Leave)
     report(bench, ServiceState.FAILED)
-    bench.agent.services.set_maintenance(bench.clock.ns, [], on=False)
+    bench.agent.services.orders.set_maintenance(bench.clock.ns, [], on=False)
     bench.run(3_000)
     assert requests(bench, Leave), "afterwards there is a reason"
 
@@ -295,14 +295,14 @@ def test_in_maintenance_an_unwell_service_does_not_move_its_address():
 def test_in_maintenance_nothing_goes_back_to_a_preferred_node(maintained):
     preferred = 'candidates = ["pi2", "pi1"]\npriorities = { pi2 = 200 }\nfailback = true\n'
     bench = Bench(more=f'[addresses.dns]\naddress = "10.77.0.101"\n{preferred}').holding()
-    bench.agent.services.set_maintenance(bench.clock.ns, ["pi1"] if maintained else ["pi3"], on=True)
+    bench.agent.services.orders.set_maintenance(bench.clock.ns, ["pi1"] if maintained else ["pi3"], on=True)
     bench.run(40_000)
     assert [one.reason for one in bench.told(EventKind.RELEASED)] == ([] if maintained else ["failback"])
 
 
 def test_nothing_had_better_come_to_a_node_in_maintenance():
     bench = Bench(more=f'{HOME}[addresses.dns]\naddress = "10.77.0.101"\ncandidates = ["pi2", "pi1"]\n').holding()
-    bench.agent.services.set_maintenance(bench.clock.ns, [], on=True)
+    bench.agent.services.orders.set_maintenance(bench.clock.ns, [], on=True)
     held = bench.keeper.held
     bench.run(10)
     assert bench.puppets["pi2"].heard_of(Services)[-1].unable == tuple({"web", "dns"} - held)
@@ -312,9 +312,9 @@ def test_an_agent_that_begins_anew_goes_on_with_the_maintenance():
     bench = Bench(more=HOME)
     bench.boot.maintained = (MaintenanceOrder("", 1, True, 90_000),)
     services = LocalServices(bench.executor, bench.boot, "pi1", bench.inventory)
-    services.hold_address("web", 1)
+    services.leases.hold_address("web", 1)
     assert requests(bench, Hold)[-1].maintenance
-    assert services.build_summary(bench.clock.ns).maintenance == bench.boot.maintained
+    assert services.reporter.build_summary(bench.clock.ns).maintenance == bench.boot.maintained
 
 
 def test_a_node_that_was_off_learns_of_the_maintenance_and_of_its_end():
@@ -322,7 +322,7 @@ def test_a_node_that_was_off_learns_of_the_maintenance_and_of_its_end():
     for number, on in ((1, True), (2, False)):
         bench.puppets["pi2"].say(Services(maintenance=(MaintenanceOrder("", number, on),)))
         bench.run(50)
-        assert bench.agent.services.maintained is on
+        assert bench.agent.services.orders.maintained is on
         assert requests(bench, Guard)[-1].maintenance is on
         assert bench.boot.maintained == (MaintenanceOrder("", number, on),)
     assert [one.text for one in bench.told(EventKind.MAINTENANCE)] == [
@@ -336,11 +336,11 @@ def test_a_node_that_was_off_learns_of_the_maintenance_and_of_its_end():
 def test_in_maintenance_a_service_is_not_steered_either():
     bench = holding()
     services = bench.agent.services
-    services.set_maintenance(bench.clock.ns, ["pi3"], on=True)
-    for action in (lambda: services.give_order("home", stopped=True), lambda: services.restart("home")):
+    services.orders.set_maintenance(bench.clock.ns, ["pi3"], on=True)
+    for action in (lambda: services.orders.give_order("home", stopped=True), lambda: services.orders.restart("home")):
         with pytest.raises(
             ValueError, match=r"pi3 is in maintenance, .* home. .* home.service there, .*: picluster maintenance off"
         ):
             action()
     with pytest.raises(ValueError, match="no node 'pi9'; there are: pi1, pi2, pi3"):
-        services.set_maintenance(bench.clock.ns, ["pi9"], on=True)
+        services.orders.set_maintenance(bench.clock.ns, ["pi9"], on=True)

@@ -1,0 +1,13 @@
+"""Lets each part of hosting say that peers or the executor have to be told of a change, which a later step then sends."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(slots=True)
+class Outbox:
+    has_news: bool = False
+    """Whether something has changed that peers should know; the caller that sends it resets this."""
+    next_repeat_ns: int = 0
+    """When the requests to the executor are sent again; 0 makes them due."""

@@ -1,0 +1,144 @@
+"""Reports how the services of this node do, and which addresses would be better on another node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from picluster.agent.hosting.kept_orders import KeptOrders
+from picluster.agent.hosting.local_rehearsals import LocalRehearsals
+from picluster.agent.hosting.reachability import Reachability
+from picluster.agent.hosting.service_catalog import ServiceCatalog
+from picluster.agent.hosting.service_leases import ServiceLeases
+from picluster.agent.hosting.service_states import ServiceStates
+from picluster.agent.hosting.user_orders import UserOrders
+from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.model import messages
+from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
+
+TRANSITIONAL_STATES = (ServiceState.STOPPED, ServiceState.STARTING, ServiceState.STOPPING)
+
+
+class ServiceReporter:
+    """Joins the state of each service with the orders, the held addresses and the verdict on its app."""
+
+    def __init__(
+        self,
+        catalog: ServiceCatalog,
+        kept_orders: KeptOrders,
+        orders: UserOrders,
+        leases: ServiceLeases,
+        states: ServiceStates,
+        rehearsals: LocalRehearsals,
+        reachability: Reachability,
+        wall_s: Callable[[], float],
+    ) -> None:
+        self._catalog = catalog
+        self._kept_orders = kept_orders
+        self._orders = orders
+        self._leases = leases
+        self._states = states
+        self._rehearsals = rehearsals
+        self._reachability = reachability
+        self._wall_s = wall_s
+
+    def build_reports(self, now_ns: int) -> tuple[ServiceReport, ...]:
+        """Return the state of each service that may run here. Also updates the decisions whether apps should move."""
+        executor_reports = {report.service: report for report in self._states.executor_reports}
+        absent = self._states.is_executor_absent(now_ns)
+        reports = {}
+        for service in self._catalog.local_services:
+            is_held = service.address in self._leases.held_addresses
+            report = self._states.judge_service(
+                now_ns,
+                service,
+                executor_reports.get(service.name),
+                absent=absent,
+                maintained=self._orders.maintained,
+                is_held=is_held,
+            )
+            reports[service.name] = self._reachability.judge_report(now_ns, service, report)
+        passed = [name for name, run in self._states.active_runs.items() if run.passed_ns is not None]
+        for moves in self._catalog.moves_by_app.values():
+            reports |= moves.update_verdict(
+                now_ns, self._wall_s(), reports, passed, is_held=self._should_run(now_ns, moves.app.parts)
+            )
+        return tuple(reports.values())
+
+    def _should_run(self, now_ns: int, parts: Sequence[Service]) -> bool:
+        """Return whether an app should run here: its address is held and not leaving, and no part is stopped or updating.
+
+        The other parts may well fail while one is stopped by hand.
+        """
+        is_stopped_or_updating = any(
+            self._kept_orders.is_stopped(part.name) or self._catalog.is_updating(now_ns, part.name) for part in parts
+        )
+        return (
+            parts[0].address in self._leases.held_addresses
+            and parts[0].address not in self._leases.pending_stops
+            and not is_stopped_or_updating
+        )
+
+    def list_services_about_to_answer(self, now_ns: int) -> list[Service]:
+        """Return the services that run once with an address that is held here, and that are starting, restarting or moving.
+        Paused services are left out, and in maintenance the list is empty."""
+        held = (service for service in self._catalog.inventory.services if service.address in self._leases.held_addresses)
+        awaited = [
+            service
+            for service in held
+            if service.run is RunMode.ONCE and self._states.is_first_answer_pending(now_ns, service.name)
+        ]
+        if not awaited or self._orders.maintained:
+            return []
+        states = {
+            report.service: report.state for report in self.build_reports(now_ns) if not report.find_reason(Code.PAUSED)
+        }
+        return [service for service in awaited if states.get(service.name) in TRANSITIONAL_STATES]
+
+    @property
+    def needs_publishing(self) -> bool:
+        """Whether there are services, marks or maintenance orders, so that peers need this node's summary at intervals."""
+        return bool(self._catalog.inventory.services or self._kept_orders.marks) or self._orders.maintenance.has_orders
+
+    def build_summary(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> messages.Services:
+        """Return the message for peers with the states of this node's services and the orders that it knows.
+
+        A caller that has the present `reports` passes them, to save their computation.
+        """
+        maintenance = self._orders.maintenance.list_orders(now_ns)
+        reports = reports or self.build_reports(now_ns)
+        timed_reports = tuple(replace(report, start_ms=self._leases.start_ms.get(report.service)) for report in reports)
+        return messages.Services(
+            timed_reports,
+            tuple(self.find_unservable_addresses(now_ns, reports)),
+            tuple(self._kept_orders),
+            maintenance,
+            self._kept_orders.get_storage_state(),
+        )
+
+    def find_unservable_addresses(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> dict[str, str]:
+        """Return the addresses that other nodes should take because their services do not work here, each with the reason.
+
+        In maintenance, held addresses stay, and no others should come.
+        """
+        if self._orders.maintained:
+            return dict.fromkeys(
+                self._catalog.list_candidate_addresses() - self._leases.held_addresses,
+                f"{self._catalog.node} is in maintenance",
+            )
+        reasons = dict[str, str]()
+        failed_rehearsals = self._rehearsals.list_apps_left_to_others(now_ns)
+        for report, service in zip(reports or self.build_reports(now_ns), self._catalog.local_services, strict=True):
+            if self._kept_orders.is_stopped(service.name) or self._catalog.is_updating(now_ns, service.name):
+                continue
+            is_able = report.can_run
+            if (moves := self._catalog.get_app_moves(service.name)) and report.state is not ServiceState.MISSING:
+                is_able = not moves.failure or moves.failure.service != service.name
+            is_held = service.address in self._leases.held_addresses
+            if service.address and (self._states.is_unready(service, report, is_held=is_held) or not is_able):
+                reasons.setdefault(
+                    service.address, f"{service.name} is {report.state.value}: {report.note}".removesuffix(": ")
+                )
+            elif service.address and not is_held and service.app_name in failed_rehearsals:
+                reasons.setdefault(service.address, f"{service.app_name}: {Reason(Code.REHEARSAL_FAILED)}")
+        return reasons

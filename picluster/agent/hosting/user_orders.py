@@ -1,0 +1,194 @@
+"""Carries out what users order, on this node or on a peer: stops, starts, restarts, marks of apps, and maintenance."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+
+from picluster.agent.hosting.executor_tasks import ExecutorTasks
+from picluster.agent.hosting.kept_orders import KeptOrders
+from picluster.agent.hosting.maintenance import Maintenance
+from picluster.agent.hosting.outbox import Outbox
+from picluster.agent.hosting.service_catalog import ServiceCatalog
+from picluster.agent.hosting.service_events import ServiceEvents
+from picluster.agent.hosting.service_states import ServiceStates
+from picluster.core.app_marks import MARK_LINE, AppMark, describe_refusal
+from picluster.core.model import messages
+from picluster.core.model.executor_messages import Guard, Restart
+from picluster.core.model.services import RunMode, ServiceState
+from picluster.core.ports import BootRecord, Executor
+
+
+class UserOrders:
+    """Checks each order and tells the executor. `KeptOrders` and `Maintenance` decide which order is the newest."""
+
+    def __init__(
+        self,
+        executor: Executor,
+        boot: BootRecord,
+        catalog: ServiceCatalog,
+        kept_orders: KeptOrders,
+        tasks: ExecutorTasks,
+        states: ServiceStates,
+        events: ServiceEvents,
+        outbox: Outbox,
+    ) -> None:
+        self._executor = executor
+        self._boot = boot
+        self._catalog = catalog
+        self._kept_orders = kept_orders
+        self._tasks = tasks
+        self._states = states
+        self._events = events
+        self._outbox = outbox
+        self.maintenance = Maintenance(boot.maintenance(), boot.uptime_ns())
+        self.maintained = self.maintenance.is_in_maintenance(catalog.node)
+        """Whether this node is in maintenance: picluster starts, stops and moves nothing here, but continues to monitor."""
+        self.restarted: set[str] = set()
+        """Services whose restart was ordered, until they have stopped."""
+
+    def give_order(self, service: str, *, stopped: bool, lasting: bool = False) -> None:
+        """Order the service to stop on all nodes if `stopped`, or else let it start again. A `lasting` stop outlasts a power
+        cut.
+
+        Raises ValueError if no service has that name, if the order is not allowed now, and if it cannot be recorded.
+        """
+        names = [service.name for service in self._catalog.inventory.services]
+        if service not in names:
+            raise ValueError(f"there is no service {service!r}; there are: {', '.join(names) or 'none'}")
+        self._refuse_in_maintenance(service)
+        if not stopped:
+            self._refuse_if_absent(service)
+        self._kept_orders.give_order(service, stopped=stopped, lasting=lasting)
+        try:
+            self._kept_orders.save_orders()
+        except OSError as error:
+            raise ValueError(
+                f"done, but it may be lost when the agent restarts, since it cannot be recorded: {error}"
+            ) from error
+        finally:
+            self.apply_orders([service])  # after the record, which the unit's start condition reads
+
+    def apply_app_marks(self, marks: Collection[AppMark]) -> None:
+        """Adopt the newer ones of these marks, which say who has an app, and start or stop its services accordingly.
+
+        Raises ValueError for a mark that cannot be stored.
+        """
+        for mark in marks:
+            if not MARK_LINE.fullmatch(mark.line):
+                raise ValueError(f"{mark.line!r} is no mark of an app")
+        self.apply_orders(self._kept_orders.learn_marks(marks))
+
+    def set_maintenance(self, now_ns: int, nodes: Collection[str], *, on: bool) -> None:
+        """Begin or end maintenance of these nodes or, if none is named, of all.
+
+        Raises ValueError for a node that does not exist, and if the order cannot be recorded. A true `on` begins it. Nothing
+        happens if all the nodes are in that state already.
+        """
+        node_names = self._catalog.inventory.node_names
+        if unknown_nodes := [node for node in nodes if node not in node_names]:
+            raise ValueError(f"there is no node {unknown_nodes[0]!r}; there are: {', '.join(node_names)}")
+        if all(self.maintenance.is_in_maintenance(node) is on for node in nodes or node_names):
+            return  # no new order, so that the time since its beginning stays
+        self.maintenance.give_order(now_ns, nodes, on=on)
+        self._apply_maintenance()
+        try:
+            self._boot.remember_maintenance(self.maintenance.list_orders(now_ns))
+        except OSError as error:
+            raise ValueError(
+                f"done, but it may be lost when the agent restarts, since it cannot be recorded: {error}"
+            ) from error
+
+    def adopt_peer_orders(self, now_ns: int, summary: messages.Services, sender: str) -> None:
+        """Apply the peer's newer orders. It counts towards the majority whose orders must be known before services start."""
+        if self.maintenance.merge_orders(now_ns, summary.maintenance):
+            self._apply_maintenance()
+            with suppress(OSError):  # the peer has it recorded as well
+                self._boot.remember_maintenance(self.maintenance.list_orders(now_ns))
+        if summary.order_storage and (changed := self._kept_orders.learn_marks(summary.order_storage.marks)):
+            self.apply_orders(changed)
+        if new_orders := self._kept_orders.receive_peer_orders(sender, summary.orders):
+            self.apply_orders([order.service for order in new_orders])
+
+    def restart(self, service: str, reason: str = "") -> None:
+        """Ask the executor to restart the service on this node. Raises ValueError if that is not allowed or possible."""
+        if service not in {service.name for service in self._catalog.local_services}:
+            raise ValueError(f"no service {service!r} may run here")
+        self._refuse_in_maintenance(service)
+        self._refuse_if_absent(service)
+        if self._kept_orders.is_stopped(service):
+            raise ValueError(f"{service} was stopped by hand; start it: picluster services start {service}")
+        if not self._ask_to_restart(service):
+            raise ValueError(f"{service} cannot be restarted: no executor answers on this node")
+        self.restarted.add(service)
+        if reason:
+            self._events.record_restart(service, reason)
+            self._outbox.has_news = True
+        if moves := self._catalog.get_app_moves(service):
+            moves.clear_failure()
+
+    def apply_orders(self, services: Collection[str]) -> None:
+        """Apply the changed start and stop orders of these services, and forget the failures of their apps. In maintenance
+        nothing is started.
+
+        The executor receives the orders with the next renewal or repetition. It does not start services that run everywhere
+        by itself, so these need a request. The repetition is made due at once, and `has_news` is set.
+        """
+        self._outbox.has_news = True
+        self._outbox.next_repeat_ns = 0
+        for moves in filter(None, map(self._catalog.get_app_moves, services)):
+            moves.clear_failure()
+        if self.maintained:
+            return  # this runs again when maintenance ends
+        ended = {
+            report.service
+            for report in self._states.executor_reports
+            if report.state in (ServiceState.STOPPED, ServiceState.FAILED)
+        }
+        for service in self._catalog.local_services:
+            should_run = service.name in services and not self._kept_orders.is_stopped(service.name)
+            if should_run and service.run is RunMode.EVERYWHERE and service.name in ended:
+                self._ask_to_restart(service.name)
+
+    def _apply_maintenance(self) -> None:
+        """Update whether this node is in maintenance, and tell the executor of a change.
+
+        When maintenance ends, failed checks are forgotten and the orders for services are applied. `has_news` is set even if
+        nothing has changed here.
+        """
+        was_maintained = self.maintained
+        self.maintained = self.maintenance.is_in_maintenance(self._catalog.node)
+        self._outbox.has_news = True
+        if was_maintained == self.maintained:
+            return
+        self._executor.ask(Guard(self._tasks.build_all_tasks(), self.maintained))
+        if not self.maintained:
+            for run in self._states.active_runs.values():
+                run.problem = ""
+            self.apply_orders([order.service for order in self._kept_orders])
+
+    def _ask_to_restart(self, service: str) -> bool:
+        """Send the executor a restart request, and return whether it could be sent.
+
+        The list of services goes first: an executor that has just started, or has an older inventory, would ignore a service
+        that it does not know.
+        """
+        self._kept_orders.note_start(service)
+        return self._executor.ask(Guard(self._tasks.build_all_tasks(), self.maintained)) and self._executor.ask(
+            Restart(service)
+        )
+
+    def _refuse_if_absent(self, service: str) -> None:
+        """Raise ValueError if a mark says that the service's app is not in this cluster now."""
+        if absence := self._kept_orders.absences.get(service):
+            raise ValueError(describe_refusal(absence))
+
+    def _refuse_in_maintenance(self, service: str) -> None:
+        """Raise ValueError if any node that may run the service is in maintenance."""
+        [definition] = [candidate for candidate in self._catalog.inventory.services if candidate.name == service]
+        floating = self._catalog.inventory.configuration.find_address(definition.address or "")
+        candidates = floating.candidate_names if floating else self._catalog.inventory.node_names
+        maintained = [node for node in candidates if self.maintenance.is_in_maintenance(node)]
+        if maintained:
+            problem = f"{maintained[0]} is in maintenance, so picluster does not start or stop {service}"
+            raise ValueError(f"{problem}. Use systemctl with {definition.unit} there, or end it: picluster maintenance off")
