@@ -40,7 +40,8 @@ from picluster.agent.observation.snapshot_builder import (
     collect_peer_reports,
     take_snapshot,
 )
-from picluster.agent.quorum_watch import QuorumWatch
+from picluster.agent.peer_review import PeerReview
+from picluster.agent.service_publisher import ServicePublisher
 from picluster.agent.silent_holders import SilentHolders
 from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
 from picluster.core.model.inventory import FloatingAddress
@@ -69,10 +70,6 @@ from picluster.failover.member import Member
 EVENTS_KEPT = 200
 URGENT_EVENTS = (EventKind.TOOK, EventKind.LOST, EventKind.RELEASED, EventKind.STAYED)
 """The events after which peers get a heartbeat soon, and not at the regular time."""
-PRESENCE_EVENTS = (EventKind.PEER_UP, EventKind.PEER_DOWN, EventKind.PEER_MOVED)
-PEER_REVIEW_NS = 1_000_000_000
-"""How often the peers are reviewed if none has come, gone, or reported anything new."""
-SERVICE_REPORT_INTERVAL_NS = 1_500_000_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,21 +113,14 @@ class Agent:
         self._log = log
         self._started_ns = ports.clock.now_ns()
         self._heartbeats = HeartbeatSchedule(self._started_ns)
-        self._next_review_ns = 0
-        """When the peers are reviewed next, even if nothing is new."""
         self._datagram_descriptors = ports.datagrams.filenos()
         self._is_stopping = False
         self._pending_settings: AgentConfiguration | None = None
         """Reloaded settings, which come into force when the services that they no longer have are stopped."""
-        self._next_service_report_ns = 0
-        """When the state of the services is next sent to the peers."""
-        self._quorum = QuorumWatch()
         self._late_renewals = LateRenewals(self._started_ns)
         self._terms = GrantedTerms(ports.boot, self.emit)
         self.services = LocalServices(ports.executor, ports.boot, identity.node, settings.inventory, card=ports.orders)
         self.data = LocalData()
-        self._has_sent_data_report = False
-        """Whether peers have had a report on data, which an empty one has to replace."""
         self._last_takeovers = LastTakeovers()
         self._greetings = Greetings(self.messenger)
         self.local_status = LocalStatus()
@@ -139,7 +129,37 @@ class Agent:
         self._handover_checks = HandoverChecks(self.member, self.services.leases, lambda: self.build_snapshot(""))
         self.cancelled_handovers = self._handover_checks.cancel_reasons
         """The reason why the last handover was cancelled, by address."""
-        self._effects = EffectRunner(
+        self._effects = self._create_effect_runner(ports)
+        self._carry_out = self._effects.run
+        self._network = NetworkChecks(ports.clock, ports.keeper, self.messenger, self.member, self._carry_out, self.emit)
+        self._silent_holders = SilentHolders(self.messenger, self.member, self.services.orders.maintenance.is_in_maintenance)
+        self.latency_meter = LatencyMeter(ports.clock, self.messenger, self.member)
+        self._connections = DeadConnections(ports.clients, self.messenger, self.member, self.placement)
+        self._waiting_clients = WaitingClients(ports.clients, self.services.reporter, self.placement)
+        self._publisher = ServicePublisher(
+            self.services,
+            self.data,
+            self.member,
+            self.messenger,
+            self._waiting_clients,
+            self._late_renewals,
+            self._carry_out,
+            self.emit,
+        )
+        self._peer_review = PeerReview(
+            self._started_ns,
+            self.member,
+            self.messenger,
+            self.services.leases,
+            self._publisher,
+            self.placement,
+            self._network,
+            self._carry_out,
+            self.emit,
+        )
+
+    def _create_effect_runner(self, ports: Ports) -> EffectRunner:
+        return EffectRunner(
             ports.clock,
             ports.keeper,
             self.member,
@@ -151,12 +171,6 @@ class Agent:
             lambda address, successor: self._handover_checks.find_obstacle(self.inventory, address, successor),
             lambda floating: self._connections.share_before_release(ports.clock.now_ns(), floating),
         )
-        self._carry_out = self._effects.run
-        self._network = NetworkChecks(ports.clock, ports.keeper, self.messenger, self.member, self._carry_out, self.emit)
-        self._silent_holders = SilentHolders(self.messenger, self.member, self.services.orders.maintenance.is_in_maintenance)
-        self.latency_meter = LatencyMeter(ports.clock, self.messenger, self.member)
-        self._connections = DeadConnections(ports.clients, self.messenger, self.member, self.placement)
-        self._waiting_clients = WaitingClients(ports.clients, self.services.reporter, self.placement)
 
     def _create_member(self, identity: Identity, chance: Random) -> Member:
         """Remove the addresses that an earlier run left on this machine, and create this node's failover state.
@@ -233,7 +247,7 @@ class Agent:
             self._carry_out(self._handle_observation(clock.now_ns(), observation))
         self._continue_handovers(readable)
         if self.services.outbox.has_news:
-            self._publish_service_states(clock.now_ns())
+            self._publisher.publish_states(clock.now_ns())
             self.on_service_change()
         if now_ns >= self._connections.due_ns:
             self._connections.send_next_tickles(clock.now_ns())
@@ -244,7 +258,7 @@ class Agent:
         if now_ns >= self._heartbeats.earliest_ns:
             self._run_heartbeat_tasks(now_ns)
         elif self.messenger.has_news:
-            self._review_peers(now_ns)
+            self._peer_review.review_peers(now_ns, self.inventory)
 
     def _continue_handovers(self, readable: Collection[int]) -> None:
         """Read the answers of the executor and the replicator, and advance the handovers that waited for them.
@@ -274,7 +288,7 @@ class Agent:
         """Send the service reports and a heartbeat to new observers. The heartbeat comes last, since it ends their wait."""
         if observers := self._greetings.take_observers_to_greet(now_ns):
             if self.services.reporter.needs_publishing and not self.messenger.list_live_peers(now_ns).isdisjoint(observers):
-                self._publish_service_states(now_ns)
+                self._publisher.publish_states(now_ns)
             now_ns = self.ports.clock.now_ns()  # otherwise the time until here would count as part of the round trip
             self.messenger.send_heartbeats(now_ns, self._build_heartbeat(now_ns), observers)
 
@@ -441,7 +455,7 @@ class Agent:
         """Return this node's heartbeat, services and data in the form of a peer's report, for a snapshot."""
         heartbeat = replace(self._build_heartbeat(now_ns), hearings=self.messenger.list_hearings(now_ns))
         services = self.services.reporter.build_summary(now_ns)
-        data = self._build_data_reports(now_ns)
+        data = self._publisher.build_data_reports(now_ns)
         return PeerReport(heartbeat, heard_age_ns=0, endpoint="here", services=services, data=data)
 
     def build_snapshot(self, clock: str) -> ClusterSnapshot:
@@ -486,8 +500,8 @@ class Agent:
         self._effects.retry_address_removals()
         self._apply_pending_settings(now_ns)
         self.services.repeat_requests(now_ns)
-        if self.services.reporter.needs_publishing and now_ns >= self._next_service_report_ns:
-            self._publish_service_states(now_ns)
+        if self.services.reporter.needs_publishing and now_ns >= self._publisher.due_ns:
+            self._publisher.publish_states(now_ns)
         self._waiting_clients.update_queues(now_ns)
         self._connections.share_connections(now_ns)
         self._effects.retry_interfaces(now_ns)
@@ -498,37 +512,10 @@ class Agent:
         if self._heartbeats.finish_round_if_complete(peers):
             if len(peers) > PEERS_PER_TURN:
                 self.messenger.has_news = True  # the next turn reviews the peers, so that this one stays short
-            elif self.messenger.has_news or now_ns >= self._next_review_ns or not self.messenger.is_unchanged(now_ns):
-                self._review_peers(now_ns)
+            elif self.messenger.has_news or now_ns >= self._peer_review.due_ns or not self.messenger.is_unchanged(now_ns):
+                self._peer_review.review_peers(now_ns, self.inventory)
         timing = self.inventory.configuration.timing
         self._heartbeats.schedule_next_batch(now_ns, peers, self.inventory.heartbeat_ns, timing.renewal_ns)
-
-    def _publish_service_states(self, now_ns: int) -> None:
-        """Send the state of this node's services and data to all peers, and emit events for its changes.
-
-        The failover rules are told too, so that an address goes where its services are well. The services' `has_news` is
-        cleared, and the next report is scheduled.
-        """
-        self.services.outbox.has_news = False
-        self._next_service_report_ns = now_ns + SERVICE_REPORT_INTERVAL_NS
-        self._waiting_clients.update_queues(now_ns)
-        why_late = self._late_renewals.describe_cause(now_ns, self.member.fitness.note)
-        reports = self.services.reporter.build_reports(now_ns)
-        for event in self.services.changes.take_new_events(now_ns, why_late, reports):
-            self.emit(event)
-        self.member.maintained = self.services.orders.maintained
-        self._carry_out(self.member.set_unable(now_ns, self.services.reporter.find_unservable_addresses(now_ns, reports)))
-        data_reports = self._build_data_reports(now_ns)
-        # The data goes first, since `status` waits only for the services.
-        if data_reports != DataReports() or self._has_sent_data_report:
-            self._has_sent_data_report = True
-            self.messenger.send_data_reports(now_ns, data_reports)
-        self.messenger.send_services(now_ns, self.services.reporter.build_summary(now_ns, reports))
-
-    def _build_data_reports(self, now_ns: int) -> DataReports:
-        """Return this node's reports on volumes, backups, memory, rehearsals and the way to other nodes."""
-        reports = self.services.rehearsals.add_to_reports(now_ns, self.data.build_reports(now_ns, self.inventory.services))
-        return self.services.reachability.add_to_reports(now_ns, reports)
 
     def _build_heartbeat(self, now_ns: int) -> Heartbeat:
         """Return the heartbeat that all peers get. The messenger adds each peer's challenge and the link statistics."""
@@ -555,38 +542,6 @@ class Agent:
             vitals=self.local_status.get_vitals(now_ns),
             identifying=self.local_status.is_identifying(now_ns),
         )
-
-    def _review_peers(self, now_ns: int) -> None:
-        """Pass the peers' present state to the failover rules, which rank the candidates by it, and emit events for changes.
-
-        Also kills paused services whose address another node holds, and checks the quorum and this node's network. The
-        messenger's `has_news` is cleared, and the next review is scheduled. A peer's arrival makes the report on services
-        due at once.
-        """
-        self._next_review_ns = now_ns + PEER_REVIEW_NS
-        self._carry_out(self.member.handle_peer_epoch(now_ns, self.messenger.recovered_epoch))
-        held = [held.address for held in self.member.report_leases(now_ns)]
-        for event in self.messenger.take_new_events(now_ns, [*held, *self.member.find_other_holders(now_ns)]):
-            if event.kind not in PRESENCE_EVENTS or event.node in self.inventory.node_names:  # observers come and go
-                self.emit(event)
-            if event.kind is EventKind.PEER_UP:
-                self._next_service_report_ns = now_ns  # the peer may have missed an order to stop a service
-        self.messenger.has_news = False
-        self._carry_out(self.member.update_peers(now_ns, self.messenger.build_peer_views(now_ns)))
-        held_elsewhere = (
-            {floating.name for floating in self.placement.floating_addresses}
-            if self.member.superseded
-            else self.member.held_by_peers
-        )
-        self.services.leases.kill_paused_services(held_elsewhere)
-        arriving = now_ns - self._started_ns < self.messenger.silent_ns
-        change = self._quorum.detect_change(
-            self.inventory.configuration, self.messenger.list_live_voters(now_ns), arriving=arriving
-        )
-        if change is not None:
-            self.emit(change)
-        self._network.check_reachability(now_ns, self.placement.floating_addresses)
-        self._network.check_packet_loss(now_ns, self.inventory)
 
     def _handle_observation(self, now_ns: int, observation: Observation) -> Sequence[Effect]:
         """React to something that the address keeper saw on the network or in the kernel, and return the effects to run."""
