@@ -17,26 +17,16 @@ from random import Random
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import Configuration, FloatingAddress
 from picluster.core.model.membership import PeerView
-from picluster.core.model.messages import (
-    Cause,
-    Claim,
-    FencingMessage,
-    Grant,
-    Held,
-    LeaseMessage,
-    Offer,
-    Refusal,
-    Release,
-)
+from picluster.core.model.messages import Cause, Claim, FencingMessage, Grant, Held, LeaseMessage, Offer, Refusal, Release
 from picluster.core.model.timing import LONGEST_LEASE_MS
 from picluster.core.units import NS_PER_MS
-from picluster.failover import ranking
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.candidacy import Candidacy
 from picluster.failover.configuration_step import check_step, supersedes
 from picluster.failover.effects import Effect, Emit, RememberTerm, Send
 from picluster.failover.fencing import Fencing
 from picluster.failover.fitness import Fitness
+from picluster.failover.handover_triggers import HandoverTriggers
 from picluster.failover.renewal_schedule import RenewalSchedule
 from picluster.failover.succession import Succession
 from picluster.failover.voter import LONGEST_TERM_US, Holder, RememberedTerm, Voter
@@ -88,6 +78,7 @@ class Member:
         self._voter = self.voter_kind(configuration.epoch, votes_from_ns, remembered_term_us, remembered)
         self._fencing = self.fencing_kind(self)
         self._succession = Succession(self)
+        self._triggers = HandoverTriggers(self, self._succession)
         self.peers: Mapping[str, PeerView] = {}
         """The live peers, by name."""
         self._chance = chance
@@ -132,6 +123,10 @@ class Member:
     def held_by_peers(self) -> frozenset[str]:
         """The addresses that other nodes hold, by their heartbeats."""
         return frozenset(address for peer in self.peers.values() for address in peer.holds)
+
+    def list_holding_candidacies(self) -> list[Candidacy]:
+        """Return the candidacies of the addresses that this node holds."""
+        return [candidacy for candidacy in self.candidacies.values() if candidacy.holding]
 
     def leaving_addresses(self) -> tuple[str, ...]:
         """Return the names of the addresses that this node is handing over."""
@@ -202,18 +197,12 @@ class Member:
         self.peers = peers
         for address in self.held_by_peers & self.candidacies.keys():
             self.candidacies[address].clear_foreign_suspicion(now_ns)
-        for candidacy in self._list_holding_candidacies():
+        for candidacy in self.list_holding_candidacies():
             if returned_peers:
                 # Neighbours that were cut off along with this peer have missed what was announced meanwhile.
                 candidacy.lease.announcements.begin(now_ns)
-            if (heir := candidacy.leaving.awaited_heir) and heir not in ranking.list_eligible_candidates(
-                candidacy.floating, peers
-            ):
-                candidacy.leaving.cancel(now_ns, f"{heir} cannot take over any more")
-            failback_target = self._succession.choose_failback_target(now_ns, candidacy)
-            if failback_target:
-                candidacy.leaving.hand_over(now_ns, Cause.FAILBACK, failback_target)
-        self._move_to_healthier_peers(now_ns)
+            self._triggers.review_address(now_ns, candidacy)
+        self._triggers.move_to_healthier_peers(now_ns)
         return self._take_effects()
 
     def handle_peer_epoch(self, now_ns: int, epoch: int) -> list[Effect]:
@@ -223,7 +212,7 @@ class Member:
             return []
         self.superseded = True
         self._expire_leases(now_ns)
-        for candidacy in self._list_holding_candidacies():
+        for candidacy in self.list_holding_candidacies():
             candidacy.leaving.release_now(now_ns, Cause.UNFIT, "")
         return self.set_problem(now_ns, "superseded", SUPERSEDED_PROBLEM.format(node=self.me.node))
 
@@ -334,7 +323,7 @@ class Member:
     def stop(self, now_ns: int) -> list[Effect]:
         """Begin to hand over all addresses, and take no more. Call `tick` until `finished`."""
         self.stopping = True
-        self._give_up_addresses(now_ns, Cause.STOPPED, self.candidacies.values())
+        self._triggers.give_up_addresses(now_ns, Cause.STOPPED, self.candidacies.values())
         return self._take_effects()
 
     def set_standby(self, now_ns: int, standby: bool) -> list[Effect]:
@@ -342,11 +331,9 @@ class Member:
         cancels those handovers that are still copying data. `standby` is True to enter it."""
         self.standby = standby
         if standby:
-            self._give_up_addresses(now_ns, Cause.STANDBY, self.candidacies.values())
+            self._triggers.give_up_addresses(now_ns, Cause.STANDBY, self.candidacies.values())
         else:
-            for leaving in (candidacy.leaving for candidacy in self._list_holding_candidacies()):
-                if leaving.copying is not None and leaving.copying.cause is Cause.STANDBY:
-                    leaving.cancel(now_ns, "the standby has ended")
+            self._triggers.cancel_standby_handovers(now_ns)
         return self._take_effects()
 
     def set_problem(self, now_ns: int, kind: str, problem: str) -> list[Effect]:
@@ -355,7 +342,7 @@ class Member:
         was_fit = self.fit
         self.fitness.set_problem(kind, problem)
         if was_fit and not self.fit:
-            self._give_up_addresses(now_ns, Cause.UNFIT, self.candidacies.values())
+            self._triggers.give_up_addresses(now_ns, Cause.UNFIT, self.candidacies.values())
             self._emit_event(EventKind.FITNESS, Severity.BAD, f"unfit to hold addresses: {problem}", problem)
         elif not was_fit and self.fit:
             self._emit_event(EventKind.FITNESS, Severity.INFO, "fit to hold addresses again", "")
@@ -367,7 +354,7 @@ class Member:
         earlier record."""
         self._expire_leases(now_ns)
         self.fitness.unable = dict(unable)
-        self._move_to_healthier_peers(now_ns)
+        self._triggers.move_to_healthier_peers(now_ns)
         return self._take_effects()
 
     def set_obstacles(self, now_ns: int, reasons: Mapping[str, str]) -> list[Effect]:
@@ -382,7 +369,7 @@ class Member:
         self._expire_leases(now_ns)
         for address in obstacles.keys() - previous_obstacles.keys():
             self.candidacies[address].plan_wait_for_holder("the network was away")
-        self._give_up_addresses(
+        self._triggers.give_up_addresses(
             now_ns, Cause.UNFIT, [candidacy for name, candidacy in self.candidacies.items() if name in obstacles]
         )
         note = self.fitness.note
@@ -398,18 +385,7 @@ class Member:
         """Begin to hand a held address over to the node `to`. Raises ValueError, with the reason, if that cannot be
         done."""
         self._expire_leases(now_ns)
-        candidacy = self.candidacies.get(address)
-        if self.configuration.find_address(address) is None:
-            address_names = ", ".join(floating.name for floating in self.configuration.addresses) or "none"
-            raise ValueError(f"no floating address is called {address!r}; there are: {address_names}")
-        if candidacy is None or not candidacy.holding:
-            holder = self.last_holder(address)
-            raise ValueError(f"{self.me.node} does not hold {address}" + (f"; {holder} does, ask there" if holder else ""))
-        eligible_nodes = ranking.list_eligible_candidates(candidacy.floating, self.peers)
-        if to not in eligible_nodes:
-            homes = ", ".join(filter(candidacy.floating.is_home, eligible_nodes))
-            raise ValueError(f"{to} cannot hold {address} now; these can: {homes or 'none'}")
-        candidacy.leaving.hand_over(now_ns, Cause.MOVED, to)
+        self._triggers.move(now_ns, address, to)
         return self._take_effects()
 
     def hand_over_to_best(self, now_ns: int, address: str, heirs: Collection[str]) -> list[Effect]:
@@ -419,11 +395,7 @@ class Member:
         during another handover, or if this node does not hold it.
         """
         self._expire_leases(now_ns)
-        candidacy = self.candidacies.get(address)
-        if candidacy and candidacy.holding and not candidacy.leaving.under_way and not self.maintained:
-            heir = self._succession.choose_heir_among(now_ns, candidacy.floating, heirs)
-            if heir:
-                candidacy.leaving.hand_over(now_ns, Cause.UNFIT, heir, voluntary=True)
+        self._triggers.hand_over_to_best(now_ns, address, heirs)
         return self._take_effects()
 
     def reconfigure(self, now_ns: int, configuration: Configuration) -> list[Effect]:
@@ -434,7 +406,7 @@ class Member:
         """
         self.check_step(self.configuration, configuration)
         self._expire_leases(now_ns)
-        for candidacy in self._list_holding_candidacies():
+        for candidacy in self.list_holding_candidacies():
             if not self._can_keep_candidacy(candidacy, configuration):
                 candidacy.leaving.release_now(now_ns, Cause.MOVED, self._succession.choose_heir(now_ns, candidacy))
         self.configuration = configuration
@@ -553,31 +525,6 @@ class Member:
         self._effects = []
         self.deadline_ns = self._next_deadline_ns()
         return effects
-
-    def _list_holding_candidacies(self) -> list[Candidacy]:
-        """Return the candidacies of the addresses that this node holds."""
-        return [candidacy for candidacy in self.candidacies.values() if candidacy.holding]
-
-    def _give_up_addresses(self, now_ns: int, cause: Cause, candidacies: Collection[Candidacy]) -> None:
-        """Hand over the addresses of these candidacies that are held, and stop claiming the others. An unfit node releases
-        them at once, unless a service gives it a grace period."""
-        heirs = self._succession.choose_heirs(now_ns, [candidacy for candidacy in candidacies if candidacy.holding])
-        for candidacy in candidacies:
-            if candidacy.holding:
-                heir = heirs[candidacy.floating.name]
-                if cause is not Cause.UNFIT:
-                    candidacy.leaving.hand_over(now_ns, cause, heir)
-                elif not candidacy.leaving.start_unfit_grace_period(now_ns):
-                    candidacy.leaving.release_now(now_ns, cause, heir)
-            else:
-                candidacy.withdraw(now_ns)
-
-    def _move_to_healthier_peers(self, now_ns: int) -> None:
-        """Hand over each held address whose services run badly here, if a peer would run them well."""
-        for candidacy in self._list_holding_candidacies():
-            heir = self._succession.choose_healthier_heir(now_ns, candidacy)
-            if heir:
-                candidacy.leaving.hand_over(now_ns, Cause.UNFIT, heir)
 
     def _can_keep_candidacy(self, candidacy: Candidacy, configuration: Configuration) -> bool:
         """Return whether the candidacy continues under a newer configuration: the IP address is the same, and this node is
