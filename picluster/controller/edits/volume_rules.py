@@ -13,7 +13,6 @@ from picluster.controller.edits.findings import (
     RequiredStop,
     join_unique_names,
 )
-from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import (
     DataLocation,
     DataMigration,
@@ -22,23 +21,25 @@ from picluster.controller.edits.holdings import (
     runners,
     storage_kind_of,
 )
-from picluster.controller.edits.renames import MountedFolder, find_moved_folders, map_mounted_folders
+from picluster.controller.edits.renames import find_moved_folders, map_mounted_folders
+from picluster.controller.edits.volume_migrations import judge_incoming_folder, judge_migration, refuse_missing_data
+from picluster.controller.edits.volume_renames import find_earlier_name, refuse_unclear_rename
+from picluster.controller.edits.volume_room import refuse_oversized_data
+from picluster.controller.edits.volume_users import (
+    list_installed_users,
+    list_requested_users,
+    refuse_unfit_first_node,
+    require_stop,
+)
 from picluster.core.majority import is_majority
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
-from picluster.core.model.volume_space import APP_RESERVE_BYTES, CARD_RESERVE_BYTES
 from picluster.core.units import MEGABYTE
-from picluster.inventory.apps import apps_of
 from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_sizes import explain_resize_refusal
 from picluster.volumes.install.volume_space import COPIES
-from picluster.volumes.rules.admission import Verdict
 
-SET_ASIDE = f"{COPIES}/_set-aside"
-SPARE_BYTES = 100 * MEGABYTE
-USABLE_FRACTION = 0.9
-"""The approximate fraction of a small file system that is available for data."""
 START_EMPTY_ADVICE = (
     "To give that data up, remove the service, run picluster up, and add it again with a volume of another name"
 )
@@ -54,7 +55,7 @@ def judge_volumes(situation: EditSituation, successors: Mapping[Service, Service
     homes = {name: situation.locate_data(name) for name in collect_used_volumes(situation.asked)}
     new_volumes = [volume for volume in collect_used_volumes(situation.asked).values() if homes[volume.name] is None]
     for volume in new_volumes:
-        if earlier := _find_earlier_name(volume, removed, successors, new_volumes):
+        if earlier := find_earlier_name(volume, removed, successors, new_volumes):
             homes[volume.name] = removed.pop(earlier, None) or situation.locate_data(earlier)
             moves = {
                 target: origin
@@ -68,7 +69,7 @@ def judge_volumes(situation: EditSituation, successors: Mapping[Service, Service
         home = homes[volume.name]
         arriving = {target: origin for target, origin in moves.items() if target.volume == volume}
         refusals = [*_refuse_foreign_mounts(situation, volume, home), *_refuse_duplicate_data(situation, volume, home)]
-        refusals += _refuse_unclear_rename(situation, volume, [] if arriving else unclaimed) if home is None else ()
+        refusals += refuse_unclear_rename(situation, volume, [] if arriving else unclaimed) if home is None else ()
         if refusals:
             yield from refusals
         elif home is None:
@@ -79,7 +80,7 @@ def judge_volumes(situation: EditSituation, successors: Mapping[Service, Service
         else:
             yield from _judge_directory_edit(situation, home, volume)
         for target, origin in () if refusals else arriving.items():
-            yield from _judge_incoming_folder(situation, origin, volume, target.folder)
+            yield from judge_incoming_folder(situation, origin, volume, target.folder)
     yield from _judge_removed_volumes(removed, successors)
 
 
@@ -102,53 +103,6 @@ def _list_removed_volumes(situation: EditSituation) -> list[str]:
         name for _, inventory in situation.list_inventories() for name in collect_used_volumes(inventory)
     } - collect_used_volumes(situation.asked).keys()
     return [name for name in sorted(names) if situation.list_volume_versions(name)]
-
-
-def _find_earlier_name(
-    volume: Volume, removed: Mapping[str, DataLocation], successors: Mapping[Service, Service], new_volumes: list[Volume]
-) -> str:
-    """Return the name that a new volume had before the edit, or "" if the inventory proves none.
-
-    The proof is `was`, the same path, or a service that stays and has the whole new volume in the place of a removed one.
-    Any other `was` may be left from an earlier edit, and comes last.
-    """
-    if volume.was and volume.was in removed:
-        return volume.was
-    candidates = {name for name, home in removed.items() if home.volume.path == volume.path}
-    for old, heir in successors.items() if not candidates else ():
-        lost = {other.name for other in old.volumes if other.name in removed} - {other.was for other in new_volumes}
-        lost -= {name for name in lost if removed[name].volume.path in {other.path for other in new_volumes}}
-        if old.container and heir.container:
-            before = map_mounted_folders(old)
-            after = map_mounted_folders(heir)
-            pairs = [(place.key, after[target].key) for target, place in before.items() if target in after]
-            destinations = {
-                name: {(to[0], to[1] == origin[1]) for origin, to in pairs if origin[0] == name} for name in lost
-            }
-            candidates |= {name for name in lost if destinations[name] == {(volume.name, True)}}
-        elif [
-            added
-            for added in heir.volumes
-            if added in new_volumes and added.path not in {earlier.path for earlier in old.volumes}
-        ] == [volume]:
-            candidates |= lost
-    return candidates.pop() if len(candidates) == 1 else volume.was or ""
-
-
-def _refuse_unclear_rename(situation: EditSituation, volume: Volume, unclaimed: list[str]) -> Iterator[Refusal]:
-    """Yield a refusal if a new volume without `was` may be one of the removed, `unclaimed` ones, or if its `was` names a
-    volume that no node has."""
-    app = next((app.name for app in apps_of(situation.asked).values() if app.volume == volume.name), "")
-    section = f"[apps.{app}]" if app else f"[volumes.{volume.name}]"
-    if volume.was is None and unclaimed:
-        reason = f"{volume.name} is new, and may be the new name of {' or '.join(unclaimed)}"
-        advice = f'To give it that data, write was = "{unclaimed[0]}" in {section}. To begin empty, write was = ""'
-        yield Refusal(RefusalCode.UNCLEAR_RENAME, volume.name, reason, advice)
-    elif volume.was and any(situation.list_inventories()):
-        reason = f"{volume.name} is to get the data of {volume.was}, which no node has"
-        yield Refusal(
-            RefusalCode.UNCLEAR_RENAME, volume.name, reason, f'Correct was in {section}. To begin empty, write was = ""'
-        )
 
 
 def _refuse_foreign_mounts(situation: EditSituation, volume: Volume, home: DataLocation | None) -> Iterator[Refusal]:
@@ -204,7 +158,7 @@ def _judge_new_volume(situation: EditSituation, volume: Volume) -> Iterator[Find
         has_data = situation.seen[first].has_data(volume.path)
         content = f"with what {first} has in {volume.path}" if has_data else "empty"
         yield Notice(f"the new volume {volume.name} starts {content}")
-        yield from _refuse_oversized_data(situation, volume, first, situation.seen[first].filled.get(volume.path, 0))
+        yield from refuse_oversized_data(situation, volume, first, situation.seen[first].filled.get(volume.path, 0))
 
 
 # ── the data is in a plain directory ────────────────────────────────────────────────────────────────────────────────────
@@ -219,7 +173,7 @@ def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: 
     old = home.volume
     if old == volume and situation.list_volume_versions(volume.name):
         return
-    if missing := list(_refuse_missing_data(situation, old, volume)):
+    if missing := list(refuse_missing_data(situation, old, volume)):
         yield from missing
         return
     kinds = {kind for holdings in situation.seen.values() for kind in holdings.list_storage_kinds(old.name)}
@@ -252,33 +206,21 @@ def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: 
     )
     copiers = keepers if old.path != volume.path else ()
     if copiers or is_stale:
-        yield from _judge_migration(situation, DataMigration(home, volume, copiers))
+        yield from judge_migration(situation, DataMigration(home, volume, copiers))
         return
     becomes_copied = volume.is_copied and not old.is_copied
     if becomes_copied:
-        yield from _refuse_unfit_first_node(situation, volume)
+        yield from refuse_unfit_first_node(situation, volume)
         nodes = (*situation.asked.configuration.voters, *old.nodes, *volume.nodes[: 2 if volume.mirrored else 1])
         yield RequiredNodes(volume.name, f"the first copy of {volume.name}", nodes)
         for node in (node for node in keepers if node in situation.seen):
             yield Notice(f"{volume.name} begins with a copy of {old.path} on {node}, and hides the files that stay there")
-            yield from _refuse_oversized_data(situation, volume, node, situation.seen[node].filled[old.path])
+            yield from refuse_oversized_data(situation, volume, node, situation.seen[node].filled[old.path])
     # The first service that restarts would take the copy, while the others still write to the directory.
     if old.path != volume.path or (
-        becomes_copied and len({service.name for service in _list_installed_users(situation, old.name)}) > 1
+        becomes_copied and len({service.name for service in list_installed_users(situation, old.name)}) > 1
     ):
-        yield from _require_stop(situation, old.name, f"the new place of {volume.name}", old.nodes)
-
-
-def _refuse_missing_data(situation: EditSituation, old: Volume, volume: Volume) -> Iterator[Refusal]:
-    """Yield a refusal if a folder that lacks its data is to get another path, or copies.
-
-    In another place, nothing would show any more that its data is missing.
-    """
-    needs = FolderNeeds(situation.asked, situation.seen)
-    for node in (node for node in old.nodes if node in situation.seen and (old.path != volume.path or volume.is_copied)):
-        if needs.judge_start(node, old).verdict is not Verdict.START:
-            reason = f"{old.path} on {node} does not have the data of {old.name}"
-            yield Refusal(RefusalCode.DATA_MISSING, volume.name, reason, "Bring that back first: picluster recover")
+        yield from require_stop(situation, old.name, f"the new place of {volume.name}", old.nodes)
 
 
 # ── the data is in a copied volume ──────────────────────────────────────────────────────────────────────────────────────
@@ -308,12 +250,12 @@ def _judge_copied_volume_edit(
             advice = f"Bring that back first: picluster recover. {START_EMPTY_ADVICE}"
             yield Refusal(RefusalCode.DATA_MISSING, volume.name, reason, advice)
         else:
-            yield from _judge_migration(situation, DataMigration(home, volume, (source,)))
+            yield from judge_migration(situation, DataMigration(home, volume, (source,)))
         return
     eligible = [
         node
         for node in volume.nodes
-        if all(node in runners(situation.asked, user) for user in _list_requested_users(situation, volume))
+        if all(node in runners(situation.asked, user) for user in list_requested_users(situation, volume))
     ]
     was_eligible = all(
         source in nodes for service, nodes in situation.installed_services().items() if old in service.volumes
@@ -349,9 +291,9 @@ def _judge_in_place_edit(situation: EditSituation, home: DataLocation, volume: V
         yield RequiredNodes(name, f"the return of {name}", staying)
         return
     if any(version.path != volume.path for version in versions):
-        yield from _require_stop(situation, name, f"the new path of {name}", staying)
+        yield from require_stop(situation, name, f"the new path of {name}", staying)
     if volume.mirrored and set(old.nodes) != set(volume.nodes):
-        yield from _require_stop(situation, name, f"the new mirror of {name}", staying)
+        yield from require_stop(situation, name, f"the new mirror of {name}", staying)
     if dropped := [node for node in old.nodes if node not in volume.nodes]:
         # Fewer voters may not know whose copy is current.
         is_known = is_majority(situation.seen, voters)
@@ -383,7 +325,7 @@ def _refuse_leaving_data_behind(
     old = home.volume
     [source] = home.nodes
     heir = next((node for node in heirs if node in old.nodes), "")
-    address = next((service.address for service in _list_installed_users(situation, old.name)), None)
+    address = next((service.address for service in list_installed_users(situation, old.name)), None)
     if not address:
         advice = f"{first_advice}, run picluster up, and move the service before you change that"
     elif not heir:
@@ -401,182 +343,6 @@ def _refuse_leaving_data_behind(
         reason,
         advice + (f". {START_EMPTY_ADVICE}" if source not in situation.seen and not heir else ""),
     )
-
-
-# ── a new beginning with the old data ───────────────────────────────────────────────────────────────────────────────────
-
-
-def _judge_incoming_folder(situation: EditSituation, place: MountedFolder, volume: Volume, folder: str) -> Iterator[Finding]:
-    """Yield the findings that copy the files of `place`, in another volume, to `folder` of this volume, or that refuse
-    to."""
-    home = situation.locate_data(place.key[0])
-    if home is None:
-        return
-    old = home.volume
-    eligible = volume.nodes[:1] if volume.is_copied else volume.nodes
-    copiers = tuple(node for node in home.nodes if node in eligible)
-    if missing := [] if home.kind else list(_refuse_missing_data(situation, old, volume)):
-        yield from missing
-    elif home.nodes and not copiers:
-        reason = f"the files of {old.path}{place.folder} are on {join_unique_names(home.nodes)}, and would stay behind"
-        advice = f"Name {home.nodes[0]} first in the nodes of {volume.name}"
-        address = next((service.address for service in _list_installed_users(situation, old.name)), None)
-        advice += (
-            f", or first run: picluster move {address} --to {eligible[0]}" if home.kind and eligible[0] in old.nodes else ""
-        )
-        yield Refusal(RefusalCode.DATA_ELSEWHERE, volume.name, reason, advice)
-    elif copiers:
-        yield from _require_stop(situation, volume.name, f"moving files into {volume.name}", ())
-        yield from _judge_migration(situation, DataMigration(home, volume, copiers, (place.folder, folder)))
-
-
-def _judge_migration(situation: EditSituation, carry: DataMigration) -> Iterator[Finding]:
-    """Yield the data migration with its stops and its notice, and refusals if space is short or the target is unusable.
-
-    All nodes have to take part: none may keep an old copy or record under the name.
-    """
-    home = carry.home
-    volume = carry.to
-    old = carry.home.volume
-    yield from _require_stop(situation, old.name, f"moving the data of {old.name}", situation.asked.node_names)
-    yield from (RequiredStop(service.name) for service in _list_requested_users(situation, volume))
-    yield from _refuse_unfit_first_node(situation, volume)
-    for node, holdings in situation.seen.items():
-        source = f"{COPIES}/{old.name}/live" if home.kind == "btrfs" else old.path
-        data_bytes = holdings.filled.get(source + "".join(carry.folders[:1]), 0) * (node in carry.copiers)
-        if node in carry.copiers:
-            yield from _refuse_oversized_data(situation, volume, node, data_bytes)
-            yield from _refuse_occupied_path(situation, carry, node)
-        file_bytes = _estimate_card_bytes(volume, node, data_bytes)
-        free_bytes = min(
-            holdings.free.get(path, 0)
-            for path in ((COPIES,) if file_bytes else ()) + ((volume.path,) if data_bytes else ()) or (COPIES,)
-        )
-        if data_bytes + file_bytes and data_bytes + file_bytes + SPARE_BYTES > free_bytes:
-            needed_bytes = data_bytes + file_bytes + SPARE_BYTES
-            free_size = format_size(free_bytes)
-            reason = f"moving the data of {old.name} needs {format_size(needed_bytes)} on {node}, which has {free_size}"
-            yield Refusal(RefusalCode.NO_ROOM, volume.name, reason, "Free space there, or undo this edit")
-    yield carry
-    if carry.folders:
-        old_place = old.path + carry.folders[0]
-        new_place = volume.path + carry.folders[1]
-        yield Notice(
-            f"the files of {old_place} are copied to {new_place}. "
-            f"The old ones stay in the volume {old.name} until you delete them"
-        )
-    elif carry.copiers:
-        old_place = (
-            f"{SET_ASIDE} on {join_unique_names(old.nodes)}"
-            if home.kind
-            else f"{old.path} on {join_unique_names(carry.copiers)}"
-        )
-        old_place += ", or _set-aside on their disks" if old.disks else ""
-        listing = ": picluster services kept" if home.kind else ""
-        new_place = f"the new volume {volume.name}" if volume.is_copied else volume.path
-        yield Notice(
-            f"the data of {old.name} is copied to {new_place}. "
-            f"The old files stay in {old_place} until you delete them{listing}"
-        )
-
-
-def _refuse_unfit_first_node(situation: EditSituation, volume: Volume) -> Iterator[Refusal]:
-    """Yield a refusal if the first node of a copied volume cannot run its service. The volume begins when a service opens it
-    there."""
-    first = volume.nodes[0]
-    for service in _list_requested_users(situation, volume) if volume.is_copied else ():
-        is_runner = first in runners(situation.asked, service)
-        if (
-            why := situation.unable.get((first, service.name), "")
-            if is_runner
-            else "it is not among the nodes of the service"
-        ):
-            reason = f"{volume.name} would begin on {first}, which cannot run {service.name}: {why}"
-            advice = f"Let {first} run the service for this picluster up, and change that afterwards"
-            yield Refusal(RefusalCode.NO_NODE, volume.name, reason, advice)
-
-
-def _refuse_occupied_path(situation: EditSituation, carry: DataMigration, node: str) -> Iterator[Refusal]:
-    """Yield a refusal if the migration's target is not empty on the node, or if one of the two paths is inside the other.
-
-    Nothing is refused if the path stays the same, or if a single folder goes into a subfolder or a copied volume.
-    """
-    old = carry.home.volume
-    volume = carry.to
-    if (old.path == volume.path) or (carry.folders and (carry.folders[1] or volume.is_copied)):
-        return  # what is there is set aside
-    if not carry.home.kind and (is_within(volume.path, old.path) or is_within(old.path, volume.path)):
-        reason = f"{volume.name} cannot move from {old.path} to {volume.path}, since one is inside the other"
-        yield Refusal(
-            RefusalCode.PATH_IN_USE, volume.name, reason, "Write a path outside of both first, and run picluster up"
-        )
-    elif situation.seen[node].has_data(volume.path):
-        reason = f"the data of {old.name} cannot go to {volume.path}, which is not empty on {node}"
-        advice = f"Move those files out of {volume.path}, or write another path"
-        yield Refusal(RefusalCode.PATH_IN_USE, volume.name, reason, advice)
-
-
-def _estimate_card_bytes(volume: Volume, node: str, data_bytes: int) -> int:
-    """Return the free space that a new volume needs on this node's card, to take that data.
-
-    This is the volume's reserved size, unless it grows and `data_bytes`, the size of the data, exceeds half of that: then it
-    is the data plus a margin, which is larger for a copy. It is 0 if the node does not have the volume,
-    or has a disk for it.
-    """
-    if node not in volume.nodes or volume.disk_on(node):
-        return 0
-    if volume.grows and data_bytes > volume.reserved_mb * MEGABYTE // 2:
-        return (
-            round(data_bytes / USABLE_FRACTION) + CARD_RESERVE_BYTES + (APP_RESERVE_BYTES if node in volume.nodes[1:] else 0)
-        )
-    return volume.reserved_mb * MEGABYTE
-
-
-def _refuse_full_cards(situation: EditSituation, volume: Volume, data_bytes: int) -> Iterator[Refusal]:
-    """Yield a refusal for each node whose card lacks the space for a growing volume with this much data.
-
-    Nothing is refused if `data_bytes` is 0, or for a node whose free space is unknown.
-    """
-    for node, holdings in situation.seen.items():
-        needed_bytes = _estimate_card_bytes(volume, node, data_bytes)
-        if data_bytes and needed_bytes > holdings.free.get(COPIES, needed_bytes):
-            free_size = format_size(holdings.free[COPIES])
-            reason = f"{volume.name} needs {format_size(needed_bytes)} for its data on {node}, which has {free_size}"
-            yield Refusal(RefusalCode.NO_ROOM, volume.name, reason, "Free space there, or add a disk (disks)")
-
-
-def _refuse_oversized_data(situation: EditSituation, volume: Volume, node: str, data_bytes: int) -> Iterator[Refusal]:
-    """Yield a refusal if the data exceeds the volume's size or, for a growing volume, the free space of a card.
-
-    Only `USABLE_FRACTION` of the size counts. There is no size limit for a plain directory, or for an unmirrored volume with
-    a disk on each node. `data_bytes` is the size of the data that is now on `node`.
-    """
-    if volume.grows:
-        yield from _refuse_full_cards(situation, volume, data_bytes)
-        return
-    has_limit = volume.mirrored or (volume.is_copied and not all(map(volume.disk_on, volume.nodes)))
-    if has_limit and data_bytes > USABLE_FRACTION * volume.size_mb * MEGABYTE:
-        size_limit = format_size(volume.size_mb * MEGABYTE)
-        reason = f"{volume.name} has {format_size(data_bytes)} of data on {node}, too much for {size_limit}"
-        advice = f"Write size_mb = {2 * data_bytes // MEGABYTE} in [volumes.{volume.name}]"
-        advice += "" if volume.mirrored else ", or delete its size"
-        yield Refusal(RefusalCode.NO_ROOM, volume.name, reason, advice)
-
-
-def _require_stop(situation: EditSituation, name: str, change: str, nodes: tuple[str, ...]) -> Iterator[Finding]:
-    """Yield findings that require `nodes` for the change, and stop the installed services that use the named volume."""
-    yield RequiredNodes(name, change, nodes)
-    yield from (RequiredStop(service.name) for service in _list_installed_users(situation, name))
-
-
-def _list_installed_users(situation: EditSituation, name: str) -> list[Service]:
-    """Return the installed services that use the named volume."""
-    return [service for service in situation.installed_services() if any(volume.name == name for volume in service.volumes)]
-
-
-def _list_requested_users(situation: EditSituation, volume: Volume) -> list[Service]:
-    """Return the services of the requested inventory that use the volume."""
-    return [service for service in situation.asked.services if volume in service.volumes]
 
 
 def _is_on_disk(situation: EditSituation, home: DataLocation, node: str) -> bool:
