@@ -8,7 +8,7 @@ from html import escape
 
 from benchmarks.drawing import framed
 from benchmarks.fleet.survey import Cost, Survey
-from benchmarks.fleet.world import Kind
+from tests.agent.support.fleet import Kind
 
 HEAD = (
     "What one node costs a second, in calm. In brackets: the ratio to the same kind of node in the smallest fleet with as\n"

@@ -8,8 +8,8 @@ import statistics
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 
-from benchmarks.fleet.board import Spent
-from benchmarks.fleet.world import Fleet, Kind
+from tests.agent.support.fleet import Fleet, Kind
+from tests.agent.support.fleet_board import Spent
 
 NODES = (3, 5, 7, 10, 20, 50, 100)
 VOTERS = (3, 5, 7)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from benchmarks.fleet.world import Fleet
 from picluster.agent.daemon import Agent
 from picluster.agent.heartbeat_schedule import PEERS_PER_TURN
 from picluster.agent.messenger import MOST_HEARINGS
 from picluster.core.model.snapshot import NodeState
+from tests.agent.support.fleet import Fleet
 
 NODES, VOTERS = 32, 7
 MS = 1_000_000

@@ -10,7 +10,7 @@ import pytest
 
 from benchmarks.fleet.curve import picture, table
 from benchmarks.fleet.survey import Cost, Survey, survey
-from benchmarks.fleet.world import Fleet, Kind
+from tests.agent.support.fleet import Fleet, Kind
 
 FIGURES = ("wakes", "heard", "heard_bytes", "sent", "sent_bytes")
 SVG = "{http://www.w3.org/2000/svg}"

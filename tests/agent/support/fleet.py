@@ -6,7 +6,6 @@ import enum
 from pathlib import Path
 from random import Random
 
-from benchmarks.fleet.board import Board, Spent
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.daemon import Agent
 from picluster.core.model.endpoint import Endpoint
@@ -15,6 +14,7 @@ from picluster.failover.wire import Keyring
 from picluster.inventory import load
 from picluster.lab.simulation.network import Network, NetworkFaults
 from picluster.lab.simulation.timeline import Timeline
+from tests.agent.support.fleet_board import Board, Spent
 
 SWITCH = NetworkFaults(shortest_ns=100_000, spread_ns=300_000)
 ADDRESSES = {"dns": "pi1", "web": "pi2"}
