@@ -1,41 +1,44 @@
-# The whole developer manual. Every target sets up what it needs; `make` alone lists them.
+# Every target sets up what it needs. `make` alone prints the lines that begin with ##.
 #
-#   make demo      a stack of virtual Pis on this machine: pull the plug, watch the address move
-#   make quick     the tests between edits, in a minute: without the files whose tests start programs or compute for long
-#   make test      all but scenarios and machines, in three. As root it installs the programs that they need; otherwise it
-#                  leaves out the tests whose program is missing
-#   make programs  install what all targets' tests need (tests/programs.py), with apt and without starting a daemon; needs root
-#   make scenarios what goes wrong in networks and machines, played on virtual Pis: who answers is counted;
-#                  and all else that takes seconds for a test
-#   make machines  the same on Pis that really boot (systemd-nspawn), with the agent as a service; needs root
-#   make emulated  cards and a kernel for arm64; minutes; needs root
-#   make cuts      a mirrored volume whose writer loses its power or network, or freezes, 100 times: 35 minutes; needs root
-#   make zoo       ten real apps are added, lose their Pi, are updated and restored: 20 minutes; needs root
-#   make household Home Assistant and other real programs under seeded faults, judged from outside: 20 minutes; needs root
-#   make ordinary-days          a switch reboots, a card pauses, no Pi dies: never worse than Docker on one Pi; needs root
-#   make release-check          every test, on the last commit; it goes on where it stopped; hours; needs root
-#   make check     format, lint, types; those of the controller also for macOS and Windows
-#   make format    mend what format and lint can mend
-#   make simulate  the failover rules under faults from new seeds    make simulate SEEDS=2000 FIRST=0
-#   make bench     who holds the address: measured beside keepalived, Pacemaker and ucarp    make bench ARGS=--quick
-#                  as root and without ARGS, also:
-#   make bench-programs         how long clients of Mosquitto, PostgreSQL and Home Assistant wait after a power cut; needs root
-#   make bench-planned-work     DNS queries lost in restart, up, upgrade, reboot and system-update; needs root
-#   make bench-app-edit         an up that changes one variable of an app, beside Docker Compose; needs root
-#   make bench-apps             many apps: takeover, processor and card, beside Docker Compose; needs root
-#   make bench-idle             what each daemon starts, asks and writes while nothing happens; needs root
-#   make bench-provisioning     fresh Pis: measured beside Ansible, Mitogen and pyinfra in the same run; needs root
-#   make bench-cards            ten cards from one image: time and disk beside ten plain decompressing copies
-#   make bench-jobs             one big job on 2 to 8 virtual Pis, beside GNU parallel by hand; needs root
-#   make bench-backups          a backup of 1 GB in 5,000 files with one changed, beside restic by hand; needs root
-#   make bench-wear             bytes that a copied volume writes to the cards, beside plain ext4; needs root
-#   make bench-sites            the front door: requests a second beside HAProxy by hand, requests lost; needs root, wrk
-#   make fleet     what one more node costs all others, in fleets of up to 100 in virtual time
-#   make data-safety            an owner's random months over the real planners: no program may start on the wrong data
-#   make mutants   small mistakes in the code, which the tests have to notice: a sample, in less than an hour
-#   make clean     remove what make has set up here, and what the tools keep
-#
-# ARGS are handed on:  make demo ARGS="--nodes 5 --mode loopback"
+## Most people need only these:
+##   make demo                 virtual Pis on this machine: pull a plug, and watch the address move
+##   make quick                the fast tests, for use between edits; a minute
+##   make test                 all tests except the long ones; three minutes. As root it installs the programs that they need
+##   make check                formatting, lint and types; the controller's types also for macOS and Windows
+##   make format               fix what the formatter and the linter can fix
+##   make clean                remove what make has set up here, and the tools' caches
+##
+## Longer tests (* needs root):
+##   make programs           * install what all tests need (tests/programs.py), with apt and without starting a daemon
+##   make simulate             the failover rules under faults from new seeds, as in: make simulate SEEDS=2000 FIRST=0
+##   make scenarios            faults of networks and machines on virtual Pis, and other tests that take seconds each
+##   make machines           * the same on Pis that really boot (systemd-nspawn), with the agent as a service
+##   make emulated           * cards and a kernel for arm64; minutes
+##   make cuts               * a mirrored volume whose writer loses its power or network, or freezes, 100 times; 35 minutes
+##   make zoo                * ten real apps are added, lose their Pi, are updated and restored; 20 minutes
+##   make household          * Home Assistant and other real programs under seeded faults, judged from outside; 20 minutes
+##   make ordinary-days      * a switch reboots, a card pauses, no Pi dies: never worse than Docker on one Pi
+##   make data-safety          an owner's random months over the real planners: no program may start on the wrong data
+##   make mutants              a sample of small mistakes in the code, which the tests have to notice; under an hour
+##   make release-check      * every test, on the last commit; it goes on where it stopped; hours
+##
+## Benchmarks (* needs root):
+##   make bench                failover beside keepalived, Pacemaker and ucarp; ARGS=--quick shortens it.
+##                             As root and without ARGS, it also runs the next four
+##   make bench-programs     * how long clients of Mosquitto, PostgreSQL and Home Assistant wait after a power cut
+##   make bench-planned-work * DNS queries lost in restart, up, upgrade, reboot and system-update
+##   make bench-app-edit     * an up that changes one variable of an app, beside Docker Compose
+##   make bench-apps         * many apps: takeover, processor and card, beside Docker Compose
+##   make bench-idle         * what each daemon starts, asks and writes while nothing happens
+##   make bench-provisioning * fresh Pis: measured beside Ansible, Mitogen and pyinfra in the same run
+##   make bench-cards          ten cards from one image: time and disk beside ten plain decompressing copies
+##   make bench-jobs         * one big job on 2 to 8 virtual Pis, beside GNU parallel by hand
+##   make bench-backups      * a backup of 1 GB in 5,000 files with one changed, beside restic by hand
+##   make bench-wear         * bytes that a copied volume writes to the cards, beside plain ext4
+##   make bench-sites        * the front door: requests a second beside HAProxy by hand, requests lost; needs wrk
+##   make fleet                what one more node costs all others, in fleets of up to 100 in virtual time
+##
+## ARGS are passed on, as in: make demo ARGS="--nodes 5 --mode loopback"
 
 PYTHON ?= python3
 CORES  := $(shell $(PYTHON) -c 'import os; print(os.cpu_count() or 1)')
@@ -62,7 +65,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: release-check bench-idle bench-planned-work bench-app-edit bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
-	@sed -n 's/^#   //p' Makefile
+	@sed -n -E 's/^## ?//p' Makefile
 
 # Two marks: a demo needs no linter, and a Pi-sized machine should not have to fetch one.
 $(VENV)/console: pyproject.toml
