@@ -5,5 +5,5 @@ datagrams arrive after some tenths of a millisecond, the kernel keeps nothing, m
 bytes are those of a real fleet in calm, and the same in every run; processor time is this machine's, without that of the
 system calls.
 
-Reading order: `board` (one node), `world` (all of them), `survey` (fleets of many sizes), `curve` (tables and a picture).
+Reading order: `tests.agent.support.fleet` (the nodes), `survey` (fleets of many sizes), `curve` (tables and a picture).
 """
