@@ -195,7 +195,6 @@ class Agent:
         )
 
     def start(self) -> None:
-        """Log the start, restore a recorded standby, choose the interfaces, and report missing rights and protections."""
         identity = self.messenger.identity
         text = f"{identity.node} started in cluster {self.inventory.cluster}, epoch {self.inventory.configuration.epoch}"
         self.emit(Event(EventKind.STARTED, Severity.INFO, text, node=identity.node))
@@ -222,7 +221,6 @@ class Agent:
 
     @property
     def finished(self) -> bool:
-        """Whether the agent was told to stop and has completed its handovers."""
         return self._is_stopping and self.member.finished
 
     def turn(self, readable: Collection[int] = ALL_DESCRIPTORS) -> None:
@@ -261,10 +259,7 @@ class Agent:
             self._peer_review.review_peers(now_ns, self.inventory)
 
     def _continue_handovers(self, readable: Collection[int]) -> None:
-        """Read the answers of the executor and the replicator, and advance the handovers that waited for them.
-
-        New answers are read only if their socket is among the `readable` descriptors.
-        """
+        """Read the answers of the executor and the replicator, and advance the handovers that waited for them."""
         clock = self.ports.clock
         for address in self.services.poll_stopped_addresses(clock.now_ns(), readable):
             self._carry_out(self.member.handle_services_stopped(clock.now_ns(), address))
@@ -274,10 +269,6 @@ class Agent:
             self._carry_out(self.member.handle_requests_ended(clock.now_ns(), address))
 
     def _handle_network_changes(self, readable: Collection[int]) -> None:
-        """Choose the interfaces again if this machine's addresses have changed, and pass mDNS sightings to the messenger.
-
-        Sightings are read only if the beacon is among the `readable` descriptors.
-        """
         ports = self.ports
         if ports.keeper.own_addresses_changed():
             self._carry_out(self.placement.review_interfaces(ports.clock.now_ns(), self.member))
@@ -293,10 +284,6 @@ class Agent:
             self.messenger.send_heartbeats(now_ns, self._build_heartbeat(now_ns), observers)
 
     def _receive_datagrams(self, readable: Collection[int]) -> None:
-        """Read the peers' datagrams, and pass each message to the part of the agent that handles it.
-
-        `readable` are the descriptors of the sockets that have input.
-        """
         clock = self.ports.clock
         for received in self.messenger.receive(clock.now_ns(), readable):
             if isinstance(received.message, Services):
@@ -348,10 +335,7 @@ class Agent:
         self._carry_out(self.member.move(self.ports.clock.now_ns(), address, to))
 
     def handle_fencing_result(self, node: str, problem: str) -> None:
-        """Tell the failover rules that the companion has switched the node off, as an event had asked it to.
-
-        If there is a `problem`, switching has failed, and that is only logged.
-        """
+        """Tell the failover rules that the companion has switched the node off, as an event had asked it to."""
         if problem:
             text = f"{node} could not be switched off: {problem}"
             self.emit(Event(EventKind.FENCED, Severity.BAD, text, node=node, reason="failed"))
@@ -405,11 +389,7 @@ class Agent:
         self._apply_pending_settings(self.ports.clock.now_ns())
 
     def _apply_pending_settings(self, now_ns: int) -> None:
-        """Put reloaded settings into force, if there are any, unless services that they remove are still stopping.
-
-        They replace `settings` and `inventory` in all parts of the agent, and are no longer pending. A running latency
-        measurement is aborted, and the next heartbeat is brought forward.
-        """
+        """Put reloaded settings into force, if there are any, unless services that they remove are still stopping."""
         settings = self._pending_settings
         if settings is None or self.services.leases.stop_removed(now_ns, settings.inventory):
             return
@@ -430,14 +410,12 @@ class Agent:
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
     def _unguard_removed_addresses(self, before: Sequence[FloatingAddress], after: Sequence[FloatingAddress]) -> None:
-        """Remove the kernel's guard of each floating address that is in `before` and not in `after`."""
         remaining = {(floating.name, floating.address) for floating in after}
         for floating in before:
             if (floating.name, floating.address) not in remaining:
                 self._unguard_address(floating)
 
     def _unguard_address(self, floating: FloatingAddress) -> None:
-        """Remove the kernel's guard of a former floating address, and log a warning if that fails."""
         try:
             self.ports.keeper.forget(floating)
         except KernelError as error:
@@ -477,8 +455,7 @@ class Agent:
     def emit(self, event: Event) -> None:
         """Log and keep an event, and pass it to the listeners.
 
-        Events about addresses also bring the next heartbeat forward. A takeover schedules the reset of dead connections, and
-        a cancelled handover clears the recorded standby. Its reason is kept in `cancelled_handovers`.
+        Events about addresses also bring the next heartbeat forward.
         """
         logged = self._log(event)
         self.events.append(logged)
@@ -496,7 +473,6 @@ class Agent:
     # ── heartbeats ──────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _run_heartbeat_tasks(self, now_ns: int) -> None:
-        """Send heartbeats to the peers whose turn it is, do the periodic retries and checks, and schedule the next call."""
         self._effects.retry_address_removals()
         self._apply_pending_settings(now_ns)
         self.services.repeat_requests(now_ns)
@@ -544,7 +520,6 @@ class Agent:
         )
 
     def _handle_observation(self, now_ns: int, observation: Observation) -> Sequence[Effect]:
-        """React to something that the address keeper saw on the network or in the kernel, and return the effects to run."""
         if isinstance(observation, AddressRemoved):
             return self.member.restore_removed_address(now_ns, observation.address)
         if isinstance(observation, ForeignClaim):

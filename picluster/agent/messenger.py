@@ -81,11 +81,7 @@ class Messenger:
         return silent_after_ns(self.inventory.heartbeat_ns)
 
     def use_inventory(self, inventory: Inventory, keyring: Keyring) -> None:
-        """Use this inventory's peers and these keys from now on. Links to remaining peers and to observers are kept.
-
-        Links to removed nodes are dropped, and new nodes get one. The links' configured endpoints and silence limits are
-        updated.
-        """
+        """Use this inventory's peers and these keys from now on. Links to remaining peers and to observers are kept."""
         observers = {name: link for name, link in self.links.items() if self.inventory.node(name) is None}
         previous_links = self.links
         self.links = {}
@@ -187,7 +183,6 @@ class Messenger:
         return self._collect_hearings(now_ns, (*voters, *others))
 
     def _collect_hearings(self, now_ns: int, names: Iterable[str]) -> tuple[Hearing, ...]:
-        """Return the statistics on how this node receives the named peers, leaving out peers that have none."""
         hearings = (self.links[name].make_hearing(now_ns) for name in names)
         return tuple(hearing for hearing in hearings if hearing is not None)
 
@@ -213,11 +208,7 @@ class Messenger:
                 yield envelope
 
     def _add_fragment(self, now_ns: int, envelope: Envelope, fragment: Fragment) -> Iterator[Envelope]:
-        """Store a fragment of a peer's report. If that completes the report, keep it on the peer's link and yield it.
-
-        An invalid report is only counted in `counters`. `has_news` is set if the addresses that the peer cannot serve have
-        changed.
-        """
+        """Store a fragment of a peer's report. If that completes the report, keep it on the peer's link and yield it."""
         link = self.links[envelope.sender]
         try:
             report = self._fragments.setdefault(link.peer, Reassembly()).add(envelope, fragment)
@@ -239,9 +230,9 @@ class Messenger:
         """Compare a heartbeat's epoch with this node's: note a recovery that this node missed, or tell nodes that missed
         one.
 
-        The seal is proof enough: a recovery is never undone, so a replay tells the truth as well. A missed recovery sets
-        `recovered_epoch` and `has_news`. `is_believed` says whether the datagram was accepted. If not, an outdated sender
-        gets a bare heartbeat with this epoch. If so, and it holds addresses, the outdated nodes are told that it is dead.
+        The seal is proof enough: a recovery is never undone, so a replay tells the truth as well. `is_believed` says whether
+        the datagram was accepted. If not, an outdated sender gets a bare heartbeat with this epoch. If so, and it holds
+        addresses, the outdated nodes are told that it is dead.
         """
         identity = self.identity
         epoch = self.inventory.configuration.epoch
@@ -327,7 +318,6 @@ class Messenger:
         return {name: heartbeat for name, heartbeat in latest.items() if heartbeat is not None}
 
     def list_live_peers(self, now_ns: int) -> frozenset[str]:
-        """Return the names of the peers that are not silent."""
         return frozenset(name for name, link in self.links.items() if link.is_heard(now_ns))
 
     def is_unchanged(self, now_ns: int) -> bool:

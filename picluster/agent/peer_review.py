@@ -47,12 +47,8 @@ class PeerReview:
         """When the peers are reviewed next, even if nothing is new."""
 
     def review_peers(self, now_ns: int, inventory: Inventory) -> None:
-        """Pass the peers' present state to the failover rules, which rank the candidates by it, and emit events for changes.
-
-        Also kills paused services whose address another node holds, and checks the quorum and this node's network. The
-        messenger's `has_news` is cleared, and the next review is scheduled. A peer's arrival makes the report on services
-        due at once.
-        """
+        """Pass the peers' present state to the failover rules, which rank the candidates by it, and emit events for
+        changes."""
         self.due_ns = now_ns + PEER_REVIEW_NS
         self._carry_out(self._member.handle_peer_epoch(now_ns, self._messenger.recovered_epoch))
         held = [held.address for held in self._member.report_leases(now_ns)]

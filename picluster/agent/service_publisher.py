@@ -45,8 +45,7 @@ class ServicePublisher:
     def publish_states(self, now_ns: int) -> None:
         """Send the state of this node's services and data to all peers, and emit events for its changes.
 
-        The failover rules are told too, so that an address goes where its services are well. The services' `has_news` is
-        cleared, and the next report is scheduled.
+        The failover rules are told too, so that an address goes where its services are well.
         """
         self._services.outbox.has_news = False
         self.due_ns = now_ns + SERVICE_REPORT_INTERVAL_NS
@@ -65,7 +64,6 @@ class ServicePublisher:
         self._messenger.send_services(now_ns, self._services.reporter.build_summary(now_ns, reports))
 
     def build_data_reports(self, now_ns: int) -> DataReports:
-        """Return this node's reports on volumes, backups, memory, rehearsals and the way to other nodes."""
         reports = self._services.rehearsals.add_to_reports(
             now_ns, self._data.build_reports(now_ns, self._services.catalog.inventory.services)
         )

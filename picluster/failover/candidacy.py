@@ -66,7 +66,6 @@ class Candidacy:
         self._heard_release: tuple[Holder, int] | None = None
 
     def reconfigure(self, floating: FloatingAddress) -> None:
-        """Adopt the changed settings of this address from the inventory."""
         self.floating = floating
         self.lease.floating = floating
         self.claims.reconfigure(floating)
@@ -76,7 +75,6 @@ class Candidacy:
 
     @property
     def holding(self) -> bool:
-        """Whether this node holds the address."""
         return self.phase is Phase.HOLDING
 
     @property
@@ -125,8 +123,6 @@ class Candidacy:
             self.leaving.handle_lost_lease(now_ns)
 
     def tick(self, now_ns: int) -> None:
-        """Do what is due in the present phase: expire or renew the lease, continue a handover, repeat a release, ask, probe
-        or claim. A node that does not hold the address, and may not, withdraws."""
         self.expire_lease(now_ns)
         if now_ns >= self.leaving.releases.due_ns:
             self.leaving.repeat_release(now_ns)
@@ -148,8 +144,7 @@ class Candidacy:
 
     def _consider_asking(self, now_ns: int) -> None:
         """Start asking the voters for the vacant address if it is this node's turn; otherwise schedule a wake-up for that
-        time. The turn comes later with a worse rank, and after any pause. Asking clears the ballot's votes, and records a
-        holder that is still known as gone silent."""
+        time. The turn comes later with a worse rank, and after any pause."""
         # Candidates whose claims collided hear each other's withdrawal together. Only their random pauses keep them apart.
         pause_ns = max(self.leaving.barred_until_ns, self._in_use_until_ns, self._pause_until_ns, self.holder_wait.until_ns)
         if not self.previous_holder.name:
@@ -188,9 +183,8 @@ class Candidacy:
         self.claims.send(now_ns, self.claims.include_gateway(receivers), ask=True)
 
     def _probe_for_foreign_machine(self, now_ns: int) -> None:
-        """Send the next probe for a foreign machine with this address, if it is due. After the last probe, claim the
-        address or yield. Until then, schedule the next wake-up and, if there is a tie-breaker, ask it and the other
-        voters again."""
+        """Send the next probe for a foreign machine with this address, if it is due. After the last probe, claim the address
+        or yield."""
         if now_ns >= self._probe_ns:
             if self._round >= PROBES:
                 self._claim_or_yield(now_ns)
@@ -226,7 +220,7 @@ class Candidacy:
 
     def _send_claim_round(self, now_ns: int) -> None:
         """Send the claim: first to all nodes, later to the voters that have not granted it. Withdraw after `CLAIM_ROUNDS`
-        rounds. Each round is counted, and schedules a wake-up for the next."""
+        rounds."""
         if self._round >= CLAIM_ROUNDS:
             self.withdraw(now_ns)
             return
@@ -374,7 +368,6 @@ class Candidacy:
         self._back_off_if_outvoted(now_ns)
 
     def _handle_own_vote(self, now_ns: int, answer: Grant | Refusal | None) -> None:
-        """Handle the grant or refusal of this node's own voter like that of any other voter."""
         if isinstance(answer, Grant):
             self.handle_grant(now_ns, self._member.me.node, answer)
         elif isinstance(answer, Refusal):
@@ -382,7 +375,7 @@ class Candidacy:
 
     def _record_answer(self, voter: str, now_ns: int, number: int) -> SentClaim | None:
         """Record in the ballot that a voter has answered. Return the answered claim, or None if that is void or too old.
-        `number` identifies that claim. Another node's answer is also recorded as proof that this node is connected."""
+        Another node's answer is also recorded as proof that this node is connected."""
         if voter != self._member.me.node:
             self._ballot.record_connectivity(number)
         return self._ballot.record_answer(voter, now_ns, number)
@@ -433,8 +426,6 @@ class Candidacy:
             self._probe_for_foreign_machine(now_ns)
 
     def _start_claiming(self, now_ns: int) -> None:
-        """Enter the claiming phase, send the first claims, and have the address prepared while the votes arrive. Earlier
-        grants and refusals are forgotten, and the rounds count anew."""
         self._enter_phase(Phase.CLAIMING)
         self._ballot.begin()
         self._round = 0
@@ -478,8 +469,6 @@ class Candidacy:
             self.withdraw(now_ns)
 
     def _watch_until(self, vacant_ns: int) -> None:
-        """Go to the watching phase, and treat the address as vacant from `vacant_ns` on. The next wake-up is set to that
-        time."""
         if self.phase is not Phase.WATCHING:
             self._enter_phase(Phase.WATCHING)
         self.vacant_ns = vacant_ns
@@ -496,5 +485,4 @@ class Candidacy:
 
     @property
     def _may_hold(self) -> bool:
-        """Whether this node is fit for the address and not on standby."""
         return self._member.may_hold(self.floating.name)

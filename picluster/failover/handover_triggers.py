@@ -59,7 +59,6 @@ class HandoverTriggers:
             candidacy.leaving.hand_over(now_ns, Cause.FAILBACK, failback_target)
 
     def move_to_healthier_peers(self, now_ns: int) -> None:
-        """Hand over each held address whose services run badly here, if a peer would run them well."""
         for candidacy in self._member.list_holding_candidacies():
             heir = self._succession.choose_healthier_heir(now_ns, candidacy)
             if heir:

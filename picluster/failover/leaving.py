@@ -63,8 +63,6 @@ class ReleaseRepeats:
         self.due_ns = NEVER_NS
 
     def take_due(self, now_ns: int) -> list[Release]:
-        """Remove and return the repetitions of the release that are due now. `due_ns` moves on to the next one, or to
-        `NEVER_NS`."""
         due_releases = [release for due_ns, release in self._waiting if now_ns >= due_ns]
         del self._waiting[: len(due_releases)]
         self.due_ns = self._waiting[0][0] if self._waiting else NEVER_NS
@@ -117,7 +115,6 @@ class Leaving:
 
     @property
     def under_way(self) -> bool:
-        """Whether the address is being handed over."""
         return bool(self.copying or self.stopping or self.confirming or self.draining or self.offer)
 
     @property
@@ -140,8 +137,7 @@ class Leaving:
         )
 
     def reset_for_new_lease(self) -> None:
-        """Reset the state of earlier handovers and releases, because this node takes the address. Cancellations, a postponed
-        failback, unfitness and a lost lease are forgotten, and no release is repeated any more. The address's settings
+        """Reset the state of earlier handovers and releases, because this node takes the address. The address's settings
         decide anew whether services must stop and requests end before it leaves."""
         self.has_exclusive_service = self.floating.once
         self.needs_draining = self.floating.drained
@@ -253,7 +249,7 @@ class Leaving:
 
     def _stop_services(self, handover: Handover) -> None:
         """Enter the handover's stopping step: request that the address's services stop, and report that the address is
-        leaving. This ends the copying step. Stopping has no deadline."""
+        leaving. Stopping has no deadline."""
         self.copying = None
         self.stopping = replace(handover, until_ns=NEVER_NS)
         self._member.add_effect(StopServices(self.floating.name))
@@ -276,8 +272,7 @@ class Leaving:
             self._finish_moving_services(now_ns, handover)
 
     def _finish_moving_services(self, now_ns: int, handover: Handover) -> None:
-        """Record that services and their data no longer hold the handover up, and continue it. This ends the confirming
-        step, and clears `has_exclusive_service`."""
+        """Record that services and their data no longer hold the handover up, and continue it."""
         self.confirming = None
         self.has_exclusive_service = False
         self._resume_handover(now_ns, handover)
@@ -297,8 +292,7 @@ class Leaving:
 
     def cancel(self, now_ns: int, problem: str) -> None:
         """Cancel the handover if that is still possible: keep the address, resume its services, postpone failback, and end a
-        standby. `problem` is the reason that the emitted event gives. Each cancellation doubles the pause before failback,
-        up to a limit."""
+        standby. Each cancellation doubles the pause before failback, up to a limit."""
         handover = self.copying or self.stopping or self.confirming
         if handover is None or not self._is_cancellable(handover):
             return
@@ -314,8 +308,7 @@ class Leaving:
         )
 
     def handle_requests_ended(self, now_ns: int) -> None:
-        """Continue the handover after the requests to the address have ended, or have taken too long. The draining step
-        ends, and is marked as no longer needed."""
+        """Continue the handover after the requests to the address have ended, or have taken too long."""
         handover = self.draining
         self.draining = None
         self.needs_draining = False
@@ -401,8 +394,8 @@ class Leaving:
 
     def _end_holding(self, now_ns: int, cause: Cause, heir: str, answer: Answer | None = None) -> None:
         """Stop answering for the address, release it if that is safe, record this node as the previous holder, and go back
-        to watching. A pending offer or draining step is dropped. `heir` is the successor that the release names; with one,
-        this node waits longer before it tries again. `answer` is the heir's waiting claim."""
+        to watching. `heir` is the successor that the release names; with one, this node waits longer before it tries again.
+        `answer` is the heir's waiting claim."""
         self.offer = None
         self.draining = None
         self.silence_then_release(now_ns, cause, heir, answer)
@@ -435,7 +428,6 @@ class Leaving:
         self._release(now_ns, cause, heir, answer)
 
     def repeat_release(self, now_ns: int) -> None:
-        """Send the repetitions of the latest release that are due."""
         for release in self.releases.take_due(now_ns):
             self._send_release(release)
 

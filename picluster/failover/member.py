@@ -97,7 +97,6 @@ class Member:
 
     @property
     def fit(self) -> bool:
-        """Whether this node is fit to hold addresses and is not stopping."""
         return self.fitness.fit and not self.stopping
 
     @property
@@ -125,15 +124,12 @@ class Member:
         return frozenset(address for peer in self.peers.values() for address in peer.holds)
 
     def list_holding_candidacies(self) -> list[Candidacy]:
-        """Return the candidacies of the addresses that this node holds."""
         return [candidacy for candidacy in self.candidacies.values() if candidacy.holding]
 
     def leaving_addresses(self) -> tuple[str, ...]:
-        """Return the names of the addresses that this node is handing over."""
         return tuple(address for address, candidacy in self.candidacies.items() if candidacy.leaving.under_way)
 
     def report_leases(self, now_ns: int) -> tuple[Held, ...]:
-        """Return a report on the lease of each address that this node holds."""
         return tuple(candidacy.lease.make_report(now_ns) for candidacy in self.candidacies.values() if candidacy.holding)
 
     def find_other_holders(self, now_ns: int) -> dict[str, str]:
@@ -150,7 +146,6 @@ class Member:
     # ── events ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def tick(self, now_ns: int) -> list[Effect]:
-        """Run the timers of all candidacies that are due, and return the resulting effects."""
         if now_ns < self.deadline_ns:
             return []
         for candidacy in self.candidacies.values():
@@ -160,8 +155,7 @@ class Member:
 
     def receive(self, now_ns: int, sender: str, incarnation: int, message: LeaseMessage | FencingMessage) -> list[Effect]:
         """Handle a message from an accepted incarnation of a peer, or from this node to itself, and return the resulting
-        effects. `sender` is that node's name; its grants and refusals are ignored unless it is a voter. Leases that have run
-        out are ended first.
+        effects. `sender` is that node's name; its grants and refusals are ignored unless it is a voter.
 
         `now_ns` must have been read after the message was taken from the socket: a voter counts its grant from then, and
         that has to be after the claim was sent. A clock that was read before waiting for messages breaks rule 2.
@@ -279,7 +273,7 @@ class Member:
 
     def handle_gateway_answer(self, now_ns: int, address: str, number: int) -> list[Effect]:
         """Pass the gateway's answer to `AskGateway` on to the address's candidacy, where it may count as a vote. `number`
-        identifies the claim that it answers. Leases that have run out are ended first."""
+        identifies the claim that it answers."""
         self._expire_leases(now_ns)
         if address in self.candidacies:
             self.candidacies[address].handle_gateway_answer(now_ns, number)
@@ -328,7 +322,7 @@ class Member:
 
     def set_standby(self, now_ns: int, standby: bool) -> list[Effect]:
         """Enter or leave standby, in which a node votes but holds no address. Entering hands all addresses over; leaving
-        cancels those handovers that are still copying data. `standby` is True to enter it."""
+        cancels those handovers that are still copying data."""
         self.standby = standby
         if standby:
             self._triggers.give_up_addresses(now_ns, Cause.STANDBY, self.candidacies.values())
@@ -418,7 +412,6 @@ class Member:
     # ── what a candidacy asks of its member ─────────────────────────────────────────────────────────────────────────
 
     def add_effect(self, effect: Effect) -> None:
-        """Queue an effect for the caller to carry out."""
         self._effects.append(effect)
 
     def next_claim_number(self) -> int:
@@ -432,7 +425,6 @@ class Member:
         return self._vote(now_ns, self.me, claim)
 
     def may_hold(self, address: str) -> bool:
-        """Return whether this node is fit, is not on standby, and has no obstacle for the address."""
         return self.fit and not self.standby and address not in self.fitness.obstacles
 
     def compute_own_rank(self, now_ns: int, floating: FloatingAddress) -> int:
@@ -444,7 +436,6 @@ class Member:
         return self._succession.choose_heir(now_ns, self.candidacies[floating.name])
 
     def draw_jitter_ns(self, max_ns: int) -> int:
-        """Return a random delay from 0 to `max_ns`."""
         return self._chance.randrange(max_ns + 1)
 
     # ── what fencing asks of its member ─────────────────────────────────────────────────────────────────────────────
@@ -475,7 +466,6 @@ class Member:
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _receive_claim(self, now_ns: int, sender: Holder, claim: Claim, candidacy: Candidacy | None) -> None:
-        """Handle a peer's claim: complete a handover that has waited for it, or else vote on it and tell the candidacy."""
         if candidacy and candidacy.leaving.release_if_offer_claimed(now_ns, sender, claim):
             return
         if self.me.node in self.configuration.voters and not self.superseded:
@@ -495,7 +485,6 @@ class Member:
         return answer
 
     def _is_majority_with(self, peers: Collection[str]) -> bool:
-        """Return whether this node and these peers together have a quorum."""
         return self.configuration.has_quorum((self.me.node, *peers))
 
     def _update_holder_waits(self, now_ns: int, peers: Mapping[str, PeerView]) -> None:
@@ -515,12 +504,10 @@ class Member:
             self.add_effect(RememberTerm(claim.term_us, claim.address))
 
     def _expire_leases(self, now_ns: int) -> None:
-        """Give up every address whose lease has ended."""
         for candidacy in self.candidacies.values():
             candidacy.expire_lease(now_ns)
 
     def _take_effects(self) -> list[Effect]:
-        """Return the queued effects, empty the queue, and update `deadline_ns`."""
         effects = self._effects
         self._effects = []
         self.deadline_ns = self._next_deadline_ns()
@@ -534,13 +521,11 @@ class Member:
         return after is not None and after.priority_of(self.me.node) is not None and after.address == before.address
 
     def _next_deadline_ns(self) -> int:
-        """Return the earliest time at which a candidacy has something to do."""
         return min(map(_DEADLINE, self.candidacies.values()), default=NEVER_NS)
 
     def _sync_candidacies(self, now_ns: int) -> None:
         """Create and drop candidacies so that there is one for each configured address that this node may hold. Those that
-        stay keep their state. They adopt the new settings. Also update whether any address uses fencing, which have services
-        that may not run twice, and for which fitness is tracked."""
+        stay keep their state."""
         self.fences = any(floating.fence for floating in self.configuration.addresses)
         self._addresses_with_services = {floating.name for floating in self.configuration.addresses if floating.once}
         candidacies = {}
@@ -556,5 +541,4 @@ class Member:
         self.fitness.set_addresses(candidacies.keys())
 
     def _emit_event(self, kind: EventKind, severity: Severity, text: str, reason: str) -> None:
-        """Queue an event among the effects. `text` is its sentence, and `reason` its cause in short."""
         self.add_effect(Emit(Event(kind, severity, text, reason=reason)))

@@ -23,7 +23,6 @@ class ExecutorTasks:
         """The memory that each service uses on another node, until it has run here."""
 
     def build_all_tasks(self) -> tuple[Task, ...]:
-        """Return the executor's task for each service that may run on this node and can have its data here."""
         return tuple(
             self._build_task(service)
             for service in self._catalog.local_services
@@ -31,8 +30,6 @@ class ExecutorTasks:
         )
 
     def build_run_once_tasks(self, address: str) -> list[Task]:
-        """Return the executor's tasks for the services of the address that may not run twice, except those being removed and
-        those whose data is not on this node."""
         services = [
             service
             for service in self._catalog.local_services
@@ -45,7 +42,6 @@ class ExecutorTasks:
         ]
 
     def _build_task(self, service: Service) -> Task:
-        """Return the description of a service that the executor needs to start, pause and stop it."""
         once = service.run is RunMode.ONCE
         stopped = self._kept_orders.is_stopped(service.name)
         return Task(

@@ -51,8 +51,6 @@ class ServiceCatalog:
         self.moves_by_part = {part.name: moves for moves in self.moves_by_app.values() for part in moves.app.parts}
 
     def get_app_moves(self, service: str) -> AppMoves | None:
-        """Return the object that decides whether the service's app should move; None if the service is part of no such
-        app."""
         return self.moves_by_part.get(service)
 
     def list_candidate_addresses(self) -> set[str]:
@@ -73,7 +71,6 @@ class ServiceCatalog:
         return now_ns < self._updating_until_ns.get(service, 0)
 
     def expire_updates(self, now_ns: int) -> None:
-        """Stop treating services as being updated when their time is over, so that they may be paused again."""
         if self._updating_until_ns:
             self._updating_until_ns = {name: end_ns for name, end_ns in self._updating_until_ns.items() if now_ns < end_ns}
             self.pausable = find_pausable(self.local_services, self._updating_until_ns)
@@ -89,5 +86,4 @@ class ServiceCatalog:
 
 
 def _find_service_addresses(inventory: Inventory) -> frozenset[str]:
-    """Return the names of the floating addresses that have a service."""
     return frozenset(service.address for service in inventory.services if service.address is not None)

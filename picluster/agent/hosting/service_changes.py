@@ -43,7 +43,6 @@ class ServiceChanges:
         """Yield the events since the last call: services that started, stopped or failed, and changes of maintenance.
 
         Also records how long services took to start. `why_late` tells what would keep this node from renewing its leases.
-        Each event is yielded only once. `reports` are the services' present reports, and are built anew if empty.
         """
         yield from self._events.report_maintenance(maintained=self._orders.maintained)
         addresses = {service.name: service.address or "" for service in self._catalog.local_services}

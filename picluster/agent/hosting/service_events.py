@@ -57,10 +57,7 @@ class ServiceEvents:
         return is_healthy is not was_healthy and (is_healthy is not None or bool(was_healthy))
 
     def report_maintenance(self, *, maintained: bool) -> Iterator[Event]:
-        """Yield an event if this node's maintenance has begun or ended since the last call.
-
-        `maintained` says whether the node is in maintenance now, and is remembered for the next call.
-        """
+        """Yield an event if this node's maintenance has begun or ended since the last call."""
         if maintained is not self._was_maintained:
             self._was_maintained = maintained
             yield Event(EventKind.MAINTENANCE, Severity.INFO, describe_change(self._node, on=maintained), node=self._node)
@@ -87,8 +84,8 @@ class ServiceEvents:
     ) -> Iterator[Event]:
         """Yield a warning with advice for each service that was killed since the last call because it did not stop in time.
 
-        Reported kills are forgotten. `addresses` has the address of each service. Services named in `app_parts` get their
-        advice in Compose's keys instead of the inventory's.
+        `addresses` has the address of each service. Services named in `app_parts` get their advice in Compose's keys instead
+        of the inventory's.
         """
         while self._killed:
             name = self._killed.pop()

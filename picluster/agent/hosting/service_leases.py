@@ -64,7 +64,6 @@ class ServiceLeases:
         """Tell the executor that the address is held until `until_ns`, so that its services start or keep running.
 
         No other node has held it since `alone_since_ns`. After a boot, nothing starts until the voters' orders are known.
-        The address is recorded as held in any case, and a new one with services sets `has_news`.
         """
         is_new = address not in self.held_addresses
         self.held_addresses.add(address)
@@ -81,11 +80,7 @@ class ServiceLeases:
             self._executor.ask(request)
 
     def release_address(self, address: str, *, may_return: bool = False) -> None:
-        """Have the services of an address that is no longer held ended, or paused if it `may_return` and that is safe.
-
-        Its pending stop, its data handover and its services' start times are forgotten. `has_news` is set if it was held and
-        has services.
-        """
+        """Have the services of an address that is no longer held ended, or paused if it `may_return` and that is safe."""
         self._outbox.has_news = self._outbox.has_news or (
             address in self.held_addresses and address in self._catalog.service_addresses
         )
@@ -100,8 +95,7 @@ class ServiceLeases:
             self._executor.ask(request)
 
     def kill_paused_services(self, held_elsewhere: Collection[str]) -> None:
-        """Have the executor kill the paused services of the addresses in `held_elsewhere`, which other nodes hold now.
-        Earlier kills of these addresses' services are forgotten."""
+        """Have the executor kill the paused services of the addresses in `held_elsewhere`, which other nodes hold now."""
         for service in self._catalog.local_services:
             if service.address in held_elsewhere:
                 self._paused.forget_kill(service.name)
@@ -125,8 +119,7 @@ class ServiceLeases:
         """Mark for stopping the services that may not run twice and that the newer inventory has no more.
 
         Returns whether to wait because any of them still runs here; repeat the call until it returns False. It also returns
-        False when their time to stop is over, and in maintenance, where nothing is marked. The first marking starts that
-        time, and later calls replace the set of marked services.
+        False when their time to stop is over, and in maintenance, where nothing is marked.
         """
         remaining_names = {service.name for service in newer.services}
         removed = [
@@ -202,10 +195,7 @@ class ServiceLeases:
         return addresses
 
     def resume_services(self, address: str) -> None:
-        """Let the services of the address run again, because its handover was cancelled.
-
-        Its data handover is forgotten, and so is its stop, whether pending or done but not yet reported.
-        """
+        """Let the services of the address run again, because its handover was cancelled."""
         self.handovers.forget(address)
         self.pending_stops.pop(address, None)
         self._stopped_unreported = [other for other in self._stopped_unreported if other != address]

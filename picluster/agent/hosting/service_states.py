@@ -33,7 +33,6 @@ class ServiceStates:
         """The readiness of each service whose unit is active."""
 
     def is_executor_absent(self, now_ns: int) -> bool:
-        """Return whether the executor has sent nothing for `ABSENT_NS`."""
         return now_ns >= self.executor_heard_ns + ABSENT_NS
 
     def _is_awaiting_executor(self, now_ns: int, last_report: ServiceReport) -> bool:
@@ -87,8 +86,7 @@ class ServiceStates:
         """Return whether a service that runs everywhere is stopped or starting here, so that its address is better
         elsewhere.
 
-        The holder keeps its address during a restart, unless the checks keep failing. `is_held` says whether this node is
-        that holder; if so, a starting service is unready only while its check has a problem.
+        The holder keeps its address during a restart, unless the checks keep failing.
         """
         if service.run is not RunMode.EVERYWHERE or report.state not in (ServiceState.STOPPED, ServiceState.STARTING):
             return False

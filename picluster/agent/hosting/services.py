@@ -88,11 +88,7 @@ class LocalServices:
         self.catalog.use_inventory(inventory)
 
     def repeat_requests(self, now_ns: int) -> None:
-        """Repeat the requests to the executor at intervals: it may have restarted, or have missed a datagram.
-
-        Requests for copies are repeated too, and marks of updates expire. If the executor is absent, a pending stop counts
-        as done when none of its services runs. Every call sets `has_news` if the state of the orders' storage has changed.
-        """
+        """Repeat the requests to the executor at intervals: it may have restarted, or have missed a datagram."""
         self.outbox.has_news |= self._kept_orders.has_storage_changed()
         if now_ns < self.outbox.next_repeat_ns:
             return
@@ -105,11 +101,8 @@ class LocalServices:
         self.leases.repeat_stops(now_ns)
 
     def poll_stopped_addresses(self, now_ns: int, readable: Collection[int]) -> list[str]:
-        """Process the answers of executor and replicator, and return the addresses whose services have stopped as requested.
-
-        The returned stops are no longer pending. Answers are read only if the executor's socket is among the `readable`
-        descriptors. Drained addresses are queued for `take_drained_addresses`.
-        """
+        """Process the answers of executor and replicator, and return the addresses whose services have stopped as
+        requested."""
         addresses = self.leases.take_unreported_stops()
         if not readable or self._executor.fileno() not in readable:
             return addresses
@@ -127,10 +120,7 @@ class LocalServices:
         return addresses
 
     def _receive_executor_reports(self, now_ns: int, reports: tuple[ServiceReport, ...]) -> None:
-        """Store the executor's reports, update pauses and readiness, and restart services that an outdated order stopped.
-
-        `has_news` is set if a service's state or note has changed.
-        """
+        """Store the executor's reports, update pauses and readiness, and restart services that an outdated order stopped."""
 
         def list_states(service_reports: tuple[ServiceReport, ...]) -> list[tuple[str, ServiceState, str]]:
             """Return the name, state and note of each report, which are the fields whose change is news for peers."""
@@ -165,10 +155,6 @@ class LocalServices:
         self._tasks.used_mb |= {report.service: report.memory_mb for report in message.reports if report.memory_mb}
 
     def receive_peer_summary(self, now_ns: int, summary: messages.Services, sender: str = "") -> None:
-        """Adopt and apply a peer's newer service orders, maintenance orders and app marks, and note how apps do there.
-
-        `sender` is the peer's name. It counts towards the majority whose orders must be known before services start.
-        """
         reports = {report.service: report for report in summary.reports}
         for moves in self.catalog.moves_by_app.values():
             moves.receive_peer_reports(now_ns, reports, is_unable=moves.app.parts[0].address in summary.unable)

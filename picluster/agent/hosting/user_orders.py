@@ -82,8 +82,7 @@ class UserOrders:
     def set_maintenance(self, now_ns: int, nodes: Collection[str], *, on: bool) -> None:
         """Begin or end maintenance of these nodes or, if none is named, of all.
 
-        Raises ValueError for a node that does not exist, and if the order cannot be recorded. A true `on` begins it. Nothing
-        happens if all the nodes are in that state already.
+        Raises ValueError for a node that does not exist, and if the order cannot be recorded.
         """
         node_names = self._catalog.inventory.node_names
         if unknown_nodes := [node for node in nodes if node not in node_names]:
@@ -132,7 +131,7 @@ class UserOrders:
         nothing is started.
 
         The executor receives the orders with the next renewal or repetition. It does not start services that run everywhere
-        by itself, so these need a request. The repetition is made due at once, and `has_news` is set.
+        by itself, so these need a request.
         """
         self._outbox.has_news = True
         self._outbox.next_repeat_ns = 0
@@ -151,11 +150,6 @@ class UserOrders:
                 self._ask_to_restart(service.name)
 
     def _apply_maintenance(self) -> None:
-        """Update whether this node is in maintenance, and tell the executor of a change.
-
-        When maintenance ends, failed checks are forgotten and the orders for services are applied. `has_news` is set even if
-        nothing has changed here.
-        """
         was_maintained = self.maintained
         self.maintained = self.maintenance.is_in_maintenance(self._catalog.node)
         self._outbox.has_news = True
@@ -184,7 +178,6 @@ class UserOrders:
             raise ValueError(describe_refusal(absence))
 
     def _refuse_in_maintenance(self, service: str) -> None:
-        """Raise ValueError if any node that may run the service is in maintenance."""
         [definition] = [candidate for candidate in self._catalog.inventory.services if candidate.name == service]
         floating = self._catalog.inventory.configuration.find_address(definition.address or "")
         candidates = floating.candidate_names if floating else self._catalog.inventory.node_names

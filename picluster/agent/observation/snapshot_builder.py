@@ -73,7 +73,6 @@ def take_snapshot(
 
     `silent_ns` is the age up to which a node's report on others counts; `clock` is the local time of day as text.
     `elsewhere` has the holders of addresses that the voters know of. `listened_ns` is how long an observer has listened.
-    `notices` are lines for the user; empty ones are dropped, and one about any maintenance is put first.
     """
     builder = _SnapshotBuilder(inventory, peer_reports, silent_ns, elsewhere or {}, listened_ns)
     nodes = tuple(builder.build_node_view(node) for node in inventory.nodes)
@@ -255,10 +254,7 @@ class _SnapshotBuilder:
         return None if None in start_times_ms else max(filter(None, start_times_ms), default=0.0)
 
     def _rank_successors(self, floating: FloatingAddress, holder: str) -> tuple[str, ...]:
-        """Return the nodes that could take the address over, best first, computed as the candidates do it.
-
-        `holder` is the node that has the address now.
-        """
+        """Return the nodes that could take the address over, best first, computed as the candidates do it."""
         load = {name: len(peer.holds) for name, peer in self.peers.items()}
         return tuple(rank_candidates([floating], self.peers, load, {floating.name: holder})[floating.name])
 
@@ -364,7 +360,6 @@ class _SnapshotBuilder:
         return build_service_url(service, str(floating.address) if floating else endpoint.rpartition(":")[0].strip("[]"))
 
     def build_quorum_view(self) -> QuorumView:
-        """Return the voters, those of them that are alive, and how many are needed."""
         alive = tuple(voter for voter in self.voters if self._is_live(self.peer_reports.get(voter, PeerReport(None))))
         configuration = self.inventory.configuration
         return QuorumView(self.voters, alive, configuration.majority, configuration.tie_breaker)
@@ -401,7 +396,6 @@ class _SnapshotBuilder:
         return max(waited_us) >= max(ARRIVAL_US, self.silent_us)
 
     def _hears_majority(self, name: str) -> bool:
-        """Return whether the named node and the peers that it hears form a quorum."""
         return self.inventory.configuration.has_quorum((name, *self.losses_by_node[name]))
 
     def _find_holder(self, address: str) -> tuple[str, Held, int] | None:
@@ -451,7 +445,6 @@ class _SnapshotBuilder:
         return not any(report.service in names and report.state is ServiceState.MISSING for report in reports)
 
     def _is_live(self, peer_report: PeerReport) -> bool:
-        """Return whether the node has sent a heartbeat, and is neither silent nor leaving."""
         return peer_report.heartbeat is not None and not peer_report.silent and not peer_report.heartbeat.leaving
 
     def _extract_recent_losses(self, heartbeat: Heartbeat) -> dict[str, int]:

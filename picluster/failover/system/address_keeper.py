@@ -130,7 +130,6 @@ class KernelAddressKeeper:
         return f"no address can be held without {' and '.join(missing)}: run the agent as its service, or as root"
 
     def interfaces(self) -> tuple[NetworkInterface, ...]:
-        """Return this machine's network interfaces."""
         return self._addresses.interfaces()
 
     def own_addresses_changed(self) -> bool:
@@ -201,9 +200,7 @@ class KernelAddressKeeper:
         return True
 
     def let_go(self, floating: FloatingAddress) -> None:
-        """Stop answering for the address: reset its TCP connections, close its gate, and remove it from its interface. Its
-        lease and any suspension are forgotten. If it was held, the NAT rules are updated, and the interface's ARP filter is
-        marked as stale."""
+        """Stop answering for the address: reset its TCP connections, close its gate, and remove it from its interface."""
         until_ns = self._until_ns.pop(floating.name, None)
         self._suspended_since_ns.pop(floating.name, None)
         try:
@@ -272,8 +269,7 @@ class KernelAddressKeeper:
         """Return what has happened since the last call: changes of links and addresses, foreign claims, answers of the
         gateway, and a repaired gate. A suspended address is reported as `AddressRemoved` only when it has been restored.
 
-        Only the `readable` descriptors are read. This also updates stale ARP filters, and suspends the floating addresses
-        that have lost their route.
+        This also updates stale ARP filters, and suspends the floating addresses that have lost their route.
         """
         if self._stale_filters:
             self._update_stale_filters()
@@ -379,17 +375,14 @@ class KernelAddressKeeper:
                 self._addresses.remove(floating)
 
     def _lacks_own_address(self, floating: FloatingAddress) -> bool:
-        """Return whether the floating address's interface has no own address of the same IP version."""
         return self._addresses.lacks_own_address(floating, self._list_floating_ips())
 
     def _list_floating_ips(self) -> list[IPAddress]:
-        """Return the IP addresses of all floating addresses that this keeper manages."""
         return [floating.address for floating in self._floating_by_name.values()]
 
     def _reset_connections(self, floating: FloatingAddress, until_ns: int) -> None:
         """Reset the TCP connections to the address, as long as its lease and a small budget of CPU time last. After the
-        lease a reset would not get out; and if the node gets its lease back, its connections continue. `until_ns` is the
-        lease's end."""
+        lease a reset would not get out; and if the node gets its lease back, its connections continue."""
         connections = self._connections.find(floating.address)
         cpu_deadline_ns = time.thread_time_ns() + RESET_BUDGET_NS
         for connection in connections:
@@ -404,7 +397,7 @@ class KernelAddressKeeper:
         self._query_neighbours(floating.interface, floating.address)
 
     def _update_nat_rules(self) -> None:
-        """Have the gate add its NAT rules if another program has begun to translate addresses. Errors are ignored."""
+        """Have the gate add its NAT rules if another program has begun to translate addresses."""
         if self._gate is not None:
             with suppress(KernelError):  # existing rules of the gate stay
                 self._gate.add_nat_rules_if_needed()

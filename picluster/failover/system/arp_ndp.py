@@ -90,9 +90,8 @@ def build_ethernet_frame(target: bytes, source: bytes, protocol: int, payload: b
 
 
 def build_arp_frame(operation: int, mac: bytes, sender: bytes, target_mac: bytes, target: bytes) -> bytes:
-    """Return a broadcast Ethernet frame with an ARP request or reply. `operation` is ARP's code for which of the two it is.
-    `mac` is the sender's, and `sender` and `target` are packed IPv4 addresses. `target_mac` only fills ARP's field, and does
-    not address the frame."""
+    """Return a broadcast Ethernet frame with an ARP request or reply. `mac` is the sender's, and `sender` and `target` are
+    packed IPv4 addresses. `target_mac` only fills ARP's field, and does not address the frame."""
     return build_ethernet_frame(
         BROADCAST, mac, ETH_P_ARP, ARP.pack(1, 0x0800, 6, 4, operation, mac, sender, target_mac, target)
     )
@@ -116,8 +115,7 @@ def _compute_checksum(data: bytes) -> int:
 
 
 def _encode_mac_option(kind: int, mac: bytes) -> bytes:
-    """Return the neighbour discovery option that carries a source or target MAC. `kind` is the option's type code, which
-    says which of the two it is."""
+    """Return the neighbour discovery option that carries a source or target MAC."""
     return bytes([kind, 1]) + mac
 
 
@@ -192,7 +190,6 @@ class Neighbours:
         self._filenos: tuple[int, ...] = ()
 
     def filenos(self) -> tuple[int, ...]:
-        """Return the descriptors of the raw sockets, which become readable when a neighbour's message arrives."""
         return self._filenos
 
     def listen(self, interface: str, addresses: Iterable[IPAddress]) -> None:
@@ -231,8 +228,7 @@ class Neighbours:
             self._send_frame(raw_socket, build_solicitation(raw_socket.mac, ipaddress.IPv6Address(source), target))
 
     def receive_messages(self, readable: Collection[int] = ALL_DESCRIPTORS) -> list[NeighbourMessage]:
-        """Return the neighbours' messages that have arrived since the last call. Only the `readable` descriptors are
-        read."""
+        """Return the neighbours' messages that have arrived since the last call."""
         messages: list[NeighbourMessage] = []
         for (interface, version), raw_socket in self._sockets.items():
             if raw_socket.socket.fileno() not in readable:
@@ -243,7 +239,6 @@ class Neighbours:
         return messages
 
     def close(self) -> None:
-        """Close all raw sockets, and forget them with their filters."""
         for raw_socket in self._sockets.values():
             raw_socket.socket.close()
         self._sockets.clear()
@@ -251,8 +246,7 @@ class Neighbours:
 
     def _ensure_socket(self, interface: str, version: int) -> RawSocket:
         """Return the raw socket for an interface and IP version. Open it if there is none, or if the interface was replaced
-        by another of the same name. Raises KernelError. A new socket is kept for later calls; it takes over the filter of
-        the old one, which is closed."""
+        by another of the same name. Raises KernelError."""
         raw_socket = self._sockets.get((interface, version))
         try:
             if raw_socket is not None and raw_socket.index == _read_interface_index(raw_socket.socket, interface):
@@ -287,8 +281,7 @@ class Neighbours:
 
     @staticmethod
     def _attach_filter(raw_socket: RawSocket, version: int, addresses: set[IPAddress]) -> None:
-        """Attach a kernel filter to the socket that passes only messages about these addresses. The IP `version` selects ARP
-        (4) or neighbour discovery (6). The addresses replace those recorded in `raw_socket`."""
+        """Attach a kernel filter to the socket that passes only messages about these addresses."""
         build_filter = _build_arp_filter if version == 4 else _build_discovery_filter
         attach_filter(raw_socket.socket, build_filter(sorted(addresses, key=int)))
         raw_socket.addresses = addresses

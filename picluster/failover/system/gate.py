@@ -201,8 +201,7 @@ class Gate:
 
     def cover(self, *addresses: FloatingAddress) -> None:
         """Block these addresses from now on, in one transaction; those that are covered already do not change. Raises
-        KernelError. For a new one, any recorded lease is forgotten, the batches that open and shut its gate are prepared,
-        and the nftables tables are created anew."""
+        KernelError."""
         new_addresses = [floating for floating in addresses if not self._is_covered(floating)]
         self._covered.update((floating.name, floating) for floating in addresses)
         for floating in new_addresses:
@@ -217,8 +216,7 @@ class Gate:
             self._recreate_tables(self._covered.values())
 
     def uncover(self, floating: FloatingAddress) -> None:
-        """Remove the rules for this address, so that any program may use it. Raises KernelError. Its lease and prepared
-        batches are forgotten, and the tables are created anew for the others. Nothing happens if it is not covered."""
+        """Remove the rules for this address, so that any program may use it. Raises KernelError."""
         if self._covered.pop(floating.name, None) is not None:
             self._until_ns.pop(floating.name, None)
             del self._renewals[floating.name], self._resets[floating.name], self._closings[floating.name]
@@ -264,8 +262,7 @@ class Gate:
             self._recreate_tables(self._covered.values())
 
     def take_restored_flag(self) -> bool:
-        """Return whether the rules had to be created again since the last call, because another program had changed them.
-        This resets the flag."""
+        """Return whether the rules had to be created again since the last call, because another program had changed them."""
         restored = self._restored
         self._restored = False
         return restored
@@ -283,8 +280,7 @@ class Gate:
 
     def _commit_renewal(self, renewal: Renewal, now: Moment | None) -> None:
         """Send a renewal's batch to the kernel. If another program has changed the gate's rules, create them again first.
-        Raises KernelError. A repair is noted for `take_restored_flag`. If the ruleset changes meanwhile, the batch is tried
-        up to `ATTEMPTS` times."""
+        Raises KernelError."""
         for attempt in range(1, ATTEMPTS + 1):
             if self._generation.number == UNKNOWN_GENERATION and not self._are_rules_intact():
                 self._recreate_tables(self._covered.values(), now)
@@ -325,7 +321,6 @@ class Gate:
         return TIME.pack(1), self._encode_tick_timeout()
 
     def _encode_tick_timeout(self) -> bytes:
-        """Return a timeout of one kernel tick, rounded up to milliseconds and encoded for nftables."""
         return TIME.pack(-(-self._tick_ns // NS_PER_MS))
 
     def _can_add_nat_rules(self) -> bool:
@@ -403,7 +398,6 @@ class Gate:
 
 
 def _explain_nftables_error(error: OSError) -> KernelError:
-    """Return a KernelError that explains why nftables refused, such as a missing capability or module."""
     if error.errno == errno.EPERM:
         return KernelError("no permission to use nftables: needs CAP_NET_ADMIN")
     if error.errno in (errno.ENOENT, errno.EOPNOTSUPP, errno.EPROTONOSUPPORT, errno.EAFNOSUPPORT):

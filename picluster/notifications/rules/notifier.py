@@ -90,7 +90,6 @@ class Withdrawals:
         """When earlier runs wrote the messages without a majority that still wait, in seconds since 1970."""
 
     def record_minority_messages(self, ids: Iterable[str], now_s: float) -> None:
-        """Remember that this node wrote the messages with these IDs at `now_s`, while it had no majority."""
         self._written_s |= dict.fromkeys(ids, now_s)
 
     def awaits_peers(self, ledger: Ledger) -> bool:
@@ -301,7 +300,6 @@ class Notifier:
             self.ledger = self.ledger.mark_delivered({message.id for message in attempt.messages}, (receiver,))
 
     def _has_unannounced_power_cut(self, report: Report) -> bool:
-        """Return whether the reporting node has had a power cut that the owner has not been told of."""
         return report.untold_cut == self.ledger.entry(POWER).version
 
     def _may_send(self, outbox: Outbox) -> bool:

@@ -104,12 +104,10 @@ class Listing(steps.Stamp):
 
 
 def unit_entry(unit: str) -> str:
-    """Return the line for a unit in the node's list of what was added for services."""
     return f"unit {unit}"
 
 
 def file_entry(path: str) -> str:
-    """Return the line for a file in the node's list of what was added for services."""
     return f"file {path}"
 
 
@@ -175,7 +173,6 @@ class EverywhereUnit(Service):
 
     @property
     def question(self) -> FactsQuery:
-        """The facts to fetch from the node: the unit's state, its stamps, and the orders to stop services."""
         return FactsQuery(units=(self.name,), stamps=tuple(self.dependencies), files=(ORDERS,))
 
     @property
@@ -255,7 +252,6 @@ class OnceUnit(Service):
         yield _prepend_listing_step(change, facts, unit_entry(self.name))
 
     def _describe_change(self, facts: Facts) -> str:
-        """Return the plan's phrase for why the unit is changed: it is new, or its files have changed."""
         if self.is_new:
             return "starts with its address"
         return "has not read the changed files" if _is_running(self.name, facts) else "has changed, but is not running here"
@@ -272,7 +268,6 @@ class Leftovers:
 
     @property
     def question(self) -> FactsQuery:
-        """The fact to fetch from the node: its list of what was added for services."""
         return FactsQuery(stamps=(LIST,))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
@@ -303,7 +298,6 @@ def _list_stopped_services(facts: Facts) -> frozenset[str]:
 
 
 def _is_running(unit: str, facts: Facts) -> bool:
-    """Tell whether the facts show the unit as running on the node."""
     return unit in facts.units and facts.units[unit].active in RUNNING
 
 

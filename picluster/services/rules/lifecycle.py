@@ -97,10 +97,7 @@ class ServiceLifecycle:
 
     def set_maintenance(self, *, on: bool) -> None:
         """Begin or end maintenance. During it services are stopped only where their lease ends, and none is started. After
-        it running services are adopted, and earlier failures are forgotten.
-
-        It begins if `on` is true. Its end also clears the record of starts and stops that systemd was asked for.
-        """
+        it running services are adopted, and earlier failures are forgotten."""
         if self._maintenance and not on:
             self._failed_ns.clear()
             for held_address in self._addresses.values():
@@ -220,8 +217,7 @@ class ServiceLifecycle:
     def extend(self, address: str, until_ns: int) -> list[Effect]:
         """Prolong the lease of an address whose services are stopping, and return permits that allow no new start.
 
-        `until_ns` is the new end, unless the lease lasts longer already. Nothing changes, and the list is empty, if the
-        address is unknown or one of its services is paused.
+        Nothing changes, and the list is empty, if the address is unknown or one of its services is paused.
         """
         held_address = self._addresses.get(address)
         if held_address is None or any(task.name in self.pauses for task in held_address.tasks):
@@ -294,11 +290,7 @@ class ServiceLifecycle:
         return [*effects, *self._end_services_without_lease(now_ns, guarded, views)]
 
     def _update_start_queue(self, now_ns: int, views: Mapping[str, UnitView]) -> None:
-        """Let the start queue decide which apps may start now, and restart the state's timer of those that it admits.
-
-        `views` shows, by service name, which have processes and which have finished starting. Leaving addresses take no
-        part, and in maintenance none does.
-        """
+        """Let the start queue decide which apps may start now, and restart the state's timer of those that it admits."""
         active_addresses = {
             address: held_address
             for address, held_address in self._addresses.items()
@@ -339,10 +331,7 @@ class ServiceLifecycle:
         return {task.name for held_address in safe_addresses for task in held_address.tasks if not task.stopped}
 
     def compute_tick_delay_ns(self, now_ns: int, views: Mapping[str, UnitView]) -> int:
-        """Return how long the next `tick` can wait. That is short while services start or stop, or a lease nears its end.
-
-        `views` has the observed state and processes of each service's unit, by service name.
-        """
+        """Return how long the next `tick` can wait. That is short while services start or stop, or a lease nears its end."""
         ends_ns = [self._compute_life_end_ns(held_address) for held_address in self._addresses.values()]
         paused = {name for name, view in views.items() if view.frozen and self.pauses.is_paused(name)}
         unpaused_addresses = [
@@ -367,10 +356,7 @@ class ServiceLifecycle:
 
     def build_reports(self, now_ns: int, tasks: Sequence[Task], views: Mapping[str, UnitView]) -> list[ServiceReport]:
         """Return a report for each task, with the service's state and how long that state has lasted, and remember new
-        states and failures. A paused service is reported as stopped, with the reason `PAUSED`.
-
-        `views` has the observed state and processes of each service's unit, by service name.
-        """
+        states and failures. A paused service is reported as stopped, with the reason `PAUSED`."""
         held_services = self._map_services_to_addresses()
         reports = []
         for task in tasks:
@@ -425,15 +411,13 @@ class ServiceLifecycle:
     def _issue_permit(self, task: Task, until_ns: int, life_end_ns: int) -> Permit:
         """Record the time at which the service has to end, and return the effect that writes its permit.
 
-        It may be started until `until_ns`, or not at all if that is 0, and has to end at `life_end_ns`. It no longer counts
-        as interrupted.
+        It may be started until `until_ns`, or not at all if that is 0, and has to end at `life_end_ns`.
         """
         self._life_ends_ns[task.name] = life_end_ns
         self._interrupted.discard(task.name)
         return Permit(task.name, until_ns, life_end_ns)
 
     def _map_services_to_addresses(self) -> dict[str, HeldAddress]:
-        """Return the held address of each service that has one here, by the service's name."""
         return {task.name: held_address for held_address in self._addresses.values() for task in held_address.tasks}
 
     def _resume_or_kill_paused(
@@ -441,9 +425,7 @@ class ServiceLifecycle:
     ) -> Iterable[Effect]:
         """Yield the effects that thaw paused services whose lease is renewed, and kill those that may never run again.
 
-        `views` has the observed state and processes of each service's unit, by service name. A pause is forgotten once the
-        service is thawed or has no process. The cause of a kill is stored in the pause, and a process that survives the kill
-        leads to a reset of the board.
+        The cause of a kill is stored in the pause, and a process that survives the kill leads to a reset of the board.
         """
         for task in (task for task in guarded if task.name in self.pauses):
             view = views.get(task.name, GONE)
@@ -477,11 +459,7 @@ class ServiceLifecycle:
                 yield Thaw(task)
 
     def _pause_services(self, tasks: Iterable[Task], views: Mapping[str, UnitView]) -> Iterable[Effect]:
-        """Yield a `Freeze` for each of these services that can be paused safely, and is not about to end anyway.
-
-        Each of them is recorded in `pauses`. `views` has the observed state and processes of each service's unit, by service
-        name.
-        """
+        """Yield a `Freeze` for each of these services that can be paused safely, and is not about to end anyway."""
         for task in tasks:
             view = views[task.name]
             is_killed = not view.pids.isdisjoint(self._overdue_processes.get(task.name, ()))
@@ -496,8 +474,7 @@ class ServiceLifecycle:
         """Yield the effects that pause or kill the services of an address whose lease is about to end. If a kill does not
         work in time, they reset the board.
 
-        Once none has a process, their permits are withdrawn and the address is given up. It is then forgotten, and `Left` is
-        yielded. `views` has the observed state and processes of each service's unit, by service name.
+        Once none has a process, their permits are withdrawn and the address is given up.
         """
         alive = [task for task in held_address.tasks if views.get(task.name, GONE).has_processes]
         if not alive:
@@ -518,9 +495,8 @@ class ServiceLifecycle:
     ) -> Iterable[Effect]:
         """Yield the effects that stop a leaving address's services in reverse order, and kill those that take too long.
 
-        Once all have stopped and their data is sent, their permits are withdrawn and the address is given up. It is then
-        forgotten, and `Left` is yielded. A process that survives its kill leads to a reset of the board. `views` has the
-        observed state and processes of each service's unit, by service name.
+        Once all have stopped and their data is sent, their permits are withdrawn and the address is given up. A process that
+        survives its kill leads to a reset of the board.
         """
         running = [task for task in held_address.tasks if views.get(task.name, GONE).is_running_or_changing]
         if not running and not any(views.get(task.name, GONE).sending for task in held_address.tasks):
@@ -542,8 +518,7 @@ class ServiceLifecycle:
     ) -> Iterable[Effect]:
         """Yield the effects that pause or kill services which run without a lease.
 
-        That happens if the agent or an earlier executor has ended, or a user started them without systemd. Only `guarded`
-        services are considered. `views` has the observed state and processes of each service's unit, by service name.
+        That happens if the agent or an earlier executor has ended, or a user started them without systemd.
         """
         held_services = self._map_services_to_addresses()
         for task in guarded:
@@ -576,10 +551,7 @@ class ServiceLifecycle:
             yield Kill(task, cause)
 
     def _track_overdue_processes(self, task: Task, now_ns: int, views: Mapping[str, UnitView]) -> Iterable[int]:
-        """Record the processes of a service that should have ended, and return when each was first seen.
-
-        `views` has the present processes, by service name. Those that have ended since the last call are forgotten.
-        """
+        """Record the processes of a service that should have ended, and return when each was first seen."""
         first_seen_ns = self._overdue_processes.get(task.name, {})
         self._overdue_processes[task.name] = {pid: first_seen_ns.get(pid, now_ns) for pid in views[task.name].pids}
         return self._overdue_processes[task.name].values()

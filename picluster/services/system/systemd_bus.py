@@ -117,8 +117,8 @@ class Systemd:
     def _request_property(self, unit: str, interface: str, name: str) -> None:
         """Ask systemd for a property of the unit, unless the known value is still trusted or a query is under way.
 
-        The query is recorded as pending, and not awaited. For a polled property of a steady unit, it begins a new period of
-        trust. If a query is under way already, the trust in all of the unit's values ends.
+        For a polled property of a steady unit, it begins a new period of trust. If a query is under way already, the trust
+        in all of the unit's values ends.
         """
         if name in POLLED and self.state(unit) in TRUSTED_S:
             until_s = self._trusted.setdefault(unit_path(unit), (unit, {}))[1]
@@ -159,8 +159,7 @@ class Systemd:
     def close(self) -> None:
         """Close the connection, and drop unsent calls and pending queries. The known states stay.
 
-        They are no longer trusted, so the next request asks systemd again. Received bytes that were not handled are dropped
-        too.
+        They are no longer trusted, so the next request asks systemd again.
         """
         if self._socket is not None:
             self._socket.close()
@@ -241,9 +240,8 @@ class Systemd:
     def _handle_message(self, kind: int, fields: bytes, body: bytes) -> None:
         """Store the property that a reply carries, or ask for a unit's state again if a signal says that it has changed.
 
-        An error reply counts as the state `inactive`, or as an empty value. A new state drops the unit's other properties.
-        `kind` is the D-Bus message type, and `fields` and `body` are its raw header fields and payload. A reply ends its
-        pending query, and is ignored without one. A signal counts only for a unit with trusted values, and ends that trust.
+        An error reply counts as the state `inactive`, or as an empty value. A new state drops the unit's other properties. A
+        signal counts only for a unit with trusted values, and ends that trust.
         """
         if (
             kind == SIGNAL
@@ -279,10 +277,7 @@ def encode_method_call(
 
 @cache
 def _encode_call(path: str, interface: str, member: str, arguments: tuple[str, ...]) -> tuple[bytes, bytes]:
-    """Return the header fields and the body of a D-Bus call. They are cached, since each unit gets the same few calls.
-
-    `member` is the method's name, and `path` the D-Bus object.
-    """
+    """Return the header fields and the body of a D-Bus call. They are cached, since each unit gets the same few calls."""
     fields = b""
     values = [(PATH, "o", path), (INTERFACE, "s", interface), (MEMBER, "s", member), (SIGNATURE, "g", "s" * len(arguments))]
     for code, kind, value in values:
@@ -303,7 +298,6 @@ def unit_path(unit: str) -> str:
 
 
 def _align_to_eight(length: int) -> int:
-    """Round the length up to a multiple of eight."""
     return -(-length // 8) * 8
 
 

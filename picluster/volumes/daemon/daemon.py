@@ -247,7 +247,6 @@ class Replicator:
         self._copies.drop_damaged(self._get_local_volume(name))
 
     def is_open(self, name: str) -> bool:
-        """Return whether the volume is open for services on this node."""
         volume = self._get_local_volume(name)
         return self._get_backend(volume).is_open(volume)
 
@@ -303,8 +302,7 @@ class Replicator:
         """Find out whether a service can use this node's copy, and write that into the volume's note.
 
         If no service can, the address goes to another node. This regular call also enlarges the volume once, takes charge of
-        a mount that is not being copied, and updates the warnings. The replicator remembers that the copy was checked, and
-        whether its data is lost. The copy's error is logged when it changes.
+        a mount that is not being copied, and updates the warnings.
         """
         volume = self._get_local_volume(name)
         error = ""
@@ -368,7 +366,6 @@ class Replicator:
             self._node.close_by_force(volume, self._get_backend(volume).close)
 
     def _is_paused(self, name: str) -> bool:
-        """Return whether the volume has services with processes here, and all of them are frozen."""
         return bool(self._node.users(name)) and self._node.is_frozen(name)
 
     def _write_usability_note(self, volume: Volume) -> None:
@@ -443,11 +440,9 @@ class Replicator:
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _get_backend(self, volume: Volume) -> SnapshotCopies | Mirrors:
-        """Return the object that replicates this volume: by DRBD or by snapshots."""
         return self._mirrors if volume.mirrored else self._copies
 
     def _list_local_volumes(self) -> list[Volume]:
-        """Return the copied volumes that the inventory places on this node."""
         return [volume for volume in self._node.volumes().values() if self._node.name in volume.nodes]
 
     def _get_local_volume(self, name: str) -> Volume:

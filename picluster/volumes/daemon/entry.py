@@ -202,7 +202,6 @@ def apply_spools(node: LocalNode, volumes: Iterable[Volume]) -> None:
     """
 
     def end_spooling(volume: Volume) -> None:
-        """Apply and close one volume's spool, and log a failure."""
         try:
             node.files.end_spooling(volume)
         except VolumeError as error:
@@ -226,7 +225,6 @@ def apply_newest_snapshot(node: LocalNode, volume: Volume) -> str:
 
 
 def dispatch_handover_requests(agent: ExecutorEnd, handovers: Handovers) -> None:
-    """Read the agent's pending requests, and pass those for sending data to `handovers`."""
     for request in agent.requests():
         if isinstance(request, SendData):
             handovers.handle(request)
@@ -327,7 +325,6 @@ def build_local_node(
     processes = ServiceProcesses()
 
     def list_services(volume: str) -> list[str]:
-        """Return the names of the services that the inventory gives this volume."""
         return get_assignment().users.get(volume, [])
 
     def send(node: str, request: messages.Request[messages.AnswerKind], pieces: Iterable[bytes] = ()) -> messages.AnswerKind:
@@ -400,13 +397,12 @@ class AgentReports:
 
     @property
     def has_pending(self) -> bool:
-        """Whether any report has yet to be delivered to the agent."""
         return bool(self._pending_events or self._pending_usage)
 
     def report_kept_data(self, volume: str, place: str, reason: str = "") -> None:
         """Log that data of a volume was set aside at `place`, and queue an event for the agent.
 
-        `reason` is a code for the event, such as `LAST_SECONDS`. It is not logged.
+        `reason` is a code for the event, such as `LAST_SECONDS`.
         """
         log(f"{volume}: what this node had beyond the others is in {place} for a week")
         self._pending_events.append(DataKept(volume, place, reason))
@@ -419,8 +415,7 @@ class AgentReports:
     def report_pause(self, holder: str) -> None:
         """Tell the agent that another node has paused its services.
 
-        This is not queued, since the takeover is a second away. An agent that does not run takes nothing over. `holder` is
-        the name of the node that has paused.
+        This is not queued, since the takeover is a second away. An agent that does not run takes nothing over.
         """
         with suppress(ControlError):
             ask(self._run_dir, HolderPaused(holder))
@@ -532,14 +527,12 @@ def remap_volume_owners(container_volumes: set[str], volume: Volume) -> None:
     """Give a volume's files the user and group IDs that their owners have on this node. Raises OSError.
 
     The volumes of containers are left alone: their users are not those of the node, and have the same IDs everywhere.
-    `container_volumes` has the names of these volumes.
     """
     if volume.name not in container_volumes and (changed_count := remap_owners(Path(volume.path), read_local_accounts())):
         log(f"{volume.name}: {changed_count} files belong to users who have other numbers here")
 
 
 def reset_board(reason: str) -> None:
-    """Log the reason, and reset this Pi. A failure is only logged."""
     log(f"resets this board: {reason}")
     try:
         board_reset.reset()

@@ -310,7 +310,6 @@ class Mirrors:
         return Accepted(self._node.disks.was_accepted(volume))
 
     def is_open(self, volume: Volume) -> bool:
-        """Return whether the mirror is open for services on this node."""
         return volume.name in self._open_mirrors
 
     def state(self, volume: Volume) -> dict[str, Any]:
@@ -357,12 +356,10 @@ def _list_current_nodes(volume: Volume, local_node: str, mirror: Mirror) -> tupl
 
 
 def _get_peer(volume: Volume, local_node: str) -> str:
-    """Return the name of the mirror's other node."""
     return next(node for node in volume.nodes if node != local_node)
 
 
 def _describe_mirror(mirror: Mirror) -> str:
-    """Return a short phrase about the mirror's state, such as "complete on both nodes"."""
     if mirror.suspended:
         return "writes wait"
     if mirror.is_whole:

@@ -124,11 +124,7 @@ class SnapshotCopies:
 
     def _apply_spool(self, volume: Volume) -> None:
         """Turn the spooled snapshot into a real one. Raises DataElsewhereError if that fails: a service starts from the
-        older base only if a user accepts that.
-
-        A failure also clears the time at which the copy was last confirmed, and is logged unless it is the same as the last
-        one.
-        """
+        older base only if a user accepts that."""
         try:
             self._node.files.apply_spool(volume)
         except VolumeError as error:
@@ -317,8 +313,7 @@ class SnapshotCopies:
     def _store_snapshot(self, volume: Volume, request: TakeSnapshot, pieces: Iterator[bytes]) -> None:
         """Write an arriving snapshot to this node's storage. Raises VolumeError.
 
-        `pieces` is the snapshot's stream, which is unpacked if the request says so. Each failure for lack of space is
-        counted, and a success clears the count. After repeated failures, the volume's history gives way.
+        After repeated failures, the volume's history gives way.
         """
         node = self._node
         free_bytes = self.space(volume).free_bytes
@@ -414,7 +409,6 @@ class SnapshotCopies:
             self._report_kept(volume, files.keep_snapshot(volume, newest))
 
     def _report_kept(self, volume: Volume, place: str) -> None:
-        """Tell users that data was set aside at `place`, unless that is empty."""
         if place:
             self._node.report_kept(volume.name, place)
 
@@ -448,7 +442,6 @@ class SnapshotCopies:
     # ── what it has ─────────────────────────────────────────────────────────────────────────────────────────────────
 
     def is_open(self, volume: Volume) -> bool:
-        """Return whether the volume is open for services on this node."""
         sender = self._senders.get(volume.name)
         return sender is not None and sender.is_open
 

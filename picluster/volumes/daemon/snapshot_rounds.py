@@ -70,7 +70,6 @@ class SnapshotRounds:
         """Snapshots of earlier turns that other nodes may have."""
 
     def start(self) -> None:
-        """Start the thread that watches the data, and a sending thread for each other node."""
         threading.Thread(target=self._watch_data, daemon=True).start()
         for peer in self._turn.copies:
             self._threads[peer] = threading.Thread(target=self._send_rounds, args=(peer,), daemon=True)
@@ -160,10 +159,7 @@ class SnapshotRounds:
         self._delete_obsolete_snapshots()
 
     def _forget_copy(self, copy: PeerCopy) -> None:
-        """Treat a peer as having no snapshot, so that its copy is stale and none is kept for it.
-
-        This clears the snapshot, the base and the time of confirmation in `copy`, and wakes the waiting threads.
-        """
+        """Treat a peer as having no snapshot, so that its copy is stale and none is kept for it."""
         with self._turn.changed:
             copy.snapshot = ""
             copy.base = ""
@@ -189,7 +185,7 @@ class SnapshotRounds:
     def _wait_for_round(self, copy: PeerCopy) -> bool:
         """Wait until the copy's next round is due, and note its start. Return False if the turn has ended.
 
-        The wait goes on while the lease is late. The start is stored in `copy`, also as its last activity.
+        The wait goes on while the lease is late.
         """
         with self._turn.changed:
             while not self._turn.has_ended and not self._is_due(copy):
@@ -206,11 +202,7 @@ class SnapshotRounds:
 
     def _finish_round(self, copy: PeerCopy, problem: str) -> None:
         """Store the outcome of a round, and schedule the next one, with a growing delay after failures. `problem` is empty
-        after a success.
-
-        `copy` gets the duration, the bytes sent and the count of failures in a row. Its progress and its snapshots in
-        transfer are cleared, and the waiting threads are woken.
-        """
+        after a success."""
         now_ns = self._node.now_ns()
         with self._turn.changed:
             copy.took_ns = now_ns - copy.started_ns
@@ -248,8 +240,7 @@ class SnapshotRounds:
         """Take a snapshot, send the peer what it lacks of it, and note its confirmation in `copy`. Raises VolumeError or
         OSError.
 
-        The snapshot and its parent are marked in `copy` as in transfer. If the peer has lost the snapshot that it had, its
-        earlier confirmation is cleared first.
+        If the peer has lost the snapshot that it had, its earlier confirmation is cleared first.
         """
         node = self._node
         volume = self._volume
@@ -331,8 +322,7 @@ class SnapshotRounds:
         """Yield the stream unchanged, and count its bytes in the copy's progress. Finding the total takes time, so that is
         done only for large transfers.
 
-        `total_bytes` estimates that total, and is called once, in the background. The copy's progress starts from zero, and
-        each piece renews its time of last activity.
+        `total_bytes` estimates that total, and is called once, in the background.
         """
         progress = Progress(0, self._node.now_ns())
         copy.progress = progress
@@ -370,9 +360,5 @@ class SnapshotRounds:
 
 
 def _estimate_total(progress: Progress, total_bytes: Callable[[], int]) -> None:
-    """Compute the total size of a transfer, and store it in `progress`. A failure is ignored.
-
-    `total_bytes` is the function that computes the size, which may take long.
-    """
     with suppress(VolumeError, OSError):  # the progress is shown without a percentage then
         progress.total_bytes = total_bytes()

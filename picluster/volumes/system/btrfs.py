@@ -81,7 +81,6 @@ class VolumeFiles:
     """All volumes of this node. Every method raises VolumeError."""
 
     def __init__(self, place: Path = PLACE, node: str = "", kept: KeptData | None = None, stamps: Path = STAMPS) -> None:
-        """Manage the volumes in the directory `place`. `node` is the name of this node."""
         self._place = place
         self._node = node
         self._kept = kept or KeptData()
@@ -108,7 +107,6 @@ class VolumeFiles:
         return measure_reserved_mb(self._place / f"{volume.name}.btrfs")
 
     def space(self, volume: Volume) -> Space:
-        """Return the volume's used and free space."""
         return measure_space(volume, self._get_mount_point(volume))
 
     def turn(self, volume: Volume) -> int:
@@ -164,7 +162,6 @@ class VolumeFiles:
         return self._get_spool(volume).is_damaged()
 
     def discard_spool(self, volume: Volume) -> None:
-        """Delete the volume's spool without applying it."""
         self._get_spool(volume).discard()
 
     def list_spool_bases(self, volume: Volume) -> list[str]:
@@ -237,7 +234,7 @@ class VolumeFiles:
     def limit_card_share(self, volume: Volume, is_limited: bool) -> None:
         """Set or lift the limit that keeps the volume's large writes from holding up others on the card.
 
-        The limit is set if `is_limited` is True. A volume on a disk is left alone.
+        A volume on a disk is left alone.
         """
         if volume.name not in self._shares:
             self._shares.setdefault(volume.name, CardShare(self._get_mount_point(volume)))
@@ -473,7 +470,6 @@ class VolumeFiles:
         return self._place / volume.name
 
     def _get_spool(self, volume: Volume) -> Spool:
-        """Return the object for the volume's spool, which is created on first use."""
         return self._spools.get(volume.name) or self._spools.setdefault(volume.name, Spool(self._get_mount_point(volume)))
 
     def _read_live_turn(self, volume: Volume) -> int:

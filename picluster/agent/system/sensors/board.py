@@ -126,7 +126,6 @@ class Sensors:
         return len({step[1] for step in matches if step})
 
     def _read_temperature_c(self) -> float:
-        """Return the processor's temperature in degrees Celsius."""
         for zone in sorted(self._sys.glob("class/thermal/thermal_zone*")):
             kind = read_text(zone / "type")
             if any(word in kind for word in PROCESSOR_ZONES):
@@ -150,11 +149,9 @@ class Sensors:
             raise
 
     def _find_hardware_monitors(self, name: str) -> Iterator[Path]:
-        """Yield the directories below /sys/class/hwmon of the monitors with this name."""
         return (monitor for monitor in self._sys.glob("class/hwmon/hwmon*") if read_text(monitor / "name") == name)
 
     def _read_clock_mhz(self, file: str) -> int:
-        """Return the frequency in MHz from the named cpufreq file of the first processor."""
         return int(read_text(self._sys / "devices/system/cpu/cpu0/cpufreq" / file)) // 1_000
 
     def _read_load_percent(self) -> int:
@@ -194,7 +191,6 @@ class Sensors:
         return fields[2], "ro" in fields[-1].split(",")
 
     def _find_root_device(self) -> Path:
-        """Return the directory below /sys of the block device that has the root file system."""
         return self._sys / "dev/block" / self._read_root_mount()[0]
 
     def _read_disk_errors(self) -> int:
@@ -220,7 +216,7 @@ class Sensors:
     def _measure_traffic(self, link: Path) -> tuple[int, int] | None:
         """Return the bytes per second that the interface received and sent since the last call; None if that is unknown.
 
-        `link` is the interface's folder in sysfs. Its counters are remembered for the next call.
+        `link` is the interface's folder in sysfs.
         """
         received, sent = (int(read_text(link / f"statistics/{direction}_bytes")) for direction in ("rx", "tx"))
         now = TrafficCounters(int(read_text(link / "ifindex")), time.monotonic_ns(), received, sent)
@@ -246,7 +242,6 @@ def try_sensor(sensor: Callable[[], Value]) -> Value | None:
 
 
 def read_text(path: Path) -> str:
-    """Return the text of a kernel file, without spaces, line ends and NUL bytes around it."""
     return path.read_text(encoding="ascii", errors="replace").strip("\0\n ")
 
 

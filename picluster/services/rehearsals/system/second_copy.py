@@ -169,7 +169,7 @@ class SecondCopy:
         failed_units: list[str] = []
 
         def advance_copies() -> str:
-            """Call the guard, and start each copy that is due. Return why one is given up, or an empty string to go on."""
+            """Return why one is given up, or an empty string to go on."""
             guard()
             self._stage.raise_if_aborted()
             for unit, trial in trials.items():
@@ -364,8 +364,7 @@ class SecondCopy:
 def count_allowed_restarts(service: Service, *, is_alone: bool) -> int:
     """Return how often a takeover would start the container again before it counts as failed.
 
-    `is_alone` says that its group has no other container: the limit is then `MOST_CRASHES` - 1 instead of `RESTARTS`. The
-    restart policy may lower it, and no policy or `no` gives 0.
+    The restart policy may lower it, and no policy or `no` gives 0.
     """
     policy, _, limit = service.restart.partition(":")
     max_restarts = MOST_CRASHES - 1 if is_alone else RESTARTS

@@ -129,7 +129,6 @@ class Image:
         return measure_room(self._file) - compute_withheld_bytes(self._rank)
 
     def measure(self) -> Usage:
-        """Return the total, reserved, allocated and used size of the file system."""
         return measure_usage(self._file, self._top)
 
     def offer_room(self, owed_by_others: Callable[[], int] = lambda: 0) -> bool:

@@ -98,7 +98,6 @@ class SpaceWatch:
         }
 
     def start(self) -> None:
-        """Start the sampling thread, unless it runs already or there is no volume to watch."""
         if self._watched and self._sampler is None:
             self._sampler = _start_thread(self._sample_until_ended)
 
@@ -114,8 +113,7 @@ class SpaceWatch:
     def note_role(self, volume: Volume, *, is_receiving: bool) -> None:
         """Remember whether this node receives copies of the volume, or has opened it.
 
-        `is_receiving` is True for the former. The volume then leaves room for running apps, and its `live` data counts as
-        set aside, and may get extra space. A volume that is not watched is ignored.
+        The volume then leaves room for running apps, and its `live` data counts as set aside, and may get extra space.
         """
         if volume.name in self._watched:
             self._watched[volume.name].is_receiving = is_receiving
@@ -166,7 +164,6 @@ class SpaceWatch:
         self._measurements[volume.name] = measurement
 
         def measure() -> None:
-            """Add up the app's files, and store their size and the earliest time for counting again."""
             started_s = time.monotonic()
             with suppress(OSError):  # the warning goes without the figure
                 measurement.app_bytes = measure_files(self._place / volume.name / "live")
@@ -191,8 +188,7 @@ class SpaceWatch:
     def sample(self) -> int:
         """Measure all volumes, start the resizes that are due, and return the card's room in bytes. Raises OSError.
 
-        Each volume's usage is stored, with the time at which it last grew. Resizes run in the background, one per volume at
-        a time.
+        Resizes run in the background, one per volume at a time.
         """
         now_s = time.monotonic()
         for watched in self._watched.values():
@@ -224,8 +220,8 @@ class SpaceWatch:
     ) -> Callable[[_WatchedVolume], None] | None:
         """Return the function that resizes or shrinks a self-growing volume, or None if neither is due.
 
-        `room_bytes` is what it may still take from the card. A resize is due if the size no longer suits that, or if
-        the volume's sizes have changed. These are then marked as handled in `watched`.
+        `room_bytes` is what it may still take from the card. A resize is due if the size no longer suits that, or if the
+        volume's sizes have changed.
         """
         sizes = (usage.size_bytes, usage.chunk_bytes, usage.reserved_bytes)
         if sizes != watched.handled or sizing.choose_size(usage, room_bytes) != usage.size_bytes:
@@ -268,8 +264,7 @@ class SpaceWatch:
     def _run_resize(self, watched: _WatchedVolume, work: Callable[[_WatchedVolume], None]) -> None:
         """Call `work` on a volume. If it fails, log a new error and have the volume handled again.
 
-        The error is stored in `watched`, and a success clears it. The same error twice in a row delays the next attempt by
-        `RETRY_S`.
+        The same error twice in a row delays the next attempt by `RETRY_S`.
         """
         try:
             work(watched)
@@ -308,8 +303,7 @@ class SpaceWatch:
     def _shrink(self, watched: _WatchedVolume) -> None:
         """Give one step of a growing volume's surplus back to the card, and then offer it the card's room again.
 
-        Nothing happens if that is no longer due, or the watch has ended. A step that fails postpones the next one. `watched`
-        gets the new usage, and its time of last growth is cleared.
+        Nothing happens if that is no longer due, or the watch has ended. A step that fails postpones the next one.
         """
         sync_file_system(watched.top)  # what is only in the page cache has its chunks, but does not count as used
         with open_image(watched.file, watched.rank) as image:
@@ -353,7 +347,6 @@ def _put_off_shrinking(watched: _WatchedVolume, usage: Usage) -> None:
 
 
 def _may_shrink(watched: _WatchedVolume, usage: Usage) -> bool:
-    """Return whether shrinking may be tried again: the delay is over, or a tenth of the data was deleted."""
     return time.monotonic() >= watched.shrink_retry_s or usage.used_bytes < watched.unshrinkable_bytes * 0.9
 
 
