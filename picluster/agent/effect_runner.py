@@ -57,10 +57,7 @@ class EffectRunner:
         refusal: Callable[[str, str], str],
         before_release: Callable[[FloatingAddress], None],
     ) -> None:
-        """Store the parts of the agent that effects act on.
-
-        `refusal` tells why a node could not run the services of an address. `before_release` may take milliseconds.
-        """
+        """`refusal` tells why a node could not run the services of an address. `before_release` may take milliseconds."""
         self._find_obstacle = refusal
         self._before_release = before_release
         self._held_until_ns: dict[str, int] = {}
@@ -190,8 +187,7 @@ class EffectRunner:
     def _hold_address(self, effect: Hold) -> bool:
         """Keep the address on this machine until its lease ends, and pass the lease on to its services.
 
-        Returns False, after telling the failover rules, if the address could not be held. On success the lease's end is
-        remembered, and an earlier failed removal is no longer retried.
+        Returns False, after telling the failover rules, if the address could not be held.
         """
         try:
             if self._keeper.hold(self._placement.get_floating_address(effect.address), effect.until_ns):
@@ -208,8 +204,7 @@ class EffectRunner:
     def _remove_address(self, floating: FloatingAddress, *, may_return: bool = False) -> bool:
         """Take the address off this machine, and have its services stopped, or paused if it `may_return`.
 
-        Returns False if the kernel refuses; the removal is then retried later. The services are not told in that case. The
-        lease's end is forgotten either way. The first refusal and a later success each emit an event.
+        Returns False if the kernel refuses; the removal is then retried later. The services are not told in that case.
         """
         if self._held_until_ns.pop(floating.name, 0) > self._clock.now_ns() + SPARE_NS:
             self._before_release(floating)

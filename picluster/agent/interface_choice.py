@@ -105,7 +105,6 @@ def find_address_outside_subnet(
 
 
 def _is_routable(address: IPAddress) -> bool:
-    """Return whether the address is neither a loopback nor a link-local address."""
     return not address.is_loopback and not address.is_link_local
 
 
@@ -140,7 +139,7 @@ class AddressInterfaces:
     def use_inventory(self, inventory: Inventory) -> None:
         """Use this inventory from now on. Addresses that it had before keep their interface until the next check.
 
-        That check becomes due at once. New addresses get an interface now, and removed ones are forgotten.
+        That check becomes due at once.
         """
         previous_addresses = self._floating_by_name
         self._floating_by_name = {}
@@ -176,8 +175,7 @@ class AddressInterfaces:
 
         `down` are interfaces that have just lost their link. An address held on an interface without a link is handed over.
         If only the machine's own address is missing, the floating one stays until the address keeper refuses it, since that
-        may last only a moment. The next review is scheduled, and `note` is set to any warning of an address outside the
-        subnet. If the interfaces cannot be read, only the scheduling happens.
+        may last only a moment.
         """
         interfaces = self._read_interfaces()
         self.due_ns = now_ns + CHECK_INTERVAL_NS

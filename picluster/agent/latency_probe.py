@@ -68,10 +68,8 @@ class MeasurementPlan:
 
 
 def plan_measurement(node: str, cluster: str, configuration: Configuration) -> MeasurementPlan:
-    """Return which voters the node asks in a latency measurement, and how. Raises ValueError if there is nothing to measure.
-
-    `cluster` is the cluster's name, which is only copied into the plan.
-    """
+    """Return which voters the node asks in a latency measurement, and how. Raises ValueError if there is nothing to
+    measure."""
     address = next((address.name for address in configuration.addresses if address.priority_of(node) is not None), None)
     if not configuration.addresses:
         raise ValueError("this cluster has no floating address, so no lease is renewed: add one to the inventory first")
@@ -108,10 +106,7 @@ class PathRecord:
         self._lost_in_a_row = 0
 
     def record_question(self, *, answered: bool) -> None:
-        """Record whether the next question was answered, in the order of sending.
-
-        An `answered` question ends the present run of losses and counts it in `bursts`; a lost one extends the run.
-        """
+        """Record whether the next question was answered, in the order of sending."""
         self.asked += 1
         if not answered:
             self._lost_in_a_row += 1
@@ -120,7 +115,6 @@ class PathRecord:
         self.end_burst()
 
     def end_burst(self) -> None:
-        """Count the present run of lost questions by its length, if there is one, and begin a new run."""
         if self._lost_in_a_row:
             self.bursts[self._lost_in_a_row] += 1
         self._lost_in_a_row = 0
@@ -172,7 +166,6 @@ class LatencyMeter:
         return self._current.record_answer(now_ns, received.sender, answer.number)
 
     def abort_measurement(self, reason: str) -> None:
-        """Abort the running measurement, if there is one, and tell its listener the reason."""
         if self._current is not None:
             self._current.abort(f"the measurement was aborted: {reason}")
             self._current = None
@@ -283,7 +276,6 @@ class LatencyProbe:
         self._wait_end_ns = now_ns
 
     def _end_wait(self) -> None:
-        """Add the last wait for a majority to the histogram, if there was one, and reset it."""
         if self._wait_end_ns >= 0:
             self._waits.add(self._wait_ns)
         self._wait_ns = 0
@@ -296,11 +288,7 @@ class LatencyProbe:
         return 0 if len(oldest.answered) == len(self._paths) else oldest.sent_ns + PATIENCE_NS
 
     def _evaluate_ended_rounds(self, now_ns: int) -> None:
-        """Close the rounds that are complete or timed out, in the order of sending, and count their losses.
-
-        Closed rounds are forgotten. The counts are of rounds without a majority, of pairs whose first or both rounds failed,
-        and of each voter's lost questions.
-        """
+        """Close the rounds that are complete or timed out, in the order of sending, and count their losses."""
         while self._order and self._get_oldest_round_deadline_ns() <= now_ns:
             ended_round = self._open_rounds.pop(self._order.popleft())
             self._rounds += 1
@@ -316,15 +304,11 @@ class LatencyProbe:
     # ── results ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def abort(self, reason: str) -> None:
-        """End the measurement without a result, and tell the listener the reason."""
         self.finished = True
         self._listener({"ok": False, "error": reason})
 
     def _report_progress(self, now_ns: int) -> None:
-        """Send the progress to the listener, and end the measurement if the listener has gone.
-
-        The next report is scheduled too.
-        """
+        """Send the progress to the listener, and end the measurement if the listener has gone."""
         self._report_ns = now_ns + REPORT_NS
         elapsed_s = min((now_ns - self._began_ns) / 1e9, self._seconds)
         progress: dict[str, Plain] = {
@@ -338,13 +322,11 @@ class LatencyProbe:
             self.finished = True
 
     def _report_result(self) -> None:
-        """End the measurement, and send its result to the listener."""
         self.finished = True
         self._end_wait()
         self._listener({"measured": to_plain(self._build_measurement())})
 
     def _build_measurement(self) -> Measurement:
-        """Return the result of the measurement from the counters and histograms."""
         return Measurement(
             node=self.task.node,
             cluster=self.task.cluster,

@@ -94,13 +94,12 @@ class Ballot:
         self._granted_until_ns[voter] = max(until_ns, self._granted_until_ns.get(voter, 0))
 
     def record_exclusive_period(self, voter: str, since_ns: int, until_ns: int) -> None:
-        """Record the period in which the voter has granted the address to no other node. It lasts from `since_ns` to
-        `until_ns`, and replaces the voter's earlier one."""
+        """Record the period in which the voter has granted the address to no other node."""
         self._exclusive_periods_ns[voter] = (since_ns, until_ns)
 
     def record_refusal(self, voter: str, free_ns: int) -> None:
         """Record a voter's refusal. `free_ns` is when it may grant; `NEVER_NS` if only another configuration would change
-        its answer. The voter no longer counts as willing."""
+        its answer."""
         self._willing_voters.discard(voter)
         self._free_ns[voter] = free_ns
 

@@ -84,7 +84,7 @@ class Fencing:
 
     def receive(self, now_ns: int, sender: str, message: FencingMessage) -> None:
         """Handle a peer's message that a node is dead, or a voter's report that a node is silent, which may trigger a power
-        cut. The report counts as that of the node `sender`. A dead node's grants are deleted."""
+        cut."""
         if isinstance(message, Dead):
             self._mark_dead(now_ns, Holder(message.node, message.incarnation))
             return
@@ -190,11 +190,8 @@ class Fencing:
         return holder if now_ns < requested_ns + POWER_CUT_PAUSE_NS else None
 
     def _mark_dead(self, now_ns: int, holder: Holder) -> None:
-        """Record that the holder has no power, and have the member delete its grants."""
         self._dead_holders[holder.node] = (holder, now_ns)
         self._member.forget_dead_holder(now_ns, holder)
 
     def _emit_event(self, kind: EventKind, severity: Severity, node: str, text: str, reason: str) -> None:
-        """Queue an event about `node` among the member's effects. `text` is its sentence, and `reason` its cause in
-        short."""
         self._member.add_effect(Emit(Event(kind, severity, text, node=node, reason=reason)))

@@ -96,8 +96,7 @@ class Lease:
 
     def extend(self, now_ns: int, end_ns: int) -> None:
         """Extend the lease to `end_ns`, after a majority has granted a renewal, and request that the address is held that
-        long. Later leases may get longer or shorter, by how late this renewal was. The lease counts as renewed from now on,
-        and retries stop if the grant is for this round."""
+        long. Later leases may get longer or shorter, by how late this renewal was."""
         remaining_ns = self.end_ns - now_ns
         self.end_ns = end_ns
         self.is_renewed = True
@@ -200,6 +199,5 @@ class Lease:
             claims.send(now_ns, list(configuration.voters), ask=True)
 
     def _announce(self, now_ns: int) -> None:
-        """Queue an announcement of the address to the network, and schedule the next one."""
         self._member.add_effect(Announce(self.floating.name, self.end_ns))
         self.announcements.record_sent(now_ns)

@@ -83,7 +83,6 @@ class Voter:
         self._epoch_began_ns = 0
 
     def enter_epoch(self, now_ns: int, epoch: int) -> None:
-        """Switch to this epoch, and record when it began if it is a new one."""
         if epoch != self.epoch:
             self.epoch = epoch
             self._epoch_began_ns = now_ns
@@ -102,7 +101,6 @@ class Voter:
         return min(max(0, now_ns - since_ns) // NS_PER_MS, LONGEST_HISTORY_MS)
 
     def live_grant(self, address: str, now_ns: int) -> LiveGrant | None:
-        """Return this voter's unexpired grant for the address, or None."""
         grant = self._grants.get(address)
         return grant if grant is not None and now_ns < grant.until_ns else None
 

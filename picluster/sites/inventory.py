@@ -228,10 +228,7 @@ def _find_site_service(name: str, section: Table, inventory: Inventory) -> Servi
 
 
 def _read_http_flag(section: Table, key: str) -> bool:
-    """Read a flag that applies only to HTTP, and record a mistake if a plain TCP site sets it.
-
-    `key` names the flag in the site's table. A missing flag is False.
-    """
+    """Read a flag that applies only to HTTP, and record a mistake if a plain TCP site sets it."""
     is_set = section.read_flag(key, default=False)
     if is_set and "listen" in section:
         section.add(key, "a site with listen forwards plain TCP unchanged", f"Delete {key} or listen")
@@ -258,8 +255,7 @@ def _read_port(section: Table, service: Service) -> int:
 def _check_published(section: Table, service: str, container: Container, number: int) -> None:
     """Warn if a site's port, which is not in the container's `ports`, is unpublished or open on loopback only.
 
-    An option of the container may publish the port. `number` is the port to which the site forwards. The warning is recorded
-    in `section`.
+    An option of the container may publish the port.
     """
     published = container.network.unmanaged_ports
     if any(ports.is_loopback and ports.number <= number < ports.number + ports.count for ports in published):

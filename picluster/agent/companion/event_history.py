@@ -140,7 +140,6 @@ class EventHistory:
         """Return a function that reads the sensors like `sensors`, and also records undervoltage as an event."""
 
         def read_sensors() -> Vitals:
-            """Return the sensor readings, after recording any undervoltage that they show."""
             vitals = sensors()
             self._record_undervoltage(vitals.throttled or 0)
             return vitals
@@ -211,11 +210,7 @@ class EventHistory:
 
     def _write_queue(self) -> None:
         """Append all waiting events to the history file, with times by the clock as it is now. Raises PiclusterError if
-        writing fails; they then stay in the queue.
-
-        Written events leave the queue, and the write is counted among those of the last day. The number of dropped events
-        goes into the first entry, and is reset.
-        """
+        writing fails; they then stay in the queue."""
         with self._lock:
             events = list(self._queue)
             missed = self._missed

@@ -77,8 +77,7 @@ class AppMoves:
         """Note how the app does on another node. If it fails there too, it stops moving for a while.
 
         `is_unable` says whether that node wants others to have the app's address. A failure there counts only if that is so,
-        the app has failed here, or it is staying already; this node's `failure` is then cleared. It is also remembered which
-        parts worked there, and when the app was active or lacked its data.
+        the app has failed here, or it is staying already; this node's `failure` is then cleared.
         """
         if self._is_app_answering(reports):
             self._has_answered = True
@@ -196,7 +195,6 @@ class AppMoves:
 
 
 def _has_worked(report: ServiceReport | None, least_s: int = ANSWERED_S) -> bool:
-    """Return whether the report says that the service has been running for at least `least_s` seconds."""
     return report is not None and report.state is ServiceState.RUNNING and report.for_s >= least_s
 
 

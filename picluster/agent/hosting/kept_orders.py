@@ -54,10 +54,7 @@ class KeptOrders(ServiceOrders):
         return service in self.absences or super().is_stopped(service)
 
     def use_services(self, services: Collection[Service]) -> None:
-        """Remember the services of the present inventory, and compute which of them an app's mark forbids to start.
-
-        The result replaces `absences`.
-        """
+        """Remember the services of the present inventory, and compute which of them an app's mark forbids to start."""
         self._services = services
         self.absences = {
             service.name: absence
@@ -149,7 +146,6 @@ class KeptOrders(ServiceOrders):
             self._card.store((*map(_lift_temporary_stop, self), *self.marks.values()))
 
     def _list_stopped_services(self) -> set[str]:
-        """Return the names of the services whose latest order is a stop."""
         return {order.service for order in self if order.stopped}
 
 

@@ -50,9 +50,8 @@ class PeerEvents:
         """Return the events since the last call: peers that came, left, moved or exist twice, and taken or vacant addresses.
         Vacancies are reported only with a quorum.
 
-        `present` are the live peers. The addresses in `held_here` have a holder even if no peer's heartbeat says so. `links`
-        has the link to each peer by name. If `has_quorum` is false, the running vacancies are forgotten. `present` is
-        remembered for the next call.
+        `present` are the live peers. The addresses in `held_here` have a holder even if no peer's heartbeat says so. If
+        `has_quorum` is false, the running vacancies are forgotten.
         """
         events = [self._report_arrival(name, links[name]) for name in sorted(present - self._present)]
         events += [self._report_departure(now_ns, name, links.get(name)) for name in sorted(self._present - present)]
@@ -67,15 +66,11 @@ class PeerEvents:
         return events
 
     def forget_peer(self, name: str) -> None:
-        """Forget that the peer was present, so that its absence causes no event.
-
-        Its last endpoint is forgotten too.
-        """
+        """Forget that the peer was present, so that its absence causes no event."""
         self._present.discard(name)
         self._endpoints.pop(name, None)
 
     def _report_arrival(self, name: str, link: PeerLink) -> Event:
-        """Remember the endpoint of a peer that has appeared, and return the event for its arrival."""
         self._endpoints[name] = link.endpoint or Endpoint("", 0)
         return Event(EventKind.PEER_UP, Severity.INFO, f"{name} is here, at {link.endpoint}", node=name)
 
@@ -91,8 +86,7 @@ class PeerEvents:
         """Yield an event for each address that a peer has taken since the last call.
 
         Journals are kept in memory, and a holder that loses power loses its own. So every node logs who holds what, and
-        since when: one node that stays up has the whole history of an address. Only the live peers in `present` count, by
-        the last heartbeat on their `links`. What they hold is remembered for the next call.
+        since when: one node that stays up has the whole history of an address.
         """
         previous_us = self._held_for_us
         self._held_for_us = {}
@@ -122,7 +116,7 @@ class PeerEvents:
         """Yield an event, once, for each address that has had no holder for `VACANT_NS`.
 
         An address has a holder if it is in `held_here` or `_report_takeovers` last saw a peer hold it; that resets its
-        timer. `links` serve only to explain the vacancy.
+        timer.
         """
         held = {*held_here, *(address for _, address in self._held_for_us)}
         previous_ns = self._vacant_since_ns
@@ -139,11 +133,7 @@ class PeerEvents:
     def _explain_vacancy(
         self, now_ns: int, links: Mapping[str, PeerLink], configuration: Configuration, address: str
     ) -> str:
-        """Return why the other candidates do not take the address. This node has events of its own for that.
-
-        Each candidate in `links` is named if it is away, on standby or unfit. If none is, the text points to `picluster
-        doctor`.
-        """
+        """Return why the other candidates do not take the address. This node has events of its own for that."""
         floating = configuration.find_address(address)
         heartbeats = {
             name: link.heartbeat for name, link in links.items() if link.is_heard(now_ns) and link.heartbeat is not None
@@ -159,10 +149,7 @@ class PeerEvents:
         return ", ".join(causes) or "no candidate takes it. See why: picluster doctor"
 
     def _report_endpoint_changes(self, links: Mapping[str, PeerLink], present: frozenset[str]) -> Iterator[Event]:
-        """Yield an event for each live peer whose IP address or port has changed.
-
-        Only peers that are in `present` and were live last time too count. Their new endpoint, from `links`, is remembered.
-        """
+        """Yield an event for each live peer whose IP address or port has changed."""
         for name in sorted(present & self._present):
             endpoint = links[name].endpoint
             previous = self._endpoints.get(name)
@@ -188,5 +175,4 @@ class PeerEvents:
                 yield Event(EventKind.TWIN, Severity.BAD, text, node=name)
 
     def _is_observer(self, link: PeerLink) -> bool:
-        """Return whether the last heartbeat on the link came from an observer, such as a dashboard."""
         return link.heartbeat is not None and link.heartbeat.role is Role.OBSERVER

@@ -97,8 +97,7 @@ class AgentEnd:
     def _open_gate(self, make_gate: MakeGate, hold: Hold) -> None:
         """Let the services of `hold` send packets until their lease ends. After a kernel error the gate is no longer used.
 
-        `make_gate` is called only if there is no gate yet, and its result is kept. Services without a control group of
-        version 2 are left out.
+        Services without a control group of version 2 are left out.
         """
         groups = {task.name: group for task in hold.tasks if (group := self._processes.get_v2_group(task.name))}
         try:
@@ -118,7 +117,6 @@ class AgentEnd:
         return answers
 
     def close(self) -> None:
-        """Close the connection to the gate, and close and delete the socket."""
         if self._gate is not None:
             self._gate.close()
         self._socket.close()

@@ -76,8 +76,7 @@ class EditGuard:
         or without any changes if the edit is refused.
 
         The verdict is stored for `begin` and `end`. `answered` names the nodes to ask. If `only` limits the run to parts
-        outside of `PARTS`, the plan is returned unjudged. The verdict and `notes` of an earlier review are cleared in any
-        case.
+        outside of `PARTS`, the plan is returned unjudged.
         """
         self.verdict = EditVerdict()
         self._now = None
@@ -311,7 +310,7 @@ class EditGuard:
     def _start_or_stop_services(self, action: str, names: Sequence[str]) -> None:
         """Start or stop the services through the agents, so that these do not take it for a failure.
 
-        `action` is "start" or "stop". Raises ControlError if the agents refuse, and does nothing if none answers.
+        Raises ControlError if the agents refuse, and does nothing if none answers.
         """
         agents = self._connect_to_agents(self.verdict.nodes)
         try:
@@ -326,7 +325,6 @@ class EditGuard:
             change_service_state(agents, action, name)
 
     def _connect_to_agents(self, names: Collection[str]) -> Agents:
-        """Return a client for the agents of the named nodes."""
         return self.cluster(self.pool, replace(self.inventory, nodes=tuple(self._select_nodes(names))), self.pause)
 
     def _describe_unfinished_edit(self) -> str:
@@ -366,12 +364,8 @@ class EditGuard:
         return holdings_by_node, {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
 
     def _run_step(self, names: Collection[str], step_for: Callable[[str], EditStep], progress_text: str = "") -> None:
-        """Have each of the named nodes carry out the step that `step_for` returns for it. Raises ProvisionError.
-
-        `progress_text` labels the step in the display of progress.
-        """
+        """Have each of the named nodes carry out the step that `step_for` returns for it. Raises ProvisionError."""
         run_edit_step(self.pool, self._select_nodes(names), step_for, progress_text)
 
     def _select_nodes(self, names: Collection[str]) -> list[Node]:
-        """Return the inventory's nodes with these names."""
         return [node for node in self.inventory.nodes if node.name in names]

@@ -85,7 +85,6 @@ def judge_volumes(situation: EditSituation, successors: Mapping[Service, Service
 
 
 def _judge_removed_volumes(removed: Mapping[str, DataLocation], successors: Mapping[Service, Service]) -> Iterator[Finding]:
-    """Yield each removed volume, a notice of where its data stays, and stops for its services if it is copied."""
     for name, home in removed.items():
         yield RemovedVolume(home.volume)
         for old, heir in successors.items():  # only the replicator with the old inventory can close it
@@ -165,11 +164,7 @@ def _judge_new_volume(situation: EditSituation, volume: Volume) -> Iterator[Find
 
 
 def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: Volume) -> Iterator[Finding]:
-    """Yield the findings for the edit of a volume whose data is in a plain directory so far.
-
-    The edit is refused if the data is missing, would stay behind or does not fit. A new path or stale copies cause a
-    migration, and a first copy requires the voters. An unchanged volume in use yields nothing.
-    """
+    """Yield the findings for the edit of a volume whose data is in a plain directory so far."""
     old = home.volume
     if old == volume and situation.list_volume_versions(volume.name):
         return
@@ -317,11 +312,7 @@ def _refuse_leaving_data_behind(
     situation: EditSituation, home: DataLocation, volume: Volume, heirs: tuple[str, ...], first_advice: str
 ) -> Refusal:
     """Return the refusal of an edit that would leave the volume's newest data behind, with advice on how to move the service
-    to one of the nodes in `heirs` first.
-
-    `first_advice` opens the advice. It is left out if the service could move to an heir, but the node with the data has not
-    answered.
-    """
+    to one of the nodes in `heirs` first."""
     old = home.volume
     [source] = home.nodes
     heir = next((node for node in heirs if node in old.nodes), "")

@@ -99,7 +99,7 @@ class PeerLink:
 
     def next_sequence(self, now_ns: int) -> int:
         """Return the sequence number for the next datagram to the peer, and keep its sending time for measuring the round
-        trip. Each call uses up a number, and only the last `SENDING_TIMES_KEPT` times are kept."""
+        trip."""
         self._sequence += 1
         self._sent_ns[self._sequence] = now_ns
         self._sent_ns.pop(self._sequence - SENDING_TIMES_KEPT, None)
@@ -193,8 +193,8 @@ class PeerLink:
 
     def _accept_incarnation(self, now_ns: int, envelope: Envelope) -> None:
         """Make the envelope's incarnation the peer's current one, draw a new challenge, and reset what was known of the
-        previous run. That is its replay window, link quality, heartbeat, reports and time of being well. If an earlier
-        incarnation returns, `twin_ns` records the time, as a sign of two agents with one name."""
+        previous run. If an earlier incarnation returns, `twin_ns` records the time, as a sign of two agents with one
+        name."""
         if self.incarnation is not None:
             self._earlier_incarnations = [*self._earlier_incarnations[-7:], self.incarnation]
             if envelope.incarnation in self._earlier_incarnations:
@@ -228,7 +228,6 @@ class PeerLink:
         self.echo = heartbeat.challenge
 
     def _draw_challenge(self) -> int:
-        """Return a random 64-bit number other than 0."""
         return self._chance.getrandbits(64) or 1
 
     # ── judging ─────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -96,8 +96,7 @@ class FileBootRecord:
             return False
 
     def remember_standby(self, standby: bool) -> None:
-        """Record for this boot whether the node is on standby. Raises OSError if that fails. A true `standby` writes a
-        marker file, and a false one deletes it."""
+        """Record for this boot whether the node is on standby. Raises OSError if that fails."""
         if standby:
             _replace_file(self._standby_file, f"{self._boot_id}\n")
         else:
@@ -146,11 +145,9 @@ class FileBootRecord:
         _replace_file(self._maintenance_file, "\n".join([self._boot_id, *lines, ""]))
 
     def _now_s(self) -> int:
-        """Return the whole seconds since the machine booted."""
         return self._clock.now_ns() // 1_000_000_000
 
     def uptime_ns(self) -> int:
-        """Return the nanoseconds since the machine booted."""
         return self._clock.now_ns()
 
     def _read_longest_term_us(self) -> int | None:

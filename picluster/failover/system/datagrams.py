@@ -67,7 +67,6 @@ class UdpDatagrams:
 
     @property
     def port(self) -> int:
-        """The UDP port on which the sockets listen."""
         return self._port
 
     def filenos(self) -> tuple[int, ...]:
@@ -103,7 +102,6 @@ class UdpDatagrams:
         return datagrams
 
     def close(self) -> None:
-        """Close all sockets, and forget them, this node's own addresses and the cached routes."""
         for udp_socket in self._sockets:
             udp_socket.close()
         self._sockets = []
@@ -145,7 +143,6 @@ class UdpDatagrams:
 
 
 def _store_in_cache(cache: dict[_Key, _Value], key: _Key, value: _Value) -> None:
-    """Store a value in the cache, which is emptied first if it is full."""
     if len(cache) >= _CACHE_SIZE:
         cache.clear()
     cache[key] = value
@@ -240,5 +237,4 @@ def _to_endpoint(source: _SocketAddress) -> Endpoint:
 
 
 def _ip_to_int(family: int, host: str) -> int:
-    """Return an IP address as a number. `family` is `AF_INET` or `AF_INET6`."""
     return int.from_bytes(socket.inet_pton(family, host), "big")

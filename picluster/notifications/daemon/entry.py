@@ -135,8 +135,7 @@ class NotifierRun:
                 self._daemon.call_soon(partial(self._announce_versions, waiting))
 
     def _announce_versions(self, waiting: list[str]) -> None:
-        """Record the weekly check for image versions in the ledger, and queue a message if `waiting` names any new ones.
-        Does nothing if no check is due."""
+        """Record the weekly check for image versions in the ledger, and queue a message if `waiting` names any new ones."""
         self._notifier.ledger = new_versions.record_version_check(self._notifier.ledger, waiting, self._settings, _wall_s())
 
     def _receive_reports(self) -> None:
@@ -157,8 +156,6 @@ class NotifierRun:
         self._shared = None
 
     def _run_turn(self) -> None:
-        """Do one turn of the loop: take in tests and delivery results, start due deliveries, and share and save any
-        change."""
         notifier = self._notifier
         while self._board.tests:
             notifier.queue_test_message(self._board.tests.popleft(), _wall_s())
@@ -252,5 +249,4 @@ class NotifierRun:
 
 
 def _wall_s() -> float:
-    """Return the current time in seconds since 1970."""
     return datetime.now(UTC).timestamp()

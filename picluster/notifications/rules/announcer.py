@@ -64,8 +64,7 @@ class Announcer:
                 self._announce_problem(timed, entry)
 
     def forget(self, keys: Sequence[str]) -> None:
-        """Close these problems with one message, since the inventory no longer has what they are about. `keys` name their
-        entries in the ledger, which are reset. Without keys, nothing happens."""
+        """Close these problems with one message, since the inventory no longer has what they are about."""
         if keys:
             names = join_with_and(dict.fromkeys(subject_of(key) or key for key in keys))
             title = f"The fault of {names} is no longer watched"
@@ -198,9 +197,8 @@ class Announcer:
         return consequences
 
     def _is_covered_by_outage(self, key: str) -> bool:
-        """Return whether this problem needs no message yet, since the message at the end of an open outage will name it.
-        `key` is the problem's key in the ledger. A lost majority covers all `CONSEQUENCES`, and a node that is down covers
-        missing failover."""
+        """Return whether this problem needs no message yet, since the message at the end of an open outage will name it. A
+        lost majority covers all `CONSEQUENCES`, and a node that is down covers missing failover."""
         topic = topic_of(key)
         outages = [entry.key for entry in self.ledger.entries if entry.is_open and not entry.flapping]
         if Topic.MAJORITY.key() in outages:
@@ -208,7 +206,6 @@ class Announcer:
         return topic is Topic.FAILOVER and any(topic_of(outage) is Topic.NODE for outage in outages)
 
     def _find_problem(self, key: str) -> TimedAlert | None:
-        """Return the current alert with this key if it is a problem, and otherwise None."""
         timed = self._timers.present.get(key)
         return timed if timed and timed.alert.is_problem else None
 
@@ -266,6 +263,5 @@ def _can_share_message(first: Alert, other: Alert) -> bool:
 
 
 def _describe_ongoing(alerts: Sequence[TimedAlert]) -> str:
-    """Return "Not over yet:" with the titles of these alerts, or an empty string if there are none."""
     titles = [timed.alert.title for timed in alerts]
     return f"Not over yet: {join_with_and(titles)}" if titles else ""

@@ -73,7 +73,6 @@ def _conditions_by_app(snapshot: ClusterSnapshot, *kinds: ConditionKind) -> dict
 
 
 def make_no_agent_alert(node: str) -> Alert:
-    """Return the alert that the node's agent does not run."""
     advice = "See why: picluster logs"
     return Alert(Topic.MAJORITY.key(), f"The agent of {node} does not run", NO_AGENT_S, Severity.BAD, advice=advice)
 
@@ -129,8 +128,7 @@ class Outages:
         )
 
     def generate_alerts(self, with_notifier: Collection[str], wall_s: float) -> Iterator[Alert]:
-        """Yield the alerts, good or bad, for each node, each app and its failover, and each address. `wall_s` is now, in
-        seconds since 1970.
+        """Yield the alerts, good or bad, for each node, each app and its failover, and each address.
 
         `with_notifier` are the nodes whose notifier is heard.
         """
@@ -214,8 +212,7 @@ class Outages:
         )
 
     def _judge_service(self, name: str, parts: list[ServiceView], wall_s: float) -> Alert:
-        """Return the alert for an app: it is down, was stopped, fails on some nodes, or runs. `parts` are its services, and
-        `wall_s` is now, in seconds since 1970."""
+        """Return the alert for an app: it is down, was stopped, fails on some nodes, or runs."""
         key = Topic.SERVICE.key(name)
         runs_on = join_with_and(dict.fromkeys(node for part in parts for node in part.runs_on))
         if idle := self._idle.get(name):
@@ -232,8 +229,7 @@ class Outages:
         return Alert(key, f"{name} runs again on {runs_on}", BACK_S)
 
     def _was_announced_down(self, key: str, failure: Condition, wall_s: float) -> bool:
-        """Return whether the owner was told that the service is down since this failure began. `key` names the service's
-        entry in the ledger, and `wall_s` is now, in seconds since 1970.
+        """Return whether the owner was told that the service is down since this failure began.
 
         A node remembers its failure for an hour, which must not hold back the message that the service runs again.
         """

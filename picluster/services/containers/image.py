@@ -114,15 +114,11 @@ def read_layers(manifest: bytes) -> tuple[Layer, ...]:
 
 
 def read_architecture(configuration: bytes) -> str:
-    """Return the processor architecture that an image's configuration names."""
     return str(_parse_json_object(configuration).get("architecture", ""))
 
 
 def read_volumes(configuration: bytes) -> tuple[str, ...]:
-    """Return the paths that an image declares as VOLUME, without those at which Podman could not mount anything.
-
-    `configuration` is the image's JSON configuration.
-    """
+    """Return the paths that an image declares as VOLUME, without those at which Podman could not mount anything."""
     declared = _read_runtime_settings(configuration).get("Volumes")
     paths = {posixpath.normpath(f"/{path.lstrip('/')}") for path in (declared if isinstance(declared, dict) else ())}
     return tuple(sorted(path for path in paths if path != "/" and path.isprintable() and ":" not in path))
@@ -142,7 +138,7 @@ def list_exposed_tcp_ports(settings: Mapping[str, Any]) -> list[int]:
 def read_health_check(configuration: bytes) -> tuple[str, ...]:
     """Return the command of the image's HEALTHCHECK, or an empty tuple if it has none.
 
-    `configuration` is the image's JSON configuration. A check in shell form is wrapped in `/bin/sh -c`.
+    A check in shell form is wrapped in `/bin/sh -c`.
     """
     check = _read_runtime_settings(configuration).get("Healthcheck")
     test = check.get("Test") if isinstance(check, dict) else None
@@ -156,7 +152,7 @@ def read_health_check(configuration: bytes) -> tuple[str, ...]:
 def read_health_times(configuration: bytes) -> dict[str, str]:
     """Return the interval, timeout, start period and retries that the image's HEALTHCHECK sets, as a Compose file has them.
 
-    `configuration` is the image's JSON configuration. Durations are rounded up to seconds, and unset values are left out.
+    Durations are rounded up to seconds, and unset values are left out.
     """
     check = _read_runtime_settings(configuration).get("Healthcheck")
     numbers = (
@@ -168,7 +164,6 @@ def read_health_times(configuration: bytes) -> dict[str, str]:
 
 
 def _read_runtime_settings(configuration: bytes) -> dict[str, Any]:
-    """Return the `config` object of an image's configuration, or an empty dictionary if it has none."""
     settings = _parse_json_object(configuration).get("config")
     return settings if isinstance(settings, dict) else {}
 

@@ -172,10 +172,7 @@ class ContainerImages:
         return images_by_node
 
     def fetch_latest_digest(self, reference: str) -> str:
-        """Ask the registry for the digest of the image that the tag names now. Raises ImageError.
-
-        `reference` is the image's name with its tag.
-        """
+        """Ask the registry for the digest of the image that the tag names now. Raises ImageError."""
         parsed = Reference.read(reference)
         return f"sha256:{hashlib.sha256(self.registry.document(parsed, parsed.tag)).hexdigest()}"
 
@@ -191,8 +188,7 @@ class ContainerImages:
     def pin_earlier_image(self, reference: str, image: str, facts: Facts) -> bool:
         """Pin the tag to an image that it had earlier, and return whether that image is among the remembered ones.
 
-        `image` is the image's ID, or the digest of its manifest for a node with these facts. `reference` is the name with
-        the tag to pin. If the result is False, nothing is pinned.
+        `image` is the image's ID, or the digest of its manifest for a node with these facts.
         """
         for digest in self.notes.get(reference + EARLIER, "").split():
             candidate = replace(self, notes={reference: digest})._try_resolve_image(reference, facts)
@@ -337,7 +333,6 @@ class _DownloadProgress:
     """The time of the last message."""
 
     def report_bytes(self, layer_bytes: int) -> None:
-        """Show how many megabytes are downloaded, at most every `REPORT_S`. `layer_bytes` counts the current layer."""
         now_s = time.monotonic()
         if now_s >= self.told_s + REPORT_S:
             self.told_s = now_s

@@ -44,7 +44,6 @@ DOOR_PORTS = ("80", "443")
 
 
 def unit_path(service: Service) -> str:
-    """Return the path of the service's systemd unit file on a node."""
     return f"/etc/systemd/system/{service.unit}"
 
 
@@ -75,7 +74,6 @@ class ContainerImage:
 
     @property
     def question(self) -> FactsQuery:
-        """The facts that are needed from the node: the ID of the installed image, and the digest of its manifest."""
         return FactsQuery(secrets=(image_marker_path(self.service),), links=(image_link_path(self.service),))
 
     @property
@@ -118,11 +116,9 @@ class DataDirectory:
 
     @property
     def question(self) -> FactsQuery:
-        """The facts that are needed from the node: whether the directory exists."""
         return FactsQuery(folders=(self.path,))
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
-        """Yield the change that creates the directory, if the node lacks it."""
         if self.path not in facts.files:
             yield Change(self.part, self.path, "missing", (steps.MakeDirectory(self.path, as_it_is=True),))
 
@@ -151,10 +147,6 @@ class UnitFile:
 def _format_unit(
     service: Service, container: Container, image_id: str, declared: tuple[str, ...], health: tuple[str, ...]
 ) -> str:
-    """Build the container's systemd unit, and return its text. The results are cached.
-
-    It runs the image `image_id`, which declares volumes at the paths `declared`, and has the health check command `health`.
-    """
     return build_unit(service, container, image_id, declared, health).format()
 
 
@@ -163,8 +155,7 @@ def format_container_unit(
 ) -> str:
     """Return the text of the systemd unit that runs the container. `build_unit` explains the arguments.
 
-    The text is cached, since `up` plans several times for each node. The unit runs the image `image_id`, which declares
-    volumes at the paths `declared`, and has the health check command `health`.
+    The text is cached, since `up` plans several times for each node.
     """
     return _format_unit(service, container, image_id, tuple(declared), tuple(health))
 

@@ -233,7 +233,6 @@ def _parse_mount(text: str) -> UnmanagedMount:
 
 
 def _split_flags(text: str) -> tuple[str, ...]:
-    """Split a text at its commas, and drop empty parts."""
     return tuple(flag for flag in text.split(",") if flag)
 
 

@@ -196,14 +196,12 @@ def _format_connection_options(service: Service, container: Container) -> Iterat
 
 
 def _format_entrypoint(entrypoint: Sequence[str] | None) -> Iterator[str]:
-    """Yield the `--entrypoint` option with the command as JSON. Nothing is yielded for None."""
     if entrypoint is not None:
         command_json = json.dumps(entrypoint, ensure_ascii=False) if entrypoint else ""
         yield f"--entrypoint={command_json if command_json.isprintable() else json.dumps(entrypoint)}"
 
 
 def _format_namespace_options(namespaces: Namespaces) -> Iterator[str]:
-    """Yield the options for those IPC, UTS, PID and user namespaces and UID maps that are set."""
     yield from _format_option("--ipc", namespaces.ipc)
     yield from _format_option("--uts", namespaces.uts)
     yield from _format_option("--pid", namespaces.pid)
@@ -226,7 +224,6 @@ def _format_limit_options(limits: Limits, spelling: Spelling) -> Iterator[str]:
 
 
 def _format_network_options(network: Network) -> Iterator[str]:
-    """Yield the options for no network, for named Podman networks, for an internal network, and for a fixed address."""
     if network.mode is NetworkMode.NONE:
         yield "--network=none"
     yield from _format_repeated_option("--network", network.podman_networks)
@@ -237,10 +234,7 @@ def _format_network_options(network: Network) -> Iterator[str]:
 
 
 def _format_publish_option(ports: PortRange) -> str:
-    """Return the `--publish` option for a port or a range of ports."""
-
     def format_range(first: int) -> str:
-        """Return `FIRST` for a single port, or `FIRST-LAST` for a range."""
         return str(first) if ports.count == 1 else f"{first}-{first + ports.count - 1}"
 
     address = f"[{ports.at}]" if ":" in ports.at else ports.at
@@ -275,7 +269,6 @@ def _format_device_option(device: Device) -> str:
 
 
 def _join_with_colons(*parts: str) -> str:
-    """Join the parts that are not empty with colons."""
     return ":".join(part for part in parts if part)
 
 
@@ -286,10 +279,8 @@ def _format_option(option: str, value: str | int) -> Iterator[str]:
 
 
 def _format_repeated_option(option: str, values: Iterable[str]) -> Iterator[str]:
-    """Yield `OPTION=VALUE` for each value."""
     return (f"{option}={value}" for value in values)
 
 
 def _format_pair_options(option: str, pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """Yield `OPTION=NAME=VALUE` for each pair."""
     return (f"{option}={name}={value}" for name, value in pairs)

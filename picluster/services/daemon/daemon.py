@@ -128,12 +128,7 @@ class Executor:
         return self._lifecycle.is_renewal(request.address, request.tasks)
 
     def _handle_request(self, request: Request) -> Collection[Effect]:
-        """Apply one request of the agent, and return the effects that still have to be carried out.
-
-        Guard names all services, and Hold, Extend and Leave change the lease of an address. Drain stops its unit at once,
-        Restart restarts a service, and SendData is ignored. Guard and Hold also switch maintenance. The first Guard allows
-        status reports to begin, and a Drain is remembered until it has finished.
-        """
+        """Apply one request of the agent, and return the effects that still have to be carried out."""
         match request:
             case Guard():
                 self._knows_all_services = True
@@ -179,8 +174,7 @@ class Executor:
     def _write_start_record(self, task: Task, last_end_note: str | None) -> None:
         """Record for the next executor that the service was started, or with None that it was stopped. A failure is logged.
 
-        `last_end_note` is the service's end note from before this start, so that another note shows an exit. None deletes
-        the record.
+        `last_end_note` is the service's end note from before this start, so that another note shows an exit.
         """
         try:
             self._world.permits.note_start(task.name, last_end_note)
@@ -188,11 +182,6 @@ class Executor:
             self._world.emit(f"cannot record the start of {task.name}: {error}")
 
     def _set_maintenance(self, *, on: bool) -> None:
-        """Switch maintenance on or off, and log a change.
-
-        `on` is the new state. It is passed to the monitor, and to the lifecycle, which forgets failures when maintenance
-        ends.
-        """
         if on != self._maintenance:
             self._world.emit("maintenance began: no service is started or stopped" if on else "maintenance ended")
         self._maintenance = on
@@ -235,7 +224,6 @@ class Executor:
         return ()
 
     def _carry_out(self, effects: Collection[Effect]) -> None:
-        """Perform the effects in order: write permits, start, stop, kill or freeze services, answer, or reset the board."""
         world = self._world
         for effect in effects:
             match effect:
@@ -274,10 +262,7 @@ class Executor:
         self._world.emit(f"kills {name}: {cause.value}")
 
     def _set_frozen(self, service: str, *, frozen: bool) -> None:
-        """Freeze or thaw the service, and log that. If a freeze fails, the next turn kills the service.
-
-        It is frozen if `frozen` is true. Without a freezer, only the line is logged. An OSError is logged, not raised.
-        """
+        """Freeze or thaw the service, and log that. If a freeze fails, the next turn kills the service."""
         world = self._world
         world.emit(f"pauses {service}: its lease is late" if frozen else f"ends the pause of {service}")
         try:

@@ -69,10 +69,7 @@ class ServiceMonitor:
         self._started.add(service)
 
     def record_stop(self, service: str) -> None:
-        """Remember that the service is stopped on purpose, so that its exit does not count for its restart policy.
-
-        This forgets its restart history, its end note, and that this executor has started it.
-        """
+        """Remember that the service is stopped on purpose, so that its exit does not count for its restart policy."""
         self.restarts.pop(service, None)
         self._end_notes.pop(service, None)
         self._started.discard(service)
@@ -183,8 +180,7 @@ class ServiceMonitor:
         """Record a new run or exit of an app's container, and return its view adjusted by its restart policy.
 
         The view then tells whether the container waits for its restart, has done its work, or has failed. The cause of a
-        failure is stored in `failure_reasons`. An exit is logged, and the restart history of a stopped or blocked container
-        is cleared.
+        failure is stored in `failure_reasons`.
         """
         name = task.name
         has_ended = view.state in ("inactive", "failed")
@@ -220,8 +216,7 @@ class ServiceMonitor:
     def _has_restarted(self, task: Task, state: str) -> bool:
         """Tell, once, that an ordered restart has happened between two observations, as a new main process shows.
 
-        The agent has to hear of the new run, or it gives that run no time to answer. `state` is the unit's ActiveState. The
-        old process ID is forgotten once the result is True, and in any state but `active`, which gives False.
+        The agent has to hear of the new run, or it gives that run no time to answer. `state` is the unit's ActiveState.
         """
         if state != "active":
             self._old_pids.pop(task.name, None)
@@ -236,8 +231,8 @@ class ServiceMonitor:
     def _update_obstacles(self, task: Task, now_ns: int, state: str) -> Obstacles:
         """Update and return what keeps the service from starting here. When that has just ended, allow a start at once.
 
-        `state` is the unit's ActiveState. While it is `active` or `reloading`, the notes of volumes and start conditions are
-        ignored. This may also retry the mount of a missing share.
+        While it is `active` or `reloading`, the notes of volumes and start conditions are ignored. This may also retry the
+        mount of a missing share.
         """
         obstacles = self.obstacles[task.name]
         is_active = state in ("active", "reloading")
@@ -258,7 +253,7 @@ class ServiceMonitor:
         usable data.
 
         This also retries the mount of a missing share when that is due, unless the service is stopped or the node is in
-        maintenance. `state` is systemd's state of the unit.
+        maintenance.
         """
         world = self._world
         yield from (make_reason(Code.NO_DEVICE, device) for device in task.devices if not world.exists(device))

@@ -297,7 +297,6 @@ def _is_started_by_systemd(service: Service) -> bool:
 
 
 def _is_like_docker(service: Service) -> bool:
-    """Tell whether the service is a container that runs with Docker's defaults, as those of apps do."""
     return service.container is not None and service.container.like_docker
 
 

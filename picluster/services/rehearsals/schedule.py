@@ -131,7 +131,6 @@ def list_apps_left_to_others(snapshot: ClusterSnapshot, node: str) -> Iterator[s
 
 
 def _has_failed_rehearsal(service: ServiceView, node: str) -> bool:
-    """Return whether the service's takeover by this node has the verdict "failed"."""
     return (verdict := judge_takeover_rehearsal(service, node)) is not None and verdict.proof is Proof.FAILED
 
 
@@ -197,7 +196,6 @@ def _is_starting(parts: Sequence[ServiceView], holder: str) -> bool:
 
 
 def _runs_steadily(part: ServiceView, holder: str) -> bool:
-    """Return whether the service has been running on the holder for at least `STEADY_S`."""
     report = part.report_of(holder)
     return report is not None and report.state is ServiceState.RUNNING and report.for_s >= STEADY_S
 

@@ -295,19 +295,16 @@ def _obtain_authorization(reference: Reference, challenge: str, login: Login | N
 
 
 def _build_repository_url(reference: Reference) -> str:
-    """Return the URL of the image's repository in the registry's API."""
     scheme = "http" if LOCAL_REGISTRY.fullmatch(reference.registry) else "https"
     return f"{scheme}://{HOSTS.get(reference.registry, reference.registry)}/v2/{reference.name}"
 
 
 def _read_chunks(path: Path) -> Iterator[bytes]:
-    """Yield the file's content in chunks."""
     with path.open("rb") as file:
         while piece := file.read(PIECE_BYTES):
             yield piece
 
 
 def _hash_file(path: Path) -> str:
-    """Return the SHA-256 of the file in hexadecimal."""
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()

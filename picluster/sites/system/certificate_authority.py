@@ -40,10 +40,7 @@ PRIVATE_KEY_BLOCK = re.compile(rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----.+?-----EN
 
 
 def make_authority(cluster: str, domain: str, now_s: float) -> str:
-    """Generate a private key and a root certificate that is valid only in this domain, and return both as PEM.
-
-    `cluster` is the cluster's name, which becomes part of the certificate's name.
-    """
+    """Generate a private key and a root certificate that is valid only in this domain, and return both as PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.fromtimestamp(now_s, UTC)
     name = _build_root_name(cluster, domain)
@@ -171,7 +168,6 @@ def _start_certificate(
 
 
 def _build_key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
-    """Return the key usage extension for an authority, or for a server if `signs_certificates` is false."""
     return x509.KeyUsage(
         digital_signature=not signs_certificates,
         key_cert_sign=signs_certificates,
@@ -214,7 +210,6 @@ def _has_matching_key(certificate: x509.Certificate, content: bytes) -> bool:
 
 
 def _get_common_name(name: x509.Name) -> str:
-    """Return the common name in an X.509 name, or the whole name if it has none."""
     return next(
         (str(attribute.value) for attribute in name.get_attributes_for_oid(NameOID.COMMON_NAME)), name.rfc4514_string()
     )

@@ -69,8 +69,7 @@ class MajorityRecord:
         so already. Raises VolumeWaitsError if that fails.
 
         `floor` names a snapshot that every current copy has reached; if it is empty, the earlier one stays. A success is
-        noted in `writer`. The differing answers that were stored for the volume are cleared. If they or the new ones show a
-        stray record, the write is repeated in a higher turn.
+        noted in `writer`. If they or the new ones show a stray record, the write is repeated in a higher turn.
         """
         record = writer.prepare_record(current, floor)
         if record is None:
@@ -131,7 +130,7 @@ class MajorityRecord:
     ) -> dict[str, Record]:
         """Ask all voters at once, and return their records by name as soon as these are enough, or no more can come.
 
-        `is_enough` gets the records so far, and ends the wait by returning True. Voters that fail are left out.
+        Voters that fail are left out.
         """
         voters = self._node.voters()
         answered = threading.Condition()
@@ -139,7 +138,6 @@ class MajorityRecord:
         failed_voters: list[str] = []
 
         def collect_answer(voter: str) -> None:
-            """Ask one voter, store its record or its failure, and wake the waiting thread."""
             try:
                 answer = self._ask_voter(voter, request)
             except (VolumeError, OSError):  # it is silent, or its disk is full

@@ -99,9 +99,7 @@ class DamageChecks:
     def poll(self) -> None:
         """Start a check if one is due, ask the peers about their copies, and give up a damaged copy if a better one exists.
 
-        Call this every few seconds. It waits for other nodes, but not for a check. Starting a check clears the request for
-        one, and holds off scheduled ones for `SETTLING_S`. Each call sets `gives_way`, which says whether this node leaves
-        the service to another because of damage.
+        Call this every few seconds. It waits for other nodes, but not for a check.
         """
         if not self._checking.locked() and self._is_check_due():
             self._is_check_requested = False
@@ -122,7 +120,7 @@ class DamageChecks:
         """Read this node's copy, save the outcome, report new damage, and return the first damaged files.
 
         The whole copy is read, unless known damage is still there. Raises OSError or VolumeError. The copy does not count as
-        sound during the check, and afterwards only if no damage was found. The storage's error count is remembered.
+        sound during the check, and afterwards only if no damage was found.
         """
         with self._checking:
             self._sound_ns = NEVER_NS
@@ -166,7 +164,7 @@ class DamageChecks:
         """Ask the volume's other nodes for the health of their copies, and remember it. With `verify`, those whose copy was
         usable are asked to check it.
 
-        The answers replace all earlier ones, so a silent peer is forgotten. The time of asking is stored too.
+        The answers replace all earlier ones, so a silent peer is forgotten.
         """
         previous_health = self._peer_health
         answers = {}

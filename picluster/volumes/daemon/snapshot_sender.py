@@ -70,7 +70,6 @@ class Sender:
 
     @property
     def is_open(self) -> bool:
-        """Whether the volume is in use: it was not closed, and this sender has not ended."""
         return self._turn.is_open
 
     @property
@@ -241,9 +240,6 @@ class Sender:
         return min([WATCH_S, *(remaining_ns / NS_PER_S for remaining_ns in remaining_times_ns if remaining_ns > 0)])
 
     def _write_closing_note(self, is_closing: bool) -> None:
-        """Write or clear the note that tells the executor that the last changes are still being sent.
-
-        With `is_closing`, the note is written, and is valid for `NOTE_S`. Without it, the note is emptied.
-        """
+        """Write or clear the note that tells the executor that the last changes are still being sent."""
         until = str(self._node.now_ns() + NOTE_S * NS_PER_S) if is_closing else ""
         self._node.write_note(closing_note_name(self._volume.name), until)

@@ -103,10 +103,7 @@ def choose_newest_record(answers: Mapping[str, Record], voters: Sequence[str], n
 
 
 def is_settled(turn: int, answers: Mapping[str, Record], voters: Sequence[str]) -> bool:
-    """Return whether a majority of the voters has reached this turn, so that the next one may begin.
-
-    `answers` has the record of each voter that has answered, by name.
-    """
+    """Return whether a majority of the voters has reached this turn, so that the next one may begin."""
     return is_majority([voter for voter, answer in answers.items() if answer.turn >= turn], voters)
 
 
@@ -173,10 +170,8 @@ class RecordWriter:
         self._is_confirmed = False
 
     def mark_confirmed(self, record: Record) -> None:
-        """Note that a majority has stored the record that was prepared last. After the first of a turn, a second one is due.
-
-        The writer takes its `current` and `floor` from the record.
-        """
+        """Note that a majority has stored the record that was prepared last. After the first of a turn, a second one is
+        due."""
         self._is_confirmed = self._has_begun
         self._has_begun = True
         self.current = record.current

@@ -55,8 +55,7 @@ def call_descriptor(descriptor: int, request: int, argument: bytes | int) -> byt
     """Call an ioctl, and return the argument as the kernel has left it. Raises OSError.
 
     `fcntl.ioctl` stops all threads of Python during a call whose argument has over 1,024 bytes. A card that is busy would
-    then stop the watch on leases and copies. `request` is the ioctl's number, and `descriptor` the open file on which it
-    acts.
+    then stop the watch on leases and copies.
     """
     memory = ctypes.c_long(argument) if isinstance(argument, int) else ctypes.create_string_buffer(argument, len(argument))
     if _LIBC.ioctl(descriptor, ctypes.c_ulong(request), memory) < 0:  # Linux 6.1 answers GET_SUBVOL_INFO with more than 0
@@ -66,10 +65,7 @@ def call_descriptor(descriptor: int, request: int, argument: bytes | int) -> byt
 
 def call_ioctl(path: Path, request: int, argument: bytes | int, action: str) -> bytes:
     """Call an ioctl on a path, and return the argument as the kernel has left it. `action` completes "cannot be" in the
-    VolumeError of a failure.
-
-    `request` is the ioctl's number.
-    """
+    VolumeError of a failure."""
     try:
         with open_descriptor(path) as descriptor:
             return call_descriptor(descriptor, request, argument)
@@ -91,7 +87,7 @@ def take_snapshot(source: Path, target: Path, *, read_only: bool) -> None:
     """Create `target` as a snapshot of the subvolume `source`. The kernel writes the page cache out first, and commits, so
     the snapshot has every write that has returned.
 
-    The snapshot is writable unless `read_only` is set. Raises VolumeError.
+    Raises VolumeError.
     """
     try:
         with open_descriptor(source) as descriptor:
@@ -119,7 +115,6 @@ def send_snapshot(snapshot: Path, parent: Path | None, *, with_data: bool = True
     reader, writer = os.pipe()
 
     def write_stream() -> None:
-        """Have the kernel write the stream into the pipe, keep any error for the reader, and close the pipe."""
         try:
             call_ioctl(snapshot, SEND, SEND_ARGUMENTS.pack(writer, *clone_sources, parent_id.value, flags), "sent")
         except VolumeError as error:

@@ -48,8 +48,7 @@ def check_version(top: Path, volume: Volume, *, is_open: bool, stamps: Path = ST
     """Raise DataElsewhereError if this node has no version of the services that may use a copied volume's data.
 
     The volume's snapshots are in `top`. An open volume may get the mark of the installed version. With `is_open`, the data
-    that is mounted at the volume's path is judged instead of that in `top`. `stamps` is the folder in which this node
-    records the versions of its services.
+    that is mounted at the volume's path is judged instead of that in `top`.
     """
     folder = Path(volume.path) if is_open else find_marked_folder(top)
     if code := find_version_refusal(folder, volume.name, _read_volume_versions(volume, stamps), stamps, marks=is_open):
@@ -85,10 +84,7 @@ def find_version_refusal(
 
 def build_admission_program(installed: Version, stamps: Path = STAMPS) -> Program:
     """Describe an installed version for `admit`. It replaces all versions that this card had before, since a service that
-    was renamed has left its stamp behind.
-
-    `stamps` is the folder in which this node records the versions of its services.
-    """
+    was renamed has left its stamp behind."""
     earlier_digests = (
         digest
         for version in _read_stamps(stamps, is_offered=False)
@@ -106,8 +102,7 @@ def keep_before_update(top: Path, volume: Volume, earlier: str, later: str, stam
     """Keep the snapshot `earlier` for a rollback, if `later` is the first of an update that this node took part in. The data
     from before other updates is of no use then, and is deleted. Raises VolumeError.
 
-    `top` is the mount point of the volume's btrfs file system. `stamps` is the folder in which this node records the
-    versions of its services.
+    `top` is the mount point of the volume's btrfs file system.
     """
     old_version, new_version = (Version.from_mark(read_version_mark(top / name)) for name in (earlier, later))
     kept_path = top / "kept" / f"{BEFORE_UPDATE}{new_version.update}"
@@ -122,11 +117,7 @@ def keep_before_update(top: Path, volume: Volume, earlier: str, later: str, stam
 
 def find_newest_versions(matches: Callable[[Version], bool], stamps: Path = STAMPS) -> tuple[Version, Version]:
     """Return the newest installed version that matches, and the newest one that an open update offers. Each is empty if
-    there is none. Several may match, since a removed service leaves its stamp behind.
-
-    Only versions for which `matches` returns True count. `stamps` is the folder in which this node records the versions of
-    its services.
-    """
+    there is none. Several may match, since a removed service leaves its stamp behind."""
     installed, offered = (
         max(
             filter(matches, _read_stamps(stamps, is_offered=is_offered)),
@@ -152,10 +143,7 @@ def _read_volume_versions(volume: Volume, stamps: Path) -> tuple[Version, Versio
 
 @lru_cache(maxsize=256)
 def _find_versions(volume: str, stamps: Path, _changed_ns: int) -> tuple[Version, Version]:
-    """Return the installed and the offered version of a volume's services. `_changed_ns` is only the key of the cache.
-
-    `stamps` is the folder in which this node records the versions of its services.
-    """
+    """Return the installed and the offered version of a volume's services. `_changed_ns` is only the key of the cache."""
     return find_newest_versions(lambda version: volume in version.volumes, stamps)
 
 
@@ -163,8 +151,7 @@ def _read_stamps(stamps: Path, *, is_offered: bool) -> Iterator[Version]:
     """Yield the offered or the installed versions in the folder `stamps`. A stamp is read again if it has changed, or is too
     new for its time to tell.
 
-    `is_offered` selects the versions that an open update offers, instead of the installed ones. A missing folder yields
-    nothing.
+    A missing folder yields nothing.
     """
     prefix = stamp_name("")
     settled_ns = time.time_ns() - NS_PER_S

@@ -245,10 +245,7 @@ class DrbdDisks:
         return self._place / f"{volume.name}.{mark_name}"
 
     def _set_mark(self, volume: Volume, mark_name: str, *, on: bool) -> None:
-        """Create or delete one of the volume's marker files, and sync that change.
-
-        `mark_name` is `first` or `accepted`. The file is created if `on` is True. Raises VolumeError.
-        """
+        """Create or delete one of the volume's marker files, and sync that change. Raises VolumeError."""
         mark = self._get_mark_path(volume, mark_name)
         try:
             if on:
@@ -331,5 +328,4 @@ class DrbdDisks:
 
 
 def _list_loop_devices(file: Path) -> list[str]:
-    """Return the paths of the loop devices that are attached to a file."""
     return [line.partition(":")[0] for line in run("losetup", "--associated", str(file)).splitlines()]

@@ -249,7 +249,6 @@ def _make_guard(slot: RehearsalSlot, group: ServiceGroup, first_snapshot: Cluste
     min_free_bytes = {place: space_of(place).free_bytes // 2 for place in places}
 
     def read_fingerprint() -> object:
-        """Return a value that changes with the node's inventory and with the group's installed version."""
         return INVENTORY.stat().st_mtime_ns, read_reported_version(group.services[0].name)
 
     first_fingerprint = read_fingerprint()
