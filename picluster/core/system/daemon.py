@@ -210,6 +210,7 @@ class Daemon:
         for callers, answer in self._request_sockets:
             for caller, line in callers.requests(readable):
                 answer(caller, line)
+                self._run_timers()  # on a busy board each new thread takes long, and the watchdog must not wait for all
             callers.flush()
 
 

@@ -131,10 +131,12 @@ def start_due_services(
     ]
 
 
-def stop_in_reverse_order(held_address: HeldAddress, running: Sequence[Task], now_ns: int) -> Iterable[Effect]:
+def stop_in_reverse_order(
+    held_address: HeldAddress, running: Sequence[Task], now_ns: int, queued: Collection[str] = ()
+) -> Iterable[Effect]:
     """Return requests to stop those `running` services on which no other of them depends. Later calls stop the rest."""
-    dependencies = {name for task in running for name in task.after}
-    return request_from_systemd(held_address, Stop, [task for task in running if task.name not in dependencies], now_ns)
+    later = {name for task in running for name in task.after}.union(queued)
+    return request_from_systemd(held_address, Stop, [task for task in running if task.name not in later], now_ns)
 
 
 def request_from_systemd(

@@ -36,6 +36,7 @@ from picluster.services.rules.held_address import (
 )
 from picluster.services.rules.pauses import DYING_NS, KillCause, Pauses
 from picluster.services.rules.start_queue import StartQueue
+from picluster.services.rules.stop_queue import StopQueue
 from picluster.services.rules.unit_view import GONE, UnitView
 
 KILL_NS = STOPPING_MS * NS_PER_MS
@@ -80,6 +81,7 @@ class ServiceLifecycle:
             self.pauses.begin(service)
             self.pauses[service].was_frozen = True
         self._queue = queue or StartQueue()
+        self._stop_queue = StopQueue(self._queue.cores)
         self._addresses: dict[str, HeldAddress] = {}
         self._life_ends_ns = dict(life_ends_ns or {})
         self._interrupted: set[str] = set()
@@ -276,6 +278,8 @@ class ServiceLifecycle:
         """
         effects = list(self._resume_or_kill_paused(now_ns, guarded, views))
         self._update_start_queue(now_ns, views)
+        leaving = (task for held_address in self._addresses.values() if held_address.leaving for task in held_address.tasks)
+        self._stop_queue.admit(now_ns, [task for task in leaving if views.get(task.name, GONE).is_running_or_changing])
         for address, held_address in list(self._addresses.items()):
             if now_ns >= self._compute_life_end_ns(held_address):
                 effects += self._handle_expiring_lease(address, held_address, now_ns, views)
@@ -503,7 +507,7 @@ class ServiceLifecycle:
             del self._addresses[address]
             yield from (self._issue_permit(task, 0, 0) for task in held_address.tasks)
             yield Left(address, held_address.leaving)
-        yield from stop_in_reverse_order(held_address, running, now_ns)
+        yield from stop_in_reverse_order(held_address, running, now_ns, self._stop_queue.waiting)
         # systemd kills a service that exceeds its `stop_s`. A process that survives this is blocked by a disk that hangs,
         # and would keep the address here.
         for task in running:

@@ -24,7 +24,7 @@ class StartQueue:
     """Decides which apps may start now. Each app has a turn of its own, also if several share an address."""
 
     def __init__(self, cores: int = 4, free_mb: Callable[[], int] = lambda: 1 << 30) -> None:
-        self._cores = cores
+        self.cores = cores
         self._free_mb = free_mb
         self._began_ns: dict[str, int] = {}
         self._finished: set[str] = set()
@@ -77,7 +77,7 @@ class StartQueue:
         tasks = apps[app]
         begun = () if app in self._expedited else self._began_ns
         ahead = {other for other in begun if _rank_app(apps[other])[0] <= _rank_app(tasks)[0]}
-        if len(ahead - self._finished) >= self._cores:
+        if len(ahead - self._finished) >= self.cores:
             return Reason(Code.QUEUED)
         is_growing = any(now_ns < began_ns + GROWING_NS for began_ns in self._began_ns.values())
         needs_mb = sum(task.used_mb for task in tasks)
