@@ -13,6 +13,7 @@ from picluster.cli.verbs import module_of
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.options import Options, list_declarations
 from picluster.core.console.parser import extract_options, parse_options
+from picluster.core.texts.layout import format_table
 from picluster.errors import PiclusterError
 
 PAGE = re.compile(r"docs/(?:[a-z]+/)?([a-z-]+)\.md|(hardware)\.md")
@@ -91,8 +92,7 @@ def _find_subcommand(verb: str, group: CommandGroup, description: str, line: Seq
 
 def _describe_group(verb: str, group: CommandGroup, description: str) -> str:
     """Insert a line for each subcommand after the first paragraph of the verb's description."""
-    width = max(map(len, group.subcommands))
-    rows = [f"    picluster {verb} {name:<{width}}  {subcommand.summary}" for name, subcommand in group.subcommands.items()]
+    rows = format_table((f"    picluster {verb} {name}", command.summary) for name, command in group.subcommands.items())
     first_paragraph, _, rest = description.partition("\n\n")
     hint = f"Each command has its own help: picluster {verb} COMMAND --help"
     return "\n\n".join([first_paragraph, "\n".join(rows), hint, rest])

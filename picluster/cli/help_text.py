@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import islice
 
 from picluster.cli.verbs import COMPOSE_WORDS, EVERYDAY, GROUPS, VERBS
+from picluster.core.texts.layout import format_table
 
 USAGE = "usage: picluster VERB …   (picluster VERB --help)"
 PURPOSE = "picluster keeps your Docker Compose apps running when a Raspberry Pi dies."
@@ -12,11 +14,8 @@ PURPOSE = "picluster keeps your Docker Compose apps running when a Raspberry Pi 
 
 def format_sections(sections: Mapping[str, Mapping[str, str]]) -> list[str]:
     """Return a paragraph for each heading, with a line for each of its commands and what that does."""
-    width = max(len(command) for commands in sections.values() for command in commands)
-    return [
-        "\n".join([f"{heading}:", *(f"  {command:<{width}}  {text}" for command, text in commands.items())])
-        for heading, commands in sections.items()
-    ]
+    rows = iter(format_table((row for commands in sections.values() for row in commands.items()), indent="  "))
+    return ["\n".join([f"{heading}:", *islice(rows, len(commands))]) for heading, commands in sections.items()]
 
 
 def format_short_help() -> str:

@@ -20,6 +20,7 @@ from picluster import __version__
 from picluster.cli.command_line import parse_line, replace_page_paths
 from picluster.cli.help_text import format_all_verbs, format_short_help
 from picluster.cli.verbs import COMPOSE_WORDS, VERB_SYNONYMS, VERBS
+from picluster.core.console.progress_line import PROGRESS_LINE
 from picluster.core.portable.console import prepare_output
 from picluster.core.portable.host import NAME, WINDOWS, drop_forbidden_path_entries
 from picluster.errors import InventoryError, PiclusterError
@@ -74,11 +75,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
     prepare_output()
     drop_forbidden_path_entries()
     try:
-        code = dispatch(command_line)
+        try:
+            code = dispatch(command_line)
+        finally:
+            PROGRESS_LINE.erase()
         if sys.stdout is not None:
             sys.stdout.flush()
     except PiclusterError as error:
-        print(f"{program}: {replace_page_paths(str(error))}", file=sys.stderr)
+        from picluster.core.console.dialogue import fit_to_terminal  # noqa: PLC0415  daemons need it only at their end
+
+        print(fit_to_terminal(f"{program}: {replace_page_paths(str(error))}", sys.stderr), file=sys.stderr)
         return 2
     except ModuleNotFoundError as error:
         library = (error.name or "").partition(".")[0]

@@ -110,8 +110,12 @@ def _describe_address_changes(context: NodeContext) -> str:
     removed = [
         f"{name} {address} stops answering" for address, name in old_addresses.items() if address not in new_addresses
     ]
+    apps = {service.app for service in context.inventory.services}  # the plan names a new app, with its address
+    announced = apps.difference(old_addresses.values())
     added = [
-        f"{name} {address} answers from now on" for address, name in new_addresses.items() if address not in old_addresses
+        f"{name} {address} answers from now on"
+        for address, name in new_addresses.items()
+        if address not in old_addresses and name not in announced
     ]
     return "; ".join((*removed, *added))
 

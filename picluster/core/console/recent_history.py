@@ -90,7 +90,7 @@ class _Move:
 
     def is_same(self, other: _Move) -> bool:
         """Tell whether both records are of one move of an address, taken from snapshots of different age."""
-        is_alike = replace(self.view, ago_s=other.view.ago_s) == other.view
+        is_alike = replace(self.view, ago_s=other.view.ago_s, start_ms=other.view.start_ms) == other.view
         return is_alike and abs(self.at_ns - other.at_ns) < SAME_MOVE_NS
 
 

@@ -104,7 +104,7 @@ def describe_service_states(
     `only` limits them to the app or service with that name.
     """
     if not snapshot.services:
-        yield "the inventory has no services; docs/guides/services.md shows how to write one"
+        yield "the inventory has no services; to add one: picluster services add"
     if maintenance := describe_maintenance(snapshot.nodes):
         yield f"! {maintenance}"
     if has_no_majority := not snapshot.quorum.is_held and any(view.address for view in snapshot.services):

@@ -18,7 +18,7 @@ from picluster.inventory.apps import apps_of
 from picluster.inventory.groups import group_services_by_data, sort_by_start_order
 from picluster.provision.facts import FactsQuery
 from picluster.provision.node_context import NodeContext, NodeImage, list_planned_services
-from picluster.provision.plan import Change
+from picluster.provision.plan import RESTART_NOTICE, Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.settings import Packages
 from picluster.provision.versions import stamp_name
@@ -195,7 +195,7 @@ def list_service_handlers(context: NodeContext) -> Iterator[Resource]:
         if service.run is RunMode.ONCE:
             is_new = drop_in_path(service.unit) not in context.facts.files
             handler = OnceUnit(PART, service.unit, restart_for, reload_for, slice=slice_of(service.name), is_new=is_new)
-        yield replace(handler, restart_meaning=f"{service.name} is unavailable while it restarts")
+        yield replace(handler, restart_meaning=RESTART_NOTICE.format(service.name))
         if needs_drain_unit(service):
             unit = drain_unit(service.name)
             drain = ServiceFile(PART, drain_path(service.name), format_drain_unit(service).encode(), unit=unit)

@@ -82,7 +82,10 @@ class OldMachine(DockerHost):
         """Return all that `services add` says."""
         survey = DockerSurvey(self.path, INVENTORY, {"address": "apps"}, self, "notes")
         proposal = survey.propose(survey.project_names)
-        lines = [*describe_proposal(proposal, INVENTORY), *describe_added_apps(proposal, is_move=True, dry_run=False)]
+        lines = [
+            *describe_proposal(proposal, INVENTORY, verbose=True),
+            *describe_added_apps(proposal, is_move=True, dry_run=False, verbose=True),
+        ]
         survey.write_files(proposal)
         self.path.write_text(proposal.text)
         survey.delete_unused_files()

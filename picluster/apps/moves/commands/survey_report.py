@@ -20,7 +20,7 @@ from picluster.inventory.survival import APP_SURVIVES, can_survive_node_failure,
 MOST_NAMES = 5
 
 
-def describe_proposal(proposal: Proposal, earlier_text: str, *, verbose: bool) -> Iterator[str]:
+def describe_proposal(proposal: Proposal, earlier_text: str, *, verbose: bool = False) -> Iterator[str]:
     """Yield the lines that offer the projects: a table of what each would become, and what needs attention.
 
     `earlier_text` is the present inventory; warnings about sites that it already causes are not repeated.
@@ -88,7 +88,7 @@ def _describe_app(app: PlannedApp, proposal: Proposal) -> str:
     return f"{places}{''.join(nodes)}   {'; '.join(dict.fromkeys(facts))}".rstrip()
 
 
-def describe_added_apps(proposal: Proposal, *, is_move: bool, dry_run: bool, verbose: bool) -> Iterator[str]:
+def describe_added_apps(proposal: Proposal, *, is_move: bool, dry_run: bool, verbose: bool = False) -> Iterator[str]:
     """Yield the report after the question: the notes on the apps, verdicts with a reservation, and the next step."""
     apps = proposal.apps
     notes = GroupedNotes(apps, verbose=verbose)
