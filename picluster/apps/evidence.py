@@ -15,8 +15,8 @@ from picluster.inventory.apps import apps_of
 from picluster.monitoring.doctor.evidence import ExaminedNode, Gatherer, SecretsState
 from picluster.provision.nodes.shell import Shell
 from picluster.services.links.peers import get_links
-from picluster.services.mark_storage import collect_marks
 from picluster.services.old_addresses.packet_rules import TABLE
+from picluster.services.orders.mark_storage import collect_marks
 
 if TYPE_CHECKING:  # it loads paramiko
     from picluster.provision.ssh.shell import SshShell

@@ -23,7 +23,7 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest
-from picluster.services.control import change_service_state
+from picluster.services.orders.control import change_service_state
 
 COPY_S = 600.0
 AGENT_S = 30.0

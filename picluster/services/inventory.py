@@ -18,9 +18,9 @@ from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.services.containers.addresses import explain_unusable_address
 from picluster.services.containers.option_checks import find_option_problems
-from picluster.services.dhcp import add_dhcp_settings
-from picluster.services.name_records import add_node_records
-from picluster.services.placement_checks import check_placement
+from picluster.services.name_service.dhcp import add_dhcp_settings
+from picluster.services.name_service.name_records import add_node_records
+from picluster.services.sections.placement_checks import check_placement
 from picluster.services.sections.reader import read_spec
 from picluster.services.sections.resolution import resolve_service
 from picluster.services.sections.validation import check_spec

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from picluster.core.model.inventory import Inventory, IPAddress
-from picluster.services.name_records import add_dnsmasq_file
+from picluster.services.name_service.name_records import add_dnsmasq_file
 from picluster.sites.settings import Sites
 
 

@@ -13,7 +13,7 @@ from picluster.core.model.service_notes import ports_stamp_path
 from picluster.core.unit_steps import UnitStep, format_step
 from picluster.services.containers.name_server import GATEWAY
 from picluster.services.links.peers import find_calling_address, get_network
-from picluster.services.name_records import is_pihole
+from picluster.services.name_service.name_records import is_pihole
 from picluster.sites import pihole_page, relay
 from picluster.sites.backends import Server, list_site_servers
 from picluster.sites.guards import list_routing_rules, list_tcp_rules

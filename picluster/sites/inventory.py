@@ -15,7 +15,7 @@ from picluster.inventory.section import Section
 from picluster.inventory.site_paths import split_site_key
 from picluster.inventory.site_users import name_userlist_file
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
-from picluster.services.name_records import is_pihole
+from picluster.services.name_service.name_records import is_pihole
 from picluster.sites import relay
 from picluster.sites.acme.section import build_certificates_service, read_domains
 from picluster.sites.backends import agent_port, list_candidates_with_data, list_site_servers

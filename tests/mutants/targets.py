@@ -97,7 +97,7 @@ TARGETS = {
     "moves": Target(
         "apps/moves/sequence.py apps/moves/stop_notes.py apps/moves/folder_matching.py apps/moves/listings.py "
         "apps/moves/commands/docker_side.py apps/moves/commands/transfer.py apps/moves/commands/folder_exchange.py "
-        "core/app_marks.py services/mark_storage.py",
+        "core/app_marks.py services/orders/mark_storage.py",
         "apps/moves/test_sequence.py apps/moves/test_sides.py agent/hosting/test_app_marks.py",
         "apps/moves/test_[!s]*.py apps/mounts/test_plan.py",
     ),

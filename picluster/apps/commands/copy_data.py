@@ -34,7 +34,7 @@ from picluster.provision.nodes.shell import Shell
 from picluster.provision.secrets import open_secrets
 from picluster.services.commands.data_swap import swap_data
 from picluster.services.commands.exec_in_container import build_node_ssh_command
-from picluster.services.incoming_data import MakeRoom, StageArchive
+from picluster.services.volume_data.incoming_data import MakeRoom, StageArchive
 
 REMOTE = re.compile(r"((?:[\w.][\w.-]*@)?\w[\w.-]+):(.*)")
 """The form `[USER@]HOST:FOLDER` of scp. One letter before the colon is a drive of Windows."""

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from picluster.errors import PiclusterError
-from picluster.services.incoming_data import TAR
+from picluster.services.volume_data.incoming_data import TAR
 
 EXPORT_PREFIX = ".picluster-export-"
 """An export keeps folders with such names within a mount point. They are no part of the data."""

@@ -14,7 +14,7 @@ from picluster.core.model.containers import Volume
 from picluster.errors import ProvisionError
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply, UploadRequest
-from picluster.services.incoming_data import INCOMING, VolumeCommand, format_volume_script
+from picluster.services.volume_data.incoming_data import INCOMING, VolumeCommand, format_volume_script
 
 BEGIN_PASS = f"""[ "$(cat {INCOMING}/sources 2>/dev/null)" = "$1" ] && [ -s {INCOMING}/since ] || {{
     rm -rf {INCOMING}; mkdir -m 700 {INCOMING}; printf %s "$1" >{INCOMING}/sources; echo "$2" >{INCOMING}/since; }}

@@ -21,7 +21,7 @@ from picluster.backup.versions import Version
 from picluster.core.model.services import Service
 from picluster.core.texts.services import describe_place
 from picluster.errors import BackupError, PiclusterError
-from picluster.services.control import change_service_state, get_service_view
+from picluster.services.orders.control import change_service_state, get_service_view
 
 
 class DataReplacement:

@@ -177,7 +177,7 @@ def hold_service_on_node(data_nodes: DataNodes, service: Service, node: str, lis
     volumes, or if the node's release is too old.
     """
     from picluster.agent.clients.cluster import Cluster as AgentsOverSsh  # noqa: PLC0415  SSH is loaded late
-    from picluster.services.control import change_service_state, get_service_view  # noqa: PLC0415  as above
+    from picluster.services.orders.control import change_service_state, get_service_view  # noqa: PLC0415  as above
 
     if not service.address or not service.moving_volumes or node not in listings or not listings[node].knows_then_start:
         yield False

@@ -39,8 +39,8 @@ from picluster.provision.nodes.edit_steps import EditStep, run_edit_step
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import NodePlan, Plan
-from picluster.services.control import change_service_state
-from picluster.services.mark_storage import store_marks
+from picluster.services.orders.control import change_service_state
+from picluster.services.orders.mark_storage import store_marks
 
 ANSWER_S = 300.0
 """How long a node may take to report its data. Measuring large directories takes minutes."""

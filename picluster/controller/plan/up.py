@@ -45,7 +45,7 @@ from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change, ChangeTarget, NodePlan, Plan, TargetKind
 from picluster.provision.steps import ChangeUnit, Stamp, Step, Write
-from picluster.services.control import describe_broken_change
+from picluster.services.orders.control import describe_broken_change
 from picluster.services.updates.deployment import Deployment, DeploymentResult
 from picluster.services.updates.planner import UpdatePlanner
 from picluster.services.updates.rollout import UpdateOutcome

@@ -23,8 +23,8 @@ from picluster.errors import ControlError
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.plan import ChangeTarget, Plan, TargetKind
+from picluster.services.health.readiness_wait import GetLastLines, SilentService, wait_until_services_answer
 from picluster.services.old_addresses.ports import is_only_passed_on
-from picluster.services.readiness_wait import GetLastLines, SilentService, wait_until_services_answer
 from picluster.services.rehearsals.waiting import format_takeover_lines, list_takeovers, wait_for_rehearsals
 from picluster.services.updates.requests import IsAtWork
 from picluster.services.updates.rollout import ANSWER_S

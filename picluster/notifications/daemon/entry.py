@@ -123,7 +123,7 @@ class NotifierRun:
         """
         notifier = self._notifier
         if notifier.leading and new_versions.is_due(notifier.ledger, self._settings, _wall_s()):
-            from picluster.services.image_versions import describe_available_updates  # noqa: PLC0415  once a week
+            from picluster.services.containers.image_versions import describe_available_updates  # noqa: PLC0415  once a week
             from picluster.services.system.image_registry import ImageRegistry, layer_directory  # noqa: PLC0415
             from picluster.services.system.stored_images import read_tag_digest  # noqa: PLC0415  as above
 

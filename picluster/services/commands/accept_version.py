@@ -33,8 +33,8 @@ from picluster.provision.versions import CONSENT, Version, stamp_name
 from picluster.services.commands.saved_app_marks import mark_apps, remove_origins
 from picluster.services.commands.service_options import ServiceArgument
 from picluster.services.commands.start_stop import control_services, report_service_results, require_services
-from picluster.services.older_copy import accept_older_copy, find_acceptable_copy
 from picluster.services.updates.versions import make_version_stamps
+from picluster.services.volume_data.older_copy import accept_older_copy, find_acceptable_copy
 
 ANSWER_S = 60.0
 

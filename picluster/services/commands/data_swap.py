@@ -23,8 +23,8 @@ from picluster.provision.commands.ssh_session import Session, identify_controlle
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.start_stop import control_services, report_service_results
-from picluster.services.control import get_service_view
-from picluster.services.incoming_data import CloseVolume, DiscardIncoming, OpenVolume, SwapIn
+from picluster.services.orders.control import get_service_view
+from picluster.services.volume_data.incoming_data import CloseVolume, DiscardIncoming, OpenVolume, SwapIn
 
 
 def swap_data(
@@ -39,8 +39,8 @@ def swap_data(
     that were not stopped before are started again, also after a failure. The owner may be asked for a password.
 
     The replaced data is set aside in the volume. `stage` puts the new data for each folder into
-    `picluster.services.incoming_data.INCOMING`, on `node` or else on the holder of the address. `writer` is the version mark
-    that the data gets. Raises PiclusterError.
+    `picluster.services.volume_data.incoming_data.INCOMING`, on `node` or else on the holder of the address. `writer` is the
+    version mark that the data gets. Raises PiclusterError.
     """
     inventory = session.inventory
     cluster = Cluster(session.pool, session.inventory)

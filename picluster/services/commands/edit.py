@@ -28,9 +28,9 @@ from picluster.inventory.value_reader import suggest_option
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import open_session
-from picluster.services.control import change_service_state, get_service_view
+from picluster.services.orders.control import change_service_state, get_service_view
 from picluster.services.system.editor import edit_in_editor
-from picluster.services.volume_files import MOST_BYTES, VolumeFile, VolumeFiles, locate_volume_file
+from picluster.services.volume_data.volume_files import MOST_BYTES, VolumeFile, VolumeFiles, locate_volume_file
 
 
 class EditOptions(InventoryOption):

@@ -33,11 +33,11 @@ from picluster.provision.nodes.calls import send_each
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.run_command import combine_exit_codes
 from picluster.services.commands.start_stop import require_services
-from picluster.services.control import list_service_nodes
 from picluster.services.logs.merging import MergedLog
 from picluster.services.logs.places import LOGS
 from picluster.services.logs.remote.reader import Query, read_lines
 from picluster.services.logs.requests import StreamServiceLog
+from picluster.services.orders.control import list_service_nodes
 
 CONTROLLER_HINT = "run this on the computer with the inventory"
 

@@ -28,7 +28,7 @@ from picluster.core.model.snapshot import NodeView
 from picluster.core.texts.layout import format_table
 from picluster.inventory.commands.inventory_option import inventory_option
 from picluster.provision.commands.console import choose_watcher
-from picluster.services.maintenance_switch import switch_maintenance
+from picluster.services.orders.maintenance_switch import switch_maintenance
 
 
 class MaintenanceOptions(RunDirOption):

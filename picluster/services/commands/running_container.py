@@ -8,7 +8,7 @@ from picluster.core.model.services import Service
 from picluster.errors import PiclusterError
 from picluster.provision.commands.ssh_session import Session
 from picluster.services.commands.start_stop import require_services
-from picluster.services.control import get_service_view
+from picluster.services.orders.control import get_service_view
 
 
 def choose_container(inventory: Inventory, name: str, path: Path) -> Service:

@@ -16,7 +16,7 @@ from picluster.core.app_marks import AppMark, AppPlace, find_latest_marks, parse
 from picluster.core.system.files import create_file, replace_file_without_backup
 from picluster.inventory.files import read_document
 from picluster.inventory.toml.editor import TomlEditor
-from picluster.services.mark_storage import store_marks
+from picluster.services.orders.mark_storage import store_marks
 
 MARKS_FILE = "app-marks"
 

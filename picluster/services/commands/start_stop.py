@@ -18,7 +18,7 @@ from picluster.core.texts.services import describe_place
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import services_named
 from picluster.inventory.value_reader import suggest_option
-from picluster.services.order_storage import OrderStorageVerdict, await_storage
+from picluster.services.orders.order_storage import OrderStorageVerdict, await_storage
 
 if TYPE_CHECKING:
     from picluster.agent.clients.agents import Agents
@@ -30,7 +30,7 @@ def control_services(cluster: Agents, action: str, names: Sequence[str], *, last
     `names` are in the order of their start, and a stop goes through them in reverse. The work and the result end at a main
     part that does not start, since others may wait for it. A `lasting` stop outlasts a power cut.
     """
-    from picluster.services.control import change_service_state  # noqa: PLC0415  it is loaded only when an order is given
+    from picluster.services.orders.control import change_service_state  # noqa: PLC0415  it is loaded only when an order is given
 
     for name in names if action != "restart" and len(names) > 1 else ():  # the executor keeps their order
         cluster.ask(None, StartService(name) if action == "start" else StopService(name, lasting))

@@ -28,8 +28,8 @@ from picluster.services.commands.container_images import open_container_images
 from picluster.services.commands.service_options import OptionalServiceArgument
 from picluster.services.containers.image import Reference
 from picluster.services.containers.image_choice import ContainerImages
-from picluster.services.image_tags import replace_image_version, retag_compose_files, retag_inventory_section
-from picluster.services.image_versions import (
+from picluster.services.containers.image_tags import replace_image_version, retag_compose_files, retag_inventory_section
+from picluster.services.containers.image_versions import (
     NewerTags,
     find_newer_tags,
     is_database,

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from picluster.core.model.containers import health_file
 from picluster.core.model.services import Service
-from picluster.services.known_checks import find_starting_page
+from picluster.services.health.known_checks import find_starting_page
 from picluster.services.system.health_checks import run_health_check
 
 POLL_S = 0.1

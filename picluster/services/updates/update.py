@@ -11,8 +11,8 @@ from picluster.provision.facts import Facts
 from picluster.provision.plan import Change
 from picluster.provision.steps import ChangeUnit, LoadImage, RefreshUnit, Restore, Stamp, Step, Write
 from picluster.provision.versions import AppVersion, Version
+from picluster.services.containers.image_tags import get_image_version
 from picluster.services.containers.install import find_installed_image_id, image_marker_path
-from picluster.services.image_tags import get_image_version
 from picluster.services.install.service_resources import LIST
 from picluster.services.updates.items import FileItem, ImageItem, Item, StampItem
 from picluster.services.updates.record import UpdateRecord, UpdateVolume

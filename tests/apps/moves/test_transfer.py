@@ -18,7 +18,7 @@ from picluster.apps.moves.system.old_data import OldMachine
 from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
 from picluster.provision.nodes.calls import send
-from picluster.services.incoming_data import StageArchive
+from picluster.services.volume_data.incoming_data import StageArchive
 from tests.apps.moves.trees import DEFAULT, access_list, change, describe, set_attribute
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not os.path.exists("/proc/self"), reason="it needs GNU's find")]  # noqa: PTH110

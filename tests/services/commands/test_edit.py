@@ -12,7 +12,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.provision.nodes.pool import NodePool
 from picluster.services.commands.edit import edit_volume_file
-from picluster.services.volume_files import VolumeFiles, locate_volume_file
+from picluster.services.volume_data.volume_files import VolumeFiles, locate_volume_file
 from tests.controller.shells import Answering, ChildShell, Heard, agents_of
 from tests.provision.remote.stage import Pretended
 from tests.support.python import PYTHON_WORD

@@ -11,7 +11,12 @@ import pytest
 
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
-from picluster.services.image_versions import NewerTags, describe_available_updates, find_newer_tags, is_risky_step
+from picluster.services.containers.image_versions import (
+    NewerTags,
+    describe_available_updates,
+    find_newer_tags,
+    is_risky_step,
+)
 from picluster.services.system.image_registry import ImageRegistry
 
 HOME = 'cluster.name = "home"\nnodes = { pi1 = {}, pi2 = {}, pi3 = {} }\naddresses.web.address = "192.0.2.50"\n'

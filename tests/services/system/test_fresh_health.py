@@ -11,7 +11,7 @@ import pytest
 
 from picluster.core.model.containers import Container, Network, NetworkMode, Port
 from picluster.core.model.services import Check, CheckKind, RunMode, Service
-from picluster.services.known_checks import advise_on_setup, apply_known_times, find_port_check, find_starting_page
+from picluster.services.health.known_checks import advise_on_setup, apply_known_times, find_port_check, find_starting_page
 from picluster.services.system import fresh_health
 from picluster.services.system.health_checks import run_health_check
 from tests.support.step_script import StepScript

@@ -11,7 +11,7 @@ from picluster.errors import PiclusterError, UseUnknownError
 from picluster.provision.remote.edits.kept import swap_in
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
-from picluster.services.incoming_data import DiscardIncoming, StageArchive
+from picluster.services.volume_data.incoming_data import DiscardIncoming, StageArchive
 
 pytestmark = pytest.mark.needs("root", "unshare")
 

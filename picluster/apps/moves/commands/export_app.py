@@ -38,8 +38,8 @@ from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
 from picluster.services.links.calls import describe_cut_links, form_groups
 from picluster.services.links.peers import get_links
-from picluster.services.mark_storage import collect_marks, list_nodes_without_marks
 from picluster.services.old_addresses.ports import find_given_up_address
+from picluster.services.orders.mark_storage import collect_marks, list_nodes_without_marks
 
 
 class ExportOptions(InventoryOption, YesOption, DryRunOption, AcceptDifferencesOption):

@@ -26,7 +26,7 @@ from picluster.provision.commands.ssh_session import identify_controller
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.data_swap import name_replaced_data
-from picluster.services.incoming_data import RemoveIfEmpty, SwapIn
+from picluster.services.volume_data.incoming_data import RemoveIfEmpty, SwapIn
 
 
 def list_arriving_apps(inventory: Inventory, names: Sequence[str]) -> list[AppSource]:

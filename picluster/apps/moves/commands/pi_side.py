@@ -25,9 +25,9 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.data_swap import bring_address_to_volume, open_volume
 from picluster.services.commands.saved_app_marks import mark_apps, remove_origins
-from picluster.services.control import ALIVE, get_service_view
-from picluster.services.mark_storage import collect_marks, list_nodes_without_marks
-from picluster.services.readiness_wait import wait_until_services_answer
+from picluster.services.health.readiness_wait import wait_until_services_answer
+from picluster.services.orders.control import ALIVE, get_service_view
+from picluster.services.orders.mark_storage import collect_marks, list_nodes_without_marks
 from picluster.services.updates.requests import IsAtWork
 
 

@@ -38,7 +38,7 @@ from picluster.core.texts.volume_status import advise_on_room
 from picluster.errors import PiclusterError
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
-from picluster.services.incoming_data import INCOMING
+from picluster.services.volume_data.incoming_data import INCOMING
 
 
 def plan_copies(

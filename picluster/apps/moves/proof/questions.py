@@ -20,7 +20,7 @@ from picluster.core.model.services import Service
 from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.site_paths import EXACT
 from picluster.services.links.calls import list_links
-from picluster.services.name_records import is_pihole
+from picluster.services.name_service.name_records import is_pihole
 
 SCHEMES = {"http": 80, "https": 443}
 DNS_PORT = 53

@@ -33,8 +33,8 @@ from picluster.core.secret_files import decode_password_file
 from picluster.core.system.time_zones import time_zone
 from picluster.discovery.system.local_network import find_occupied_addresses, find_uplink, own_networks
 from picluster.errors import PiclusterError
-from picluster.services.dhcp import propose_dhcp_range
 from picluster.services.install.service_files import OWN_SECRETS
+from picluster.services.name_service.dhcp import propose_dhcp_range
 
 PROBE_S = 0.6
 """The seconds to wait for machines that use a candidate address."""

@@ -54,7 +54,7 @@ from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.edit_steps import AwaitRestores, GiveUpFolders, run_edit_step
 from picluster.provision.plan import NodePlan
 from picluster.services.commands.saved_app_marks import send_saved_app_marks
-from picluster.services.control import change_service_state
+from picluster.services.orders.control import change_service_state
 from picluster.volumes.node_requests import GiveUpNewerData
 
 RETRY_ADVICE = "Then run picluster recover again"

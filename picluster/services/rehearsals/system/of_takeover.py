@@ -28,7 +28,7 @@ from picluster.core.model.status import read_status
 from picluster.core.system.programs import space_of
 from picluster.errors import ControlError, CopyTooLargeError, GaveWayError, PiclusterError
 from picluster.inventory.groups import ServiceGroup, group_of
-from picluster.services.known_checks import find_port_check
+from picluster.services.health.known_checks import find_port_check
 from picluster.services.rehearsals.copy_settings import list_rehearsal_gaps
 from picluster.services.rehearsals.records import REQUEST, RehearsalRecord, record_rehearsal, record_setup_error, redact_line
 from picluster.services.rehearsals.results import CopyResult, judge_failure, judge_success

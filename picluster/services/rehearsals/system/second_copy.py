@@ -21,7 +21,7 @@ from picluster.errors import BackupError, CopyTooLargeError
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import UnitFile, build_unit
 from picluster.services.links.peers import list_linked_hosts
-from picluster.services.program_log import COPY_LOGS
+from picluster.services.logs.program_log import COPY_LOGS
 from picluster.services.rehearsals.copy_settings import copy_service, list_node_mounts, list_rehearsal_gaps
 from picluster.services.rehearsals.copy_units import (
     BINDS,

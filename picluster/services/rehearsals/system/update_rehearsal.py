@@ -17,7 +17,7 @@ from picluster.core.model.services import Service
 from picluster.errors import GaveWayError, PiclusterError
 from picluster.inventory.groups import ServiceGroup, group_of
 from picluster.inventory.stored import load_installed
-from picluster.services.program_log import LINES
+from picluster.services.logs.program_log import LINES
 from picluster.services.rehearsals.copy_settings import find_new_need
 from picluster.services.rehearsals.results import CopyResult
 from picluster.services.rehearsals.setup_retries import retry_on_setup_error

@@ -15,10 +15,10 @@ from picluster.core.model.service_notes import end_note_name, note_path
 from picluster.core.model.services import Check, Service
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
-from picluster.services.known_checks import apply_known_times, find_port_check, find_starting_page
+from picluster.services.health.known_checks import apply_known_times, find_port_check, find_starting_page
 from picluster.services.logs.places import log_path
+from picluster.services.logs.program_log import COPY_LOGS, LINES, SEARCHED_LINES, extract_program_lines
 from picluster.services.logs.remote.reader import read_program_lines
-from picluster.services.program_log import COPY_LOGS, LINES, SEARCHED_LINES, extract_program_lines
 from picluster.services.system.fresh_health import renew_health
 from picluster.services.system.health_checks import run_health_check
 from picluster.services.updates.system.data import list_files_written_since

@@ -25,8 +25,8 @@ from picluster.inventory.apps import apps_of
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.shell import Shell
-from picluster.services.control import get_service_view
-from picluster.services.known_checks import find_starting_page
+from picluster.services.health.known_checks import find_starting_page
+from picluster.services.orders.control import get_service_view
 from picluster.services.updates.requests import CheckNow, FreshHealth
 
 OBSERVE_TIMEOUT_S = 600.0

@@ -18,11 +18,11 @@ from picluster.core.model.snapshot import CHANGING_STATES, ClusterSnapshot, Serv
 from picluster.core.texts.services import describe_place
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
-from picluster.services.known_checks import advise_on_setup
+from picluster.services.health.known_checks import advise_on_setup
 from picluster.services.logs.places import LOGS
+from picluster.services.logs.program_log import SEARCHED_LINES, extract_program_lines
 from picluster.services.logs.remote.reader import Query
 from picluster.services.logs.requests import format_reader_command
-from picluster.services.program_log import SEARCHED_LINES, extract_program_lines
 
 ABSENT_S = 30.0
 """How long a service may start nowhere: its address has to find a node, and the copies of its data are checked."""

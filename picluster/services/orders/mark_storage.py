@@ -10,7 +10,7 @@ from picluster.core.app_marks import AppMark, AppPlace, find_latest_marks
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import ControlError
-from picluster.services.order_storage import CARD_S, list_present_nodes
+from picluster.services.orders.order_storage import CARD_S, list_present_nodes
 
 if TYPE_CHECKING:
     from picluster.agent.clients.agents import Agents

@@ -7,9 +7,9 @@ import pytest
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView, ServiceView
+from picluster.services.health.readiness_wait import JOINING_S, wait_until_services_answer
+from picluster.services.logs.program_log import extract_program_lines
 from picluster.services.logs.remote.reader import read_program_lines
-from picluster.services.program_log import extract_program_lines
-from picluster.services.readiness_wait import JOINING_S, wait_until_services_answer
 from tests.dashboard.example import SCENES
 
 HOME = Service("home", "home.service", RunMode.ONCE, "web")

@@ -12,7 +12,7 @@ from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import QuorumView, ServiceNodeView
 from picluster.errors import AccessError, ControlError
 from picluster.provision.nodes.pool import NodePool
-from picluster.services.control import change_service_state, get_service_view, list_service_nodes
+from picluster.services.orders.control import change_service_state, get_service_view, list_service_nodes
 from tests.controller.shells import Answering, Heard, agents_of, inventory_of
 from tests.dashboard.example import SCENES
 

@@ -14,7 +14,7 @@ from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.services import RunMode, Service
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.value_reader import Table, quote_value
-from picluster.services.name_records import add_dnsmasq_file, is_dns_server, is_pihole
+from picluster.services.name_service.name_records import add_dnsmasq_file, is_dns_server, is_pihole
 
 KEY = "dhcp_range"
 SETTINGS = "/etc/dhcp-service/inventory.conf"

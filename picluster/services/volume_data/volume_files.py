@@ -23,7 +23,7 @@ from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.requests import RemoteRequest, last_answer
 from picluster.provision.nodes.shell import Answer
-from picluster.services.control import change_service_state, get_service_view
+from picluster.services.orders.control import change_service_state, get_service_view
 
 MOST_BYTES = 512 * 1024
 

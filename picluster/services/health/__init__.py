@@ -1,0 +1,1 @@
+"""Whether a service answers: the checks of known images, and the wait for them."""

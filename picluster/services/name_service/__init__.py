@@ -1,0 +1,1 @@
+"""What the inventory adds to the cluster's own DNS service: names, and DHCP."""

@@ -1,0 +1,1 @@
+"""How the controller brings data into a service's volume, edits it, or accepts an older copy."""
