@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any
 
 from picluster.apps.commands.import_services import append_checked_sections
-from picluster.apps.recipes.commands.answers import find_free_floating_address
 from picluster.apps.recipes.commands.files import create_secrets_and_files
 from picluster.apps.routes.fates import RouteFate, RouteOutcome, close_route
 from picluster.apps.routes.route import Access, AddressTarget, ContainerTarget, Login, Route
+from picluster.discovery.system.free_address import find_free_floating_address
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
 from picluster.inventory.site_paths import EVERYONE, RESERVED, find_outer_key

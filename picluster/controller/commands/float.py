@@ -14,7 +14,6 @@ from contextlib import nullcontext
 from ipaddress import IPv4Address
 
 from picluster.apps.links.tasks import describe_floating, write_new_address
-from picluster.apps.recipes.commands.answers import find_free_floating_address
 from picluster.controller.old_addresses.commands.handover import Handover
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.report_text import format_report
@@ -24,6 +23,7 @@ from picluster.core.console.options import DryRunOption, InvalidValueError, YesO
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.system.files import replace_file_without_backup
 from picluster.core.texts.amounts import join_with_and
+from picluster.discovery.system.free_address import find_free_floating_address
 from picluster.errors import PiclusterError
 from picluster.inventory import load
 from picluster.inventory.apps import apps_of

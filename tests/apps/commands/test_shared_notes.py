@@ -12,7 +12,7 @@ DATA = "volumes: [./data:/data, /mnt/nas/media:/media]"
 def add_stacks(tmp_path, monkeypatch, capsys):
     """Provide a function that adds an app for each keyword, with these Compose keys, and returns the output."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("picluster.apps.recipes.commands.answers.find_uplink", lambda: None)
+    monkeypatch.setattr("picluster.discovery.system.free_address.find_uplink", lambda: None)
     (tmp_path / "home.toml").write_text(HOME)
 
     def add(**keys_by_app):

@@ -30,7 +30,7 @@ SOURCES += (
 
 @pytest.fixture(autouse=True)
 def _no_network(monkeypatch):
-    monkeypatch.setattr("picluster.apps.recipes.commands.answers.find_uplink", lambda: None)
+    monkeypatch.setattr("picluster.discovery.system.free_address.find_uplink", lambda: None)
 
 
 def find_inner_path(path, folder):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from picluster.apps.links.tasks import describe_floating, write_new_address
 from picluster.apps.moves.commands.survey import Proposal
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.apps.recipes.commands.answers import find_free_floating_address
 from picluster.core.console.dialogue import confirm, show_lines
+from picluster.discovery.system.free_address import find_free_floating_address
 from picluster.services.old_addresses.ports import can_do_without, find_floating, list_passed_ports
 
 FIND_MANAGER = "systemctl is-active --quiet NetworkManager.service systemd-networkd.service && echo found || :"

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import os
 from collections.abc import Mapping, Sequence
-from ipaddress import IPv4Address
 from pathlib import Path
 
 from picluster.apps.recipes.question import (
@@ -25,21 +24,16 @@ from picluster.apps.recipes.recipe import ServiceRecipe
 from picluster.core.console.dialogue import ask_at_terminal, show_message
 from picluster.core.console.options import DryRunOption, flag, repeated
 from picluster.core.model.inventory import Inventory
-from picluster.core.model.local_network import suggest_floating_addresses
 from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.permissions import is_private, suggest_make_private_command
 from picluster.core.secret_files import decode_password_file
 from picluster.core.system.time_zones import time_zone
-from picluster.discovery.system.local_network import find_occupied_addresses, find_uplink, own_networks
+from picluster.discovery.system.free_address import find_free_floating_address
 from picluster.errors import PiclusterError
 from picluster.services.install.service_files import OWN_SECRETS
 from picluster.services.name_service.dhcp import propose_dhcp_range
 
-PROBE_S = 0.6
-"""The seconds to wait for machines that use a candidate address."""
-CANDIDATE_ADDRESS_COUNT = 12
-"""The number of addresses among which a free one is chosen."""
 MOST_TRIES = 5
 COPIES = 2
 """The number of nodes that are proposed for data."""
@@ -191,20 +185,3 @@ def _read_password_file(path: Path) -> str:
         return decode_password_file(path.read_bytes(), str(path))
     except OSError as error:
         raise PiclusterError(f"{path} cannot be read: {error.strerror}") from error
-
-
-def find_free_floating_address(inventory: Inventory) -> str:
-    """Return a high address of the subnet that the inventory does not use, or "" if there is none or the subnet is unknown.
-    If this machine is in that subnet, it probes the network and skips addresses that answer."""
-    floating = [address.address for address in inventory.configuration.addresses]
-    home_networks = (network for network in own_networks() if any(address in network for address in floating))
-    if (subnet := inventory.subnet or next(home_networks, None)) is None:
-        return ""
-    of_nodes = (address for node in inventory.nodes for address in (node.address, node.new_address))
-    taken_addresses = {str(address) for address in (inventory.gateway, *floating, *of_nodes) if address}
-    candidates = suggest_floating_addresses(str(subnet), tuple(taken_addresses), CANDIDATE_ADDRESS_COUNT)
-    local_uplink = find_uplink()
-    occupied_addresses = frozenset[IPv4Address]()
-    if local_uplink is not None and local_uplink.address.network == subnet:
-        occupied_addresses, _ = find_occupied_addresses(local_uplink.interface, candidates, PROBE_S)
-    return next((str(candidate) for candidate in candidates if candidate not in occupied_addresses), "")
