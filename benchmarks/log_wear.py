@@ -13,7 +13,7 @@ from pathlib import Path
 
 from benchmarks.apps.counters import count_flushes, read_written_bytes
 from benchmarks.apps.write_back import EXPIRY_S
-from picluster.core.units import DAY_S
+from picluster.core.measures import DAY_S
 from picluster.lab.booted.card_storage import CardStorage
 from tests.podman import own_podman
 

@@ -39,7 +39,7 @@ def test_the_companion_serves_pages_and_checks_ports_without_the_large_libraries
         "import picluster.core.system.network.http_server, picluster.monitoring.system.page_client",
         "import picluster.monitoring.web.routes, picluster.services.system.health_checks",
     )
-    assert not loaded & {"asyncio", "email", "http.client", "logging", "ssl", "picluster.core.ports"}
+    assert not loaded & {"asyncio", "email", "http.client", "logging", "ssl", "picluster.core.interfaces"}
 
 
 def test_the_agent_runs_mdns_without_tls() -> None:
@@ -55,7 +55,12 @@ def test_the_agent_runs_mdns_without_tls() -> None:
 
 
 def test_the_executor_loads_neither_datagrams_nor_the_inventory() -> None:
-    assert not loaded_by("executor") & {"hashlib", "picluster.core.ports", "picluster.failover.wire", "picluster.inventory"}
+    assert not loaded_by("executor") & {
+        "hashlib",
+        "picluster.core.interfaces",
+        "picluster.failover.wire",
+        "picluster.inventory",
+    }
 
 
 def test_the_replicator_loads_no_snapshot_of_the_cluster() -> None:

@@ -12,7 +12,7 @@ from benchmarks.apps.window import PERIOD_S, STRAY_FLUSHES, measure_window
 from benchmarks.apps.world import DOCKER, HOLDER, SUCCESSOR, run_compose
 from benchmarks.apps.write_back import flush_card, rest
 from benchmarks.programs.costs import proportional_bytes
-from picluster.core.units import DAY_S
+from picluster.core.measures import DAY_S
 from picluster.errors import LabError
 from picluster.lab.booted.card_storage import CardStorage
 from tests.machines.support.fresh import FreshStage

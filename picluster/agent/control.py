@@ -11,9 +11,9 @@ from picluster.agent import requests
 from picluster.agent.daemon import Agent
 from picluster.agent.reloads import Reloads
 from picluster.core.app_marks import AppMark, AppPlace
+from picluster.core.interfaces import Callers
 from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
 from picluster.core.model.serialization import Plain, to_plain
-from picluster.core.ports import Callers
 from picluster.core.requests import Answer, Request, answer_request_line, encode_answer_line
 
 LONGEST_UPDATING_S = 60

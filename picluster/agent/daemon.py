@@ -43,11 +43,7 @@ from picluster.agent.observation.snapshot_builder import (
 from picluster.agent.peer_review import PeerReview
 from picluster.agent.service_publisher import ServicePublisher
 from picluster.agent.silent_holders import SilentHolders
-from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
-from picluster.core.model.inventory import FloatingAddress
-from picluster.core.model.messages import Connected, DataReports, Fragment, Heartbeat, Services
-from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeView
-from picluster.core.ports import (
+from picluster.core.interfaces import (
     ALL_DESCRIPTORS,
     AddressKeeper,
     AddressRemoved,
@@ -63,6 +59,10 @@ from picluster.core.ports import (
     OrderCard,
     TcpClients,
 )
+from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
+from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.messages import Connected, DataReports, Fragment, Heartbeat, Services
+from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeView
 from picluster.errors import KernelError, TransitionError
 from picluster.failover.effects import Effect
 from picluster.failover.member import Member

@@ -11,9 +11,9 @@ from picluster.agent.granted_terms import GrantedTerms
 from picluster.agent.hosting.service_leases import ServiceLeases
 from picluster.agent.interface_choice import AddressInterfaces
 from picluster.agent.messenger import Messenger
+from picluster.core.interfaces import AddressKeeper, Clock
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import FloatingAddress
-from picluster.core.ports import AddressKeeper, Clock
 from picluster.errors import KernelError
 from picluster.failover.effects import (
     Announce,

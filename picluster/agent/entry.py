@@ -25,10 +25,10 @@ from picluster.agent.system.control import ControlSocket
 from picluster.agent.system.executor_socket import AgentEnd, MakeGate
 from picluster.agent.system.order_file import OrderFile
 from picluster.agent.system.service_processes import ServiceProcesses
+from picluster.core.interfaces import AddressKeeper, Clock, TcpClients
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.services import ORDERS_DIR, ORDERS_FILE_NAME
 from picluster.core.portable.host import LINUX, NAME
-from picluster.core.ports import AddressKeeper, Clock, TcpClients
 from picluster.core.system.clock import BootClock
 from picluster.core.system.sd_notify import Supervisor
 from picluster.core.system.signals import Signals

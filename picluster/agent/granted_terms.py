@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from picluster.core.interfaces import BootRecord
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import Configuration
-from picluster.core.ports import BootRecord
 from picluster.failover.voter import RememberedTerm, quarantine_ns
 
 

@@ -15,10 +15,10 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.interfaces import AddressKeeper
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import AUTO, FORMER_INTERFACE, FloatingAddress, Inventory, IPAddress
 from picluster.core.model.local_network import NetworkInterface
-from picluster.core.ports import AddressKeeper
 from picluster.errors import KernelError
 from picluster.failover.effects import Effect, Emit
 from picluster.failover.member import Member

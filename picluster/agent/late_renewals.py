@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 
 STANDSTILL_NS = NS_PER_S // 2
 RECENT_NS = 3 * NS_PER_S

@@ -25,12 +25,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from picluster.agent.messenger import Messenger
+from picluster.core.interfaces import Clock
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.core.model.messages import Claim, Envelope, Grant, Refusal
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.model.timing import LONGEST_LEASE_MS
-from picluster.core.ports import Clock
-from picluster.core.units import NS_PER_MS
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.member import Member
 from picluster.failover.tuning.measurement import Histogram, Measurement, VoterPath

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from picluster.agent.control import ControlServer
 from picluster.agent.daemon import Agent
-from picluster.core.ports import Orders
+from picluster.core.interfaces import Orders
 from picluster.core.signal_orders import Order
 
 LONGEST_WAIT_S = 1.0

@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from itertools import combinations
 
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.messages import Hearing, Heartbeat, Held
-from picluster.core.units import NS_PER_S
 from picluster.failover.membership.peer_link import silent_after_ns
 from picluster.failover.membership.replay_window import LOSS_SPAN
 

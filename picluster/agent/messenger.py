@@ -14,13 +14,13 @@ from random import Random
 from picluster import __version__
 from picluster.agent.observation.peer_events import PeerEvents
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.interfaces import ALL_DESCRIPTORS, Datagrams
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import Event
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import DataReports, Dead, Envelope, Fragment, Grant, Hearing, Heartbeat, Message, Services
-from picluster.core.ports import ALL_DESCRIPTORS, Datagrams
 from picluster.discovery.sightings import SightingTable
 from picluster.errors import WireError
 from picluster.failover.configuration_step import supersedes

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from picluster.agent.lossy_link import LossyLink
 from picluster.agent.messenger import Messenger
 from picluster.agent.reachability import Reachability
+from picluster.core.interfaces import AddressKeeper, Clock
 from picluster.core.model.events import Event
 from picluster.core.model.inventory import FloatingAddress, Inventory
-from picluster.core.ports import AddressKeeper, Clock
 from picluster.failover.effects import Effect
 from picluster.failover.member import Member
 

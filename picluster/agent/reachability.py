@@ -19,10 +19,10 @@ from dataclasses import dataclass
 
 from picluster.core.conditions.notes import parse_reasons
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.interfaces import AddressKeeper
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Heartbeat
-from picluster.core.ports import AddressKeeper
-from picluster.core.units import NS_PER_S
 from picluster.errors import KernelError
 
 PAUSE_NS = 4 * NS_PER_S

@@ -10,7 +10,7 @@ expires, up to a minute.
 
 from __future__ import annotations
 
-from picluster.core.units import NS_PER_MS
+from picluster.core.measures import NS_PER_MS
 from picluster.failover.ballot import NEVER_NS
 
 SOON_AFTER_NS = tuple(ms * NS_PER_MS for ms in (0, 50, 200, 1_000, 3_000))

@@ -6,10 +6,10 @@
 from __future__ import annotations
 
 from picluster.core.majority import GATEWAY
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Cause, Claim, Grant, Offer, Refusal, RefusalReason, Release
 from picluster.core.model.timing import DRIFT_RATIO, grant_length_ns
-from picluster.core.units import NS_PER_MS
 from picluster.failover import event_text
 from picluster.failover.ballot import NEVER_NS, Ballot, SentClaim
 from picluster.failover.candidacy_context import CandidacyContext

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Cause
 from picluster.core.model.timing import LAST_WRITER_WAIT_S
-from picluster.core.units import NS_PER_MS
 
 
 def make_takeover_event(floating: FloatingAddress, previous: str, cause: Cause, outage_ns: int) -> Event:

@@ -7,8 +7,8 @@ waits only if the holder has told it of a pause. So this adds nothing to the tak
 
 from __future__ import annotations
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.timing import LAST_WRITER_WAIT_S
-from picluster.core.units import NS_PER_S
 
 
 class HolderWait:

@@ -9,9 +9,9 @@ A service that may not run twice is killed some time before its lease ends, so f
 
 from __future__ import annotations
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Configuration
 from picluster.core.model.timing import LONGEST_LEASE_MS, STOPPING_MS
-from picluster.core.units import NS_PER_MS
 
 LONGEST_NS = 2_000_000_000
 """No lease of an address without such a service is lengthened beyond this."""

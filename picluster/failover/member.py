@@ -14,12 +14,12 @@ from collections.abc import Callable, Collection, Mapping
 from operator import attrgetter
 from random import Random
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import Configuration, FloatingAddress
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Cause, Claim, FencingMessage, Grant, Held, LeaseMessage, Offer, Refusal, Release
 from picluster.core.model.timing import LONGEST_LEASE_MS
-from picluster.core.units import NS_PER_MS
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.candidacy import Candidacy
 from picluster.failover.configuration_step import check_step, supersedes

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from picluster.core.units import NS_PER_MS
+from picluster.core.measures import NS_PER_MS
 
 PROBES = 3
 """The number of probes for a foreign machine before an address is claimed for the first time."""

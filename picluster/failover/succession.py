@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Protocol
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Configuration, FloatingAddress
 from picluster.core.model.membership import PeerView
-from picluster.core.units import NS_PER_MS
 from picluster.failover import ranking
 from picluster.failover.candidacy import Candidacy
 from picluster.failover.fitness import Fitness

@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.messages import Claim, Grant, Refusal, RefusalReason, Release
 from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
-from picluster.core.units import NS_PER_MS
 
 LONGEST_TERM_US = LONGEST_LEASE_MS * 1_000
 LONGEST_HISTORY_MS = (1 << 32) - 1

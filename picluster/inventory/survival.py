@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import COMMON_DEVICES, STICKS, Container, Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import RunMode, Service
-from picluster.core.units import MEGABYTE
 from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 

@@ -24,9 +24,9 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import DEFAULT_PORT
 from picluster.core.system.realtime import take_priority
-from picluster.core.units import NS_PER_MS
 from picluster.lab.processes import start_module_and_wait
 
 # linux/if_packet.h, linux/if_ether.h

@@ -24,8 +24,8 @@ import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.snapshot import NodeState, NodeView
-from picluster.core.units import NS_PER_MS
 from picluster.lights.boards import Colour
 
 

@@ -14,8 +14,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TextIO
 
+from picluster.core.measures import DAY_S
 from picluster.core.portable.descriptors import lock
-from picluster.core.units import DAY_S
 from picluster.errors import ProvisionError
 
 

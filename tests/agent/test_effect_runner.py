@@ -10,9 +10,9 @@ from collections.abc import Callable
 
 import pytest
 
+from picluster.core.interfaces import LinkChanged
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.messages import Cause, Claim, Grant
-from picluster.core.ports import LinkChanged
 from tests.agent.support.workbench import SECOND, TWO_ADDRESSES, Bench, releases
 
 

@@ -8,11 +8,11 @@ from ipaddress import ip_address, ip_interface
 import pytest
 
 from picluster.agent.interface_choice import InterfaceChoice, choose_interface, find_address_outside_subnet
+from picluster.core.interfaces import LinkChanged
 from picluster.core.model.events import EventKind, Severity
 from picluster.core.model.inventory import AUTO, FloatingAddress
 from picluster.core.model.local_network import NetworkInterface
 from picluster.core.model.messages import Heartbeat
-from picluster.core.ports import LinkChanged
 from tests.agent.support.workbench import TWO_ADDRESSES, Bench, inventory
 
 WEB = FloatingAddress("web", ip_address("10.77.0.100"), AUTO, ())

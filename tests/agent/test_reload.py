@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from picluster.agent.configuration import Mode
+from picluster.core.interfaces import LinkChanged
 from picluster.core.model.events import EventKind
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import NetworkInterface
-from picluster.core.ports import LinkChanged
 from picluster.errors import TransitionError
 from picluster.failover.wire import Codec, Keyring
 from tests.agent.support.workbench import HOMES, KEYRING, MS, TWO_ADDRESSES, Bench, inventory

@@ -37,12 +37,12 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from random import Random
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.events import EventKind
 from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Claim, Dead, FencingMessage, Grant, LeaseMessage, Offer, Refusal, Release, Unheard
 from picluster.core.model.timing import Timing
-from picluster.core.units import NS_PER_MS
 from picluster.errors import TransitionError
 from picluster.failover.effects import Announce, Answer, AskGateway, Effect, Emit, Hold, LetGo, Probe, RememberTerm, Send
 from picluster.failover.member import Member

@@ -6,9 +6,9 @@ from itertools import combinations
 
 import pytest
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import NodeState, NodeView
-from picluster.core.units import NS_PER_MS
 from picluster.lights.boards import Colour
 from picluster.lights.colour_fallback import DARK, Colours, Glow, adapt_light_to_lamp, assign_panel_lights
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, LOST, Light, Pattern, light_of

@@ -6,9 +6,9 @@ import itertools
 
 import pytest
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Role
 from picluster.core.model.snapshot import NodeState, NodeView
-from picluster.core.units import NS_PER_MS
 from picluster.lights.state_colours import (
     IDENTIFYING,
     LIGHTS,

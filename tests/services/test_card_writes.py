@@ -9,7 +9,7 @@ import pytest
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.hosting.local_data import LocalData
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 from picluster.core.vitals import Verdict
 from picluster.dashboard.navigation import Navigation, Page
 from picluster.dashboard.screen import View

@@ -31,13 +31,13 @@ from picluster.agent.clients.health import (
 from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.agent.requests import Activate, GetStatus
 from picluster.core.majority import is_majority
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode, Service
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView
 from picluster.core.model.status import AgentStatus
 from picluster.core.model.timing import grant_length_ns
 from picluster.core.texts.services import describe_refusal
-from picluster.core.units import NS_PER_MS
 from picluster.errors import AccessError, ControlError, PiclusterError, ProvisionError
 from picluster.failover.lease_term import longest_lease_ms
 from picluster.provision.nodes.calls import send, send_quietly

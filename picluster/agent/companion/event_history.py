@@ -24,10 +24,10 @@ from typing import Any, Protocol
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.journal import format_event_line
+from picluster.core.measures import DAY_S
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.vitals import Vitals
-from picluster.core.units import DAY_S
 from picluster.errors import PiclusterError
 
 VERSION = 1

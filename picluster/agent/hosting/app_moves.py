@@ -19,8 +19,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.services import Service, ServiceReport, ServiceState
-from picluster.core.units import NS_PER_S
 from picluster.inventory.app_parts import App
 
 ANSWERED_S = 10

@@ -12,10 +12,10 @@ from collections.abc import Collection, Sequence
 
 from picluster.agent.interface_choice import AddressInterfaces
 from picluster.agent.messenger import Messenger
+from picluster.core.interfaces import TcpClients
+from picluster.core.measures import NS_PER_MS, NS_PER_S
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.messages import Connected, TcpClient
-from picluster.core.ports import TcpClients
-from picluster.core.units import NS_PER_MS, NS_PER_S
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.member import Member
 from picluster.failover.wire.connected import MOST_CLIENTS

@@ -12,11 +12,11 @@ from dataclasses import replace
 
 from picluster.agent.hosting.manual_orders import ServiceOrders
 from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
+from picluster.core.interfaces import BootRecord, OrderCard
 from picluster.core.majority import is_majority
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import OrderStorage, Service, ServiceOrder, ServiceReport, ServiceState
-from picluster.core.ports import BootRecord, OrderCard
-from picluster.core.units import NS_PER_S
 
 LONGEST_WAIT_NS = 10 * NS_PER_S
 """How long a holder waits for the orders of voters. Some never send any: a gateway that breaks ties, an agent of 0.1.0, and

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.messages import DataReport, DataReports
 from picluster.core.model.services import Service
-from picluster.core.units import NS_PER_S
 
 VOLUME_KEPT_NS = 15 * NS_PER_S
 """The replicator reports every few seconds while a volume is in use."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from picluster.agent.requests import Rehearse, Rehearsed, Rehearsing
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.messages import DataReports
 from picluster.core.model.services import Rehearsal
-from picluster.core.units import NS_PER_S
 
 KEPT_NS = 180 * NS_PER_S
 """How long a report of a result counts. The companion repeats its reports more often."""

@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.services import MaintenanceOrder
-from picluster.core.units import NS_PER_S
 
 EVERYWHERE = ""
 

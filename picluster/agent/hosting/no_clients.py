@@ -1,4 +1,4 @@
-"""A `picluster.core.ports.TcpClients` for agents whose addresses are not in a kernel."""
+"""A `picluster.core.interfaces.TcpClients` for agents whose addresses are not in a kernel."""
 
 from __future__ import annotations
 

@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.core.conditions.reasons import Code
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.events import AFTER_KILL, PAUSED, Event, EventKind, Severity
 from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
 from picluster.core.texts.amounts import format_duration
-from picluster.core.units import NS_PER_S
 
 
 def find_pausable(services: Collection[Service], on_trial: Collection[str] = ()) -> frozenset[str]:

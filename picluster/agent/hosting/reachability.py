@@ -9,9 +9,9 @@ from dataclasses import replace
 
 from picluster.agent.requests import Witnessed
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.messages import DataReports
 from picluster.core.model.services import Service, ServiceReport, ServiceState
-from picluster.core.units import NS_PER_S
 
 OWN_KEPT_NS = 45 * NS_PER_S
 PEER_KEPT_NS = 15 * NS_PER_S

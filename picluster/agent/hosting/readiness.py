@@ -12,8 +12,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.services import Check, Service, ServiceReport, ServiceState
-from picluster.core.units import NS_PER_S
 
 STEADY_S = 3
 """How long a service without a check or a port has to stay up."""

@@ -13,10 +13,10 @@ from picluster.agent.hosting.paused_services import PausedServices
 from picluster.agent.hosting.service_catalog import ServiceCatalog
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.agent.hosting.user_orders import UserOrders
+from picluster.core.interfaces import Executor
 from picluster.core.model.executor_messages import Drain, Drained, Leave, Left
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service, ServiceState, drain_unit
-from picluster.core.ports import Executor
 
 SLOW_STOP_S = 5
 """How much longer than its `stop_s` a service that leaves the inventory is waited for."""

@@ -8,8 +8,8 @@ from picluster.agent.hosting.data_handovers import DataHandovers
 from picluster.agent.hosting.kept_orders import KeptOrders
 from picluster.agent.hosting.readiness import Readiness
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.interfaces import Executor
 from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
-from picluster.core.ports import Executor
 
 ABSENT_NS = 6_000_000_000
 """An executor that has sent nothing for so long counts as gone."""

@@ -26,11 +26,11 @@ from picluster.agent.hosting.service_leases import ServiceLeases
 from picluster.agent.hosting.service_reporter import ServiceReporter
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.agent.hosting.user_orders import UserOrders
+from picluster.core.interfaces import BootRecord, Executor, OrderCard
 from picluster.core.model import messages
 from picluster.core.model.executor_messages import DataSent, Drained, Guard, Left, Status
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import ServiceReport, ServiceState
-from picluster.core.ports import BootRecord, Executor, OrderCard
 
 REPEAT_REQUESTS_NS = 2_000_000_000
 

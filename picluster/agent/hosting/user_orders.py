@@ -13,10 +13,10 @@ from picluster.agent.hosting.service_catalog import ServiceCatalog
 from picluster.agent.hosting.service_events import ServiceEvents
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.core.app_marks import MARK_LINE, AppMark, describe_refusal
+from picluster.core.interfaces import BootRecord, Executor
 from picluster.core.model import messages
 from picluster.core.model.executor_messages import Guard, Restart
 from picluster.core.model.services import RunMode, ServiceState
-from picluster.core.ports import BootRecord, Executor
 
 
 class UserOrders:

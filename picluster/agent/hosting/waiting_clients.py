@@ -5,8 +5,8 @@ from __future__ import annotations
 
 from picluster.agent.hosting.service_reporter import ServiceReporter
 from picluster.agent.interface_choice import AddressInterfaces
-from picluster.core.ports import TcpClients
-from picluster.core.units import NS_PER_S
+from picluster.core.interfaces import TcpClients
+from picluster.core.measures import NS_PER_S
 
 LONGEST_WAIT_NS = 20 * NS_PER_S
 """Windows gives up a connection attempt after 21 s. A program that starts for longer may show its progress meanwhile."""

@@ -10,8 +10,8 @@ from random import SystemRandom
 from picluster import __version__
 from picluster.agent.messenger import Identity
 from picluster.agent.observation.observer import Observer, ObserverPorts
+from picluster.core.interfaces import Datagrams
 from picluster.core.model.inventory import Inventory, Role
-from picluster.core.ports import Datagrams
 from picluster.core.system.clock import BootClock
 from picluster.discovery.records import Announcement
 from picluster.discovery.system.beacon import ZeroconfBeacon

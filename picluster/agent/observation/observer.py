@@ -21,11 +21,11 @@ from picluster.agent.messenger import Identity, Messenger
 from picluster.agent.observation.last_takeovers import LastTakeovers
 from picluster.agent.observation.snapshot_builder import collect_peer_reports, take_snapshot
 from picluster.agent.observation.snapshot_diff import ClusterChange, SnapshotDiff
+from picluster.core.interfaces import Beacon, Clock, Datagrams
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.messages import Heartbeat
 from picluster.core.model.snapshot import ClusterSnapshot, EventView
-from picluster.core.ports import Beacon, Clock, Datagrams
 from picluster.failover.wire import Keyring
 
 EVENTS_KEPT = 100

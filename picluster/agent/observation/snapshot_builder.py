@@ -16,6 +16,7 @@ from picluster.agent.observation.service_data import build_data_view
 from picluster.agent.observation.service_urls import build_service_url
 from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import Cause, DataReport, DataReports, Heartbeat, Held, Services
@@ -32,7 +33,6 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.texts.maintenance import describe_maintenance
-from picluster.core.units import NS_PER_S
 from picluster.failover.ranking import rank_candidates
 from picluster.inventory.app_parts import find_side_parts
 

@@ -52,7 +52,7 @@ CREDENTIALS = struct.Struct("iII")
 
 
 class AgentEnd:
-    """A `picluster.core.ports.Executor`. It also passes the ends of leases to the kernel, and records them."""
+    """A `picluster.core.interfaces.Executor`. It also passes the ends of leases to the kernel, and records them."""
 
     def __init__(self, run_dir: Path, executor: Path | None = None, make_gate: MakeGate | None = None) -> None:
         """Bind the socket for answers. Raises OSError if the run directory is not writable.

@@ -22,7 +22,7 @@ _LOG = logging.getLogger(__name__)
 
 
 class OrderFile:
-    """A `picluster.core.ports.OrderCard`. The threads share only attributes that are replaced as a whole."""
+    """A `picluster.core.interfaces.OrderCard`. The threads share only attributes that are replaced as a whole."""
 
     def __init__(self, path: Path, cluster: str, retry_s: float = RETRY_S) -> None:
         """Read the stored orders, and start the thread that writes changes."""

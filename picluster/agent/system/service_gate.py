@@ -21,6 +21,7 @@ from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.system.network.netlink import Netlink
 from picluster.core.system.network.nftables import (
     DROP,
@@ -41,7 +42,6 @@ from picluster.core.system.network.nftables import (
     new_set,
     new_table,
 )
-from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
 from picluster.failover.system.gate import PRIORITY, KnownGeneration, Moment, tick_ns
 from picluster.failover.system.gate_rules import END_MARK, TIME, TIMEOUT_MARK

@@ -1,4 +1,4 @@
-"""A `picluster.core.ports.TcpClients` by the kernel.
+"""A `picluster.core.interfaces.TcpClients` by the kernel.
 
 A tickle is a SYN-ACK from the floating address. TCP answers it with an ACK (RFC 9293 section 3.10.7.4, RFC 5961 section 4),
 and this kernel answers that with a reset that has the right sequence number. A plain ACK would do for the client, but a

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
-from picluster.core.units import MEGABYTE
 from picluster.inventory.survival import required_free_space_mb
 from picluster.volumes.install import volume_space
 

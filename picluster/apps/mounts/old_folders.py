@@ -9,8 +9,8 @@ from functools import cached_property
 
 from picluster.apps.moves.folder_matching import list_data_mounts
 from picluster.apps.moves.projects import OldProject
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import is_within
-from picluster.core.units import MEGABYTE
 
 MEDIA = re.compile(
     r"(?<![a-z])(?:nas|nfs|smb|cifs|shares?|media|movies|films|tv|series|shows|videos?|music|(?:audio|e)?books|downloads)(?![a-z])",

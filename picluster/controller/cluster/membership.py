@@ -18,10 +18,10 @@ from dataclasses import dataclass, replace
 from picluster.controller.cluster.config_push import ConfigPusher, Electorate, PushedFiles, PushResult
 from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.core.majority import is_majority
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Configuration, Inventory, Node, Role
 from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
 from picluster.core.texts.node_failures import describe_failures_by_reason
-from picluster.core.units import NS_PER_MS
 from picluster.errors import InventoryError, Mistake, ProvisionError
 from picluster.failover.lease_term import longest_lease_ms
 from picluster.inventory import load

@@ -15,9 +15,9 @@ from picluster.controller.edits.volume_users import (
     refuse_unfit_first_node,
     require_stop,
 )
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
-from picluster.core.units import MEGABYTE
 from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_space import COPIES
 from picluster.volumes.rules.admission import Verdict

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 from picluster.controller.edits.findings import RefusalCode
 from picluster.controller.edits.holdings import EditSituation
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.volume_space import APP_RESERVE_BYTES, CARD_RESERVE_BYTES
-from picluster.core.units import MEGABYTE
 from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_space import COPIES
 

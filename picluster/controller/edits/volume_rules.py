@@ -32,10 +32,10 @@ from picluster.controller.edits.volume_users import (
     require_stop,
 )
 from picluster.core.majority import is_majority
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
-from picluster.core.units import MEGABYTE
 from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_sizes import explain_resize_refusal
 from picluster.volumes.install.volume_space import COPIES

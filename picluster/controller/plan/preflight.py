@@ -10,8 +10,8 @@ import hashlib
 from collections.abc import Iterator, Sequence
 
 from picluster.agent.install.agent import build_configuration_files
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.readable_sizes import format_size
-from picluster.core.units import MEGABYTE
 from picluster.inventory.apps import apps_of
 from picluster.provision.facts import AgentFact
 from picluster.provision.node_context import NodeContext

@@ -11,10 +11,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeView
 from picluster.core.model.vitals import Vitals
 from picluster.core.texts.amounts import format_bytes_per_second, format_milliseconds
-from picluster.core.units import NS_PER_S
 
 SLICE_NS = 5 * NS_PER_S
 SLICES_KEPT = 60

@@ -9,10 +9,10 @@ import json
 from dataclasses import dataclass
 from typing import get_args
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.model.services import ServiceReport
 from picluster.core.model.timing import STOPPING_MS
-from picluster.core.units import NS_PER_MS
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from picluster.core.units import NS_PER_MS
+from picluster.core.measures import NS_PER_MS
 
 LONGEST_LEASE_MS = 5_000
 """The longest lease that a claim may ask for: a voter that has forgotten its grants waits this long, plus the margin."""

@@ -12,7 +12,7 @@ from picluster.core.portable.clock import choose_boot_clock
 
 
 class BootClock:
-    """A `picluster.core.ports.Clock`."""
+    """A `picluster.core.interfaces.Clock`."""
 
     def __init__(self) -> None:
         self.now_ns: Callable[[], int] = choose_boot_clock()

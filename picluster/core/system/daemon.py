@@ -26,7 +26,7 @@ from picluster.core.system.sd_notify import Supervisor
 from picluster.core.system.signals import Signals
 
 if TYPE_CHECKING:
-    from picluster.core.ports import Callers
+    from picluster.core.interfaces import Callers
     from picluster.core.requests import Answer, Request
 
 

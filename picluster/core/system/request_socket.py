@@ -45,7 +45,7 @@ class Caller:
 
 
 class RequestSocket:
-    """A `picluster.core.ports.Callers`."""
+    """A `picluster.core.interfaces.Callers`."""
 
     def __init__(self, path: Path, name: str, *, for_group: bool = False, most_callers: int = MOST_CALLERS) -> None:
         """Lock the run directory, which is created if missing, and listen at `path` for the daemon `name`.

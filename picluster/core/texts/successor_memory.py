@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from picluster.core.conditions.successors import predict_service_succession
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
-from picluster.core.units import MEGABYTE
 
 
 @dataclass(frozen=True, slots=True)

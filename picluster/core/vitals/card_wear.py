@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.readable_sizes import format_size
-from picluster.core.units import MEGABYTE
 
 HEAVY_BYTES = 20_000_000_000
 """The daily writes that count as heavy. They overwrite a card of 32 GB more than 200 times a year."""

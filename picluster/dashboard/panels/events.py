@@ -9,9 +9,9 @@ from rich.cells import cell_len
 
 from picluster.core.console.canvas import Frame, Line, Panel
 from picluster.core.console.palette import PLAIN, QUIET, SEVERITIES
+from picluster.core.measures import DAY_S
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, Health, NodeState
-from picluster.core.units import DAY_S
 
 FRESH_S = 60.0
 UNHEALTHY_STATES = frozenset({NodeState.SILENT, NodeState.NO_QUORUM, NodeState.DEGRADED})

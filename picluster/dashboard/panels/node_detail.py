@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import BAD, GOOD, PLAIN, QUIET, STRONG
 from picluster.core.console.recent_history import MEASURES, SLICE_NS, SLICES_KEPT, Measure
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.link_faults import NOT_SENDING_STATES, PathState, judge_paths
-from picluster.core.units import NS_PER_S
 from picluster.core.vitals.card_wear import describe_writes
 from picluster.dashboard.panels import events
 from picluster.dashboard.panels.columns import VERDICT_STYLES

@@ -11,6 +11,7 @@ from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import LAST_MAJORITY
 from picluster.core.console.canvas import Align, Frame, Line, Panel, Piece, measure_text_width
 from picluster.core.console.palette import BAD, CHOSEN, GOOD, NAME, PLAIN, QUIET, SEVERITIES, STATES, STRONG, WARNING
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.events import Severity
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.snapshot import ClusterSnapshot
@@ -18,7 +19,6 @@ from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.moves import describe_cause, describe_move_time
 from picluster.core.texts.service_data import Cell, describe_backup, describe_copy, describe_fill
 from picluster.core.texts.workloads import Workload, list_workloads
-from picluster.core.units import MEGABYTE
 from picluster.dashboard.navigation import row_key
 
 LEAST_GAP = 2

@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 
 
 class ZeroconfBeacon:
-    """A `picluster.core.ports.Beacon`. It raises no errors of the network: if mDNS does not work, it logs that once and
+    """A `picluster.core.interfaces.Beacon`. It raises no errors of the network: if mDNS does not work, it logs that once and
     keeps trying.
 
     `interfaces` are names of interfaces, or own addresses, to use; empty: all that can lead to other machines.

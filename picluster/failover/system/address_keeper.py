@@ -1,4 +1,5 @@
-"""Holds floating addresses on this machine: `addresses`, `gate` and `arp_ndp` behind `picluster.core.ports.AddressKeeper`.
+"""Holds floating addresses on this machine: `addresses`, `gate` and `arp_ndp` behind
+`picluster.core.interfaces.AddressKeeper`.
 
 The order of the steps, and its reason:
 
@@ -32,9 +33,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from picluster.core.conditions.reasons import Code, make_reason
-from picluster.core.model.inventory import FloatingAddress, IPAddress
-from picluster.core.model.local_network import NetworkInterface
-from picluster.core.ports import (
+from picluster.core.interfaces import (
     ALL_DESCRIPTORS,
     AddressRemoved,
     Clock,
@@ -43,6 +42,8 @@ from picluster.core.ports import (
     GatewayAnswered,
     Observation,
 )
+from picluster.core.model.inventory import FloatingAddress, IPAddress
+from picluster.core.model.local_network import NetworkInterface
 from picluster.core.system.network.addresses import GATED_SPARE_S, Addresses
 from picluster.core.system.privileges import missing_capabilities
 from picluster.errors import KernelError

@@ -20,8 +20,8 @@ from collections.abc import Collection, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 
+from picluster.core.interfaces import ALL_DESCRIPTORS
 from picluster.core.model.inventory import IPAddress
-from picluster.core.ports import ALL_DESCRIPTORS
 from picluster.core.system.network.bpf import (
     JUMP_IF_EQUAL,
     LOAD_BYTE,

@@ -31,7 +31,7 @@ from picluster.core.model.services import ORDERS_FILE_NAME, MaintenanceOrder, Se
 from picluster.core.model.timing import LONGEST_LEASE_MS
 
 if TYPE_CHECKING:  # the companion does not need the ports
-    from picluster.core.ports import Clock
+    from picluster.core.interfaces import Clock
 
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -46,7 +46,7 @@ TERM_PATTERN = re.compile(r"[0-9]{1,9}\n?")
 
 
 class FileBootRecord:
-    """A `picluster.core.ports.BootRecord` in the agent's run directory, which no other agent uses."""
+    """A `picluster.core.interfaces.BootRecord` in the agent's run directory, which no other agent uses."""
 
     def __init__(self, run_dir: Path, clock: Clock, boot_id: str | None = None) -> None:
         """Read the recorded terms once. `boot_id` replaces the kernel's id of this boot, if the caller knows a better

@@ -20,9 +20,9 @@ import socket
 from collections.abc import Collection, Sequence
 from typing import TypeVar
 
+from picluster.core.interfaces import ALL_DESCRIPTORS
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.portable.sockets import is_drained
-from picluster.core.ports import ALL_DESCRIPTORS
 from picluster.errors import KernelError
 from picluster.failover.wire import LONGEST_DATAGRAM
 

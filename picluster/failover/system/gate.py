@@ -64,6 +64,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import NamedTuple, Self
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.system.network.netlink import Netlink
 from picluster.core.system.network.nftables import (
@@ -81,7 +82,6 @@ from picluster.core.system.network.nftables import (
     new_table,
     read_generation,
 )
-from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
 from picluster.failover.system.gate_rules import (
     FAMILIES,

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import AUTO, FloatingAddress
 from picluster.core.model.timing import Timing
 from picluster.core.system.network.links import Links
@@ -38,7 +39,6 @@ from picluster.core.system.network.nftables import (
     read_generation,
 )
 from picluster.core.system.privileges import CAPABILITIES, missing_capabilities
-from picluster.core.units import NS_PER_MS
 from picluster.errors import KernelError
 from picluster.failover.system.gate import (
     NF_ARP_OUT,

@@ -15,8 +15,8 @@ import socket
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+from picluster.core.interfaces import ALL_DESCRIPTORS, Clock, GatewayAnswered, Observation
 from picluster.core.model.inventory import FloatingAddress, IPAddress
-from picluster.core.ports import ALL_DESCRIPTORS, Clock, GatewayAnswered, Observation
 from picluster.errors import KernelError
 
 HOST = "127.0.0.1"
@@ -34,7 +34,7 @@ class HeldPort:
 
 
 class LoopbackAddressKeeper:
-    """A `picluster.core.ports.AddressKeeper` on loopback. It answers only while the agent's loop runs."""
+    """A `picluster.core.interfaces.AddressKeeper` on loopback. It answers only while the agent's loop runs."""
 
     def __init__(self, node: str, ports: Mapping[str, int], clock: Clock) -> None:
         """Create a keeper that holds nothing yet. `ports` has the UDP port of each floating address, by the address's

@@ -12,8 +12,8 @@ import socket
 import struct
 from collections.abc import Collection
 
+from picluster.core.interfaces import ALL_DESCRIPTORS
 from picluster.core.model.endpoint import Endpoint
-from picluster.core.ports import ALL_DESCRIPTORS
 from picluster.errors import KernelError
 from picluster.failover.wire import LONGEST_DATAGRAM
 

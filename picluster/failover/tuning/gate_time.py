@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.timing import Timing
-from picluster.core.units import NS_PER_MS
 
 
 def gate_holds_ms(timing: Timing, tick_ns: int) -> int:

@@ -9,10 +9,10 @@ from typing import Protocol
 
 from picluster.agent.hosting.executor_requests import ExecutorRequests
 from picluster.core.majority import GATEWAY
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.events import Event, EventKind
 from picluster.core.model.executor_messages import Request, Task
 from picluster.core.model.messages import FencingMessage, Grant, LeaseMessage, Release
-from picluster.core.units import NS_PER_MS
 from picluster.failover.effects import (
     Answer,
     AskGateway,

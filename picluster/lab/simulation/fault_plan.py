@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from random import Random
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress
 from picluster.core.model.timing import PRESETS, Timing, derive_address_timing
-from picluster.core.units import NS_PER_MS
 from picluster.lab.simulation.network import NetworkFaults
 
 WITNESS = "box"

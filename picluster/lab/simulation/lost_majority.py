@@ -11,8 +11,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from random import Random
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
-from picluster.core.units import NS_PER_MS
 from picluster.failover.configuration_step import compute_recovery_epoch
 from picluster.lab.simulation.machine import Machine
 from picluster.lab.simulation.reconfiguration import Controller

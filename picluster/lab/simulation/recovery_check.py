@@ -22,9 +22,9 @@ from collections import Counter
 from random import Random
 
 from picluster.core.majority import GATEWAY
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Configuration, FloatingAddress
 from picluster.core.model.timing import grant_length_ns
-from picluster.core.units import NS_PER_MS
 from picluster.failover.effects import Effect
 from picluster.failover.leaving import LONGEST_DRAIN_NS
 from picluster.failover.member import Member

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.executor_messages import Extend, Hold, Leave, Left, Request, ServiceLease, Task
 from picluster.core.model.inventory import Configuration
-from picluster.core.units import NS_PER_MS
 from picluster.lab.simulation.clock import DriftingClock
 from picluster.lab.simulation.safety_checker import Oracle
 from picluster.lab.simulation.timeline import NEVER_NS, Timeline, describe_value

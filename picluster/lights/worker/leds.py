@@ -12,8 +12,8 @@ from typing import Protocol
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.requests import Activate, Identify, Standby
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.snapshot import NodeState
-from picluster.core.units import NS_PER_S
 from picluster.core.vitals import unwell
 from picluster.errors import ControlError
 from picluster.lights.button import Press, stage_of

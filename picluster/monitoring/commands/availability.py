@@ -24,9 +24,9 @@ from picluster.core.console.dialogue import show_message
 from picluster.core.console.glyphs import choose_glyphs
 from picluster.core.console.options import Completion, flag, option
 from picluster.core.console.time_arguments import TIME_EXAMPLES, parse_past_time
+from picluster.core.measures import US_PER_S
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
-from picluster.core.units import US_PER_S
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryWord
 from picluster.inventory.value_reader import suggest_option

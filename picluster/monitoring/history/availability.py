@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from statistics import median
 
-from picluster.core.units import US_PER_S
+from picluster.core.measures import US_PER_S
 from picluster.monitoring.history.events import EventRecord
 from picluster.monitoring.history.holders import Span, State, collect_takeovers, compute_holder_spans
 

@@ -13,10 +13,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from picluster.agent.clients.agent_client import GetAgentStatus
+from picluster.core.measures import US_PER_S
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.units import US_PER_S
 from picluster.errors import AccessError, ControlError
 from picluster.monitoring.history.events import HISTORY, JOURNAL, EventRecord, JournalDeduplicator, parse_event_record
 from picluster.monitoring.history.takeovers import happened_us

@@ -16,8 +16,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import count
 
 from picluster.core.console.glyphs import UNICODE, Glyphs
+from picluster.core.measures import DAY_S, US_PER_S
 from picluster.core.texts.amounts import format_milliseconds
-from picluster.core.units import DAY_S, US_PER_S
 from picluster.monitoring.history.availability import Availability, format_availability
 from picluster.monitoring.history.holders import Span, State
 

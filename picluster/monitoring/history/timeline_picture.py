@@ -9,8 +9,8 @@ import time
 from collections.abc import Iterator, Sequence
 from html import escape
 
+from picluster.core.measures import US_PER_S
 from picluster.core.texts.amounts import format_milliseconds
-from picluster.core.units import US_PER_S
 from picluster.monitoring.history.availability import Availability
 from picluster.monitoring.history.holders import Span, State
 from picluster.monitoring.history.svg_frame import WIDTH, build_svg_document, svg_text

@@ -15,6 +15,7 @@ from itertools import accumulate
 
 from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.conditions.rehearsals import Proof
+from picluster.core.measures import DAY_S
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, QuorumView
 from picluster.core.texts.amounts import format_duration, spell_count
@@ -23,7 +24,6 @@ from picluster.core.texts.moves import describe_cause, describe_move_time
 from picluster.core.texts.service_data import describe_backup, describe_copy, describe_fill
 from picluster.core.texts.survival import describe_counts, judge_survival, predict_failure_effects
 from picluster.core.texts.workloads import Workload, list_workloads
-from picluster.core.units import DAY_S
 from picluster.core.vitals import Reading, Verdict, judge, worst
 from picluster.lights.colour_fallback import assign_panel_lights
 from picluster.lights.state_colours import Light, Pattern

@@ -15,13 +15,13 @@ from typing import Any
 from picluster.agent.configuration import Mode, NodeSettings
 from picluster.agent.system.agent_followers import make_agent_client, read_settings_with_digest, reload_on_change
 from picluster.agent.system.control import fetch_local_status
+from picluster.core.measures import NS_PER_S, US_PER_S
 from picluster.core.model.events import EventKind
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.signal_orders import Order
 from picluster.core.system.clock import BootClock
 from picluster.core.system.daemon import Daemon, Job, log
 from picluster.core.system.request_socket import RequestSocket
-from picluster.core.units import NS_PER_S, US_PER_S
 from picluster.errors import ControlError
 from picluster.failover.system.boot_state import read_kernel_boot_id
 from picluster.notifications import new_versions

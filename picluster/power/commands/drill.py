@@ -31,10 +31,10 @@ from picluster.core.console.command import Command
 from picluster.core.console.dialogue import ask_at_terminal, show_message
 from picluster.core.console.glyphs import choose_glyphs
 from picluster.core.console.options import Completion, DryRunOption, YesOption, flag, option, words
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.services import Service
 from picluster.core.system.termination import interrupt_on_termination
-from picluster.core.units import NS_PER_S
 from picluster.errors import AccessError, PiclusterError
 from picluster.failover.system.address_probe import PORT, RequestProber, TcpProber
 from picluster.inventory.apps import services_named

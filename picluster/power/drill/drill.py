@@ -21,12 +21,12 @@ from picluster.agent.clients.agent_client import GetAgentStatus
 from picluster.agent.clients.cluster import ANSWER_S, Cluster
 from picluster.agent.clients.health import ClusterHealth, build_agent_report, explain_majority_loss, judge_cluster_health
 from picluster.agent.clients.waiting import Wait
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.probe import Probe
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView, NodeState
 from picluster.core.model.timing import Timing
 from picluster.core.texts.node_failures import describe_failures_by_reason
-from picluster.core.units import NS_PER_S
 from picluster.errors import AccessError, PowerError, ProvisionError, TrustError
 from picluster.power.drill.crash import CUT_S, CrashNode, SyncFiles
 from picluster.power.drill.outage import Outage, Verdict, find_longest_outage, judge_outage, median_round_trip_ms

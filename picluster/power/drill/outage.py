@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.probe import Probe
 from picluster.core.model.snapshot import MoveView
 from picluster.core.model.timing import DRIFT_RATIO, Timing
-from picluster.core.units import NS_PER_MS
 
 SHORTEST_OUTAGE_NS = 10 * NS_PER_MS
 """Shorter gaps are a single lost request, or an answer that is still on its way."""

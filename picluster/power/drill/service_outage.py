@@ -16,10 +16,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.probe import Probe
 from picluster.core.model.services import CheckKind, RunMode, Service
 from picluster.core.model.snapshot import MoveView
-from picluster.core.units import NS_PER_MS
 from picluster.errors import ProvisionError
 from picluster.power.drill.outage import Verdict, find_longest_outage
 from picluster.power.drill.service_start import ServiceStartTimes

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from picluster import __version__
-from picluster.core.units import MEGABYTE
+from picluster.core.measures import MEGABYTE
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, FactsQuery, read_facts
 from picluster.provision.nodes.calls import send

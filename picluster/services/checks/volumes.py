@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import describe_reasons
+from picluster.core.measures import DAY_S, MEGABYTE
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.amounts import join_with_and
-from picluster.core.units import DAY_S, MEGABYTE
 from picluster.core.vitals.card_wear import is_heavy
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, choose_best_snapshot, condition_to_finding, good, warning

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from picluster.core.console.dialogue import confirm, show_lines, show_message
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
-from picluster.core.units import MEGABYTE
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.inventory import load
 from picluster.provision.commands.chosen_nodes import open_inventory

@@ -21,9 +21,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.file_format import describe_newer_format
 from picluster.core.model.inventory import Inventory
-from picluster.core.units import MEGABYTE
 from picluster.errors import ImageError, PiclusterError, ProvisionError
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import NodeImage, list_planned_services

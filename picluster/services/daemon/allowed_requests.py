@@ -18,9 +18,9 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.executor_messages import Answer, Drain, Guard, Hold, Leave, Request, Task
 from picluster.core.model.services import drain_unit
-from picluster.core.units import NS_PER_S
 from picluster.errors import PiclusterError
 from picluster.services.daemon.world import Agent
 

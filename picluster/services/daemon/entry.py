@@ -11,6 +11,7 @@ from pathlib import Path
 from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd, is_agent_or_root
 from picluster.agent.system.lease_record import read_leases
 from picluster.agent.system.service_processes import ServiceProcesses
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.service_notes import NOTE_BYTES, note_path, ports_stamp_path
 from picluster.core.model.services import LEASES_DIR
 from picluster.core.portable.line_writer import LineWriter
@@ -20,7 +21,6 @@ from picluster.core.system.clock import BootClock
 from picluster.core.system.daemon import Daemon, Job
 from picluster.core.system.realtime import enable_realtime
 from picluster.core.system.small_files import read_small
-from picluster.core.units import MEGABYTE
 from picluster.services.daemon.allowed_requests import AllowedRequests
 from picluster.services.daemon.daemon import Executor
 from picluster.services.daemon.start_permits import Permits

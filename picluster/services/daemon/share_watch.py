@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import list_mount_units
-from picluster.core.units import NS_PER_S
 
 CHECK_INTERVAL_NS = NS_PER_S
 RETRY_NS = 15 * NS_PER_S

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import cached_property
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume, mounted_file_path
 from picluster.core.model.services import RunMode, Service
-from picluster.core.units import MEGABYTE
 from picluster.provision.node_context import NodeContext, NodeImage, SourceFile, list_planned_services
 from picluster.provision.steps import MAX_INLINE_BYTES
 from picluster.services.containers.install import (

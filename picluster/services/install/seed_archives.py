@@ -11,9 +11,9 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import READ_ONLY_SEED
 from picluster.core.portable.node_files import is_executable
-from picluster.core.units import MEGABYTE
 from picluster.errors import PiclusterError
 
 # A folder above these limits is taken for data. Each version of an app has its seeds, also in the record of its update.

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 
 MOST_CRASHES = 3
 """A service counts as failed after this many short runs in a row."""

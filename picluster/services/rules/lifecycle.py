@@ -19,10 +19,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.measures import NS_PER_MS
 from picluster.core.model.executor_messages import Left, ServiceLease, Task
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.timing import STOPPING_MS
-from picluster.core.units import NS_PER_MS
 from picluster.services.rules.effects import Effect, Freeze, Kill, Permit, Reset, Start, Stop, Thaw
 from picluster.services.rules.held_address import (
     FORGET_NS,

@@ -13,7 +13,7 @@ import enum
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 
 PROOF_NS = 2 * NS_PER_S
 """How long the voters have, after the lease has returned, to confirm that nobody else had it. Renewals ask them in

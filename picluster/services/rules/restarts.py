@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from picluster.core.units import NS_PER_MS, NS_PER_S
+from picluster.core.measures import NS_PER_MS, NS_PER_S
 from picluster.services.rules.crash_loops import LONG_RUN_NS, MOST_CRASHES, SHORTEST_PROOF_NS
 
 FIRST_PAUSE_NS = 100 * NS_PER_MS

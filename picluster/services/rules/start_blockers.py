@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 from picluster.core.conditions.notes import parse_reasons
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.volume_notes import parse_opening_note
-from picluster.core.units import NS_PER_S
 
 REFUSAL_NS = 45 * NS_PER_S
 """How long a refusal counts. That is longer than the pause between two attempts of the node that holds the address."""

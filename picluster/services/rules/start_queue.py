@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.executor_messages import Task
-from picluster.core.units import NS_PER_S
 
 TURN_NS = 3 * NS_PER_S
 """The next app begins after this long, even if the one before hangs."""

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.executor_messages import Task
-from picluster.core.units import NS_PER_S
 
 TURN_NS = 20 * NS_PER_S
 """The next app begins after this long, even if the one before has a long grace period, or hangs."""

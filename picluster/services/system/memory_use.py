@@ -8,8 +8,8 @@ from pathlib import Path
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.requests import MemoryUse
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.services import slice_of
-from picluster.core.units import MEGABYTE
 from picluster.errors import ControlError
 
 PERIOD_S = 30.0

@@ -12,11 +12,11 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.agent.system.service_processes import PARENT, ServiceProcesses, list_processes
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.services import slice_of
 from picluster.core.system.board_reset import is_own_kernel
 from picluster.core.system.request_client import RequestClient
 from picluster.core.system.small_files import read_small
-from picluster.core.units import MEGABYTE
 from picluster.errors import ControlError
 from picluster.services.rules.memory_kills import MemoryKill, MemoryKills, OomCounts, OomSample, Process
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from picluster.core.conditions.reasons import Code, encode_copy_age, make_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, DataLostError, VolumeError, VolumeWaitsError
 from picluster.failover.configuration_step import supersedes
 from picluster.volumes.daemon.node import LocalNode

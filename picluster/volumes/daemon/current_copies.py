@@ -9,8 +9,8 @@ So a power cut loses at most `keep`, and an orderly stop nothing.
 
 from __future__ import annotations
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext, suppress
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import Inventory
-from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 
 PORT_OFFSET = 1

@@ -14,9 +14,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.core.model.timing import LAST_WRITER_WAIT_S
-from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.lineage import is_same_identity

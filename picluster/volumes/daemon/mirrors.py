@@ -21,9 +21,9 @@ from typing import Any
 
 from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
-from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, DataLostError, VolumeError, VolumeWaitsError
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode

@@ -9,7 +9,7 @@ from __future__ import annotations
 import threading
 from contextlib import suppress
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.messages import NotePause

@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Protocol
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.damage import CheckRecord, CopyHealth, should_drop_copy, should_give_way

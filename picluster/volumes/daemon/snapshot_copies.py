@@ -17,9 +17,9 @@ from dataclasses import replace
 from typing import Any
 
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
-from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError, VolumeError, VolumeFullError
 from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.daemon.last_changes import LastChanges

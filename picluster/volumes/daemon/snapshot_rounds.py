@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.turn_state import NEVER_NS, PeerCopy, TurnState

@@ -5,8 +5,8 @@ from __future__ import annotations
 import threading
 from dataclasses import dataclass
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.units import NS_PER_S
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.rules.progress import Progress
 from picluster.volumes.rules.schedule import SlowRounds

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 
-from picluster.core.units import NS_PER_MS
+from picluster.core.measures import NS_PER_MS
 from picluster.volumes.daemon.node import LocalNode
 
 FREEZING_NS = 600 * NS_PER_MS

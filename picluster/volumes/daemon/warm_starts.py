@@ -11,7 +11,7 @@ import threading
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.node import LocalNode, StartLists
 from picluster.volumes.rules.messages import Noted, TakeStartList

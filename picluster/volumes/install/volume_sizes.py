@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.volume_notes import NOTES_DIR, size_note_name
 from picluster.core.model.volume_space import LEAST_GROWN_MB
-from picluster.core.units import MEGABYTE
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.plan import Change

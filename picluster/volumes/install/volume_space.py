@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
-from picluster.core.units import MEGABYTE
 from picluster.provision.facts import Facts
 
 COPIES = "/var/lib/picluster-volumes"

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from picluster.core.units import DAY_S
+from picluster.core.measures import DAY_S
 
 CHECK_S = 7 * DAY_S
 WARNING_S = 30 * DAY_S

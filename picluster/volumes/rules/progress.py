@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 
 STEADY_NS = 5 * NS_PER_S
 """Shorter transfers do not tell how long the rest takes."""

@@ -7,8 +7,8 @@ a round for room   lets old snapshots go when the volume's space gets short
 
 from __future__ import annotations
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.volume_space import Space
-from picluster.core.units import NS_PER_S
 
 LEAST_LEAD_NS = 15 * NS_PER_S
 SLOW_ROUND_NS = 660 * NS_PER_S

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 
 FAILURES_BEFORE_CLEARING = 2
 """The first attempt may only have outrun the volume's growth."""

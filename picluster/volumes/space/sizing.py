@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import INITIAL_MB
 from picluster.core.model.volume_space import LEAST_GROWN_MB
-from picluster.core.units import MEGABYTE
 
 MIB = 1 << 20
 STEP_BYTES = 16 * MIB

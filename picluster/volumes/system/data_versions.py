@@ -10,9 +10,9 @@ from functools import lru_cache
 from pathlib import Path
 
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.core.system.programs import run
-from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError
 from picluster.provision import versions
 from picluster.provision.remote.edits.copies import find_marked_folder

@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.system.programs import device_of
 from picluster.core.system.small_files import read_small
-from picluster.core.units import MEGABYTE
 from picluster.errors import VolumeError
 
 STEP_S = 600

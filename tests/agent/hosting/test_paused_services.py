@@ -6,12 +6,12 @@ import pytest
 
 from picluster.agent.hosting.paused_services import find_pausable
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.interfaces import LinkChanged
 from picluster.core.model.containers import Container, Volume
 from picluster.core.model.events import EventKind
 from picluster.core.model.executor_messages import Hold, Leave
 from picluster.core.model.messages import Cause, Claim, Grant, Held
 from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
-from picluster.core.ports import LinkChanged
 from picluster.notifications.rules.notifier import is_incident
 from tests.agent.hosting.test_services import requests
 from tests.agent.support.workbench import SECOND, TWO_ADDRESSES, Bench, inventory

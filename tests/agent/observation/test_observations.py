@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from picluster.core.interfaces import AddressRemoved, ForeignClaim, GateRestored, LinkChanged
 from picluster.core.model.events import EventKind, Severity
-from picluster.core.ports import AddressRemoved, ForeignClaim, GateRestored, LinkChanged
 from tests.agent.support.workbench import STRANGER, Bench
 
 

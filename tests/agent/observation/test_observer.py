@@ -14,12 +14,12 @@ import pytest
 
 from picluster.agent.messenger import Identity, Messenger
 from picluster.agent.observation.observer import Observer, ObserverPorts, SnapshotFeed
+from picluster.core.interfaces import ALL_DESCRIPTORS
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import Cause, Heartbeat, Held
 from picluster.core.model.snapshot import NodeState
-from picluster.core.ports import ALL_DESCRIPTORS
 from picluster.failover.wire import Keyring
 from tests import patience
 from tests.agent.support.workbench import HOMES, KEYRING, MS, SECOND, Beacon, Clock, Datagrams, inventory

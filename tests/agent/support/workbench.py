@@ -14,6 +14,7 @@ from random import Random
 from picluster.agent.configuration import AgentConfiguration
 from picluster.agent.daemon import Agent, Ports
 from picluster.agent.messenger import Identity, Messenger
+from picluster.core.interfaces import ALL_DESCRIPTORS, LinkChanged, Observation
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import Event, EventKind, LoggedEvent
@@ -22,7 +23,6 @@ from picluster.core.model.inventory import FloatingAddress, Inventory, IPAddress
 from picluster.core.model.local_network import NetworkInterface
 from picluster.core.model.messages import Claim, Grant, Heartbeat, Message, Release, TcpClient
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport, ServiceState
-from picluster.core.ports import ALL_DESCRIPTORS, LinkChanged, Observation
 from picluster.errors import KernelError
 from picluster.failover.wire import Codec, Keyring
 from picluster.inventory import load

@@ -18,8 +18,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Self
 
+from picluster.core.interfaces import Observation
 from picluster.core.model.inventory import Candidate, FloatingAddress, IPAddress
-from picluster.core.ports import Observation
 from picluster.core.system.clock import BootClock
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace

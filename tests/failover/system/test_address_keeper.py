@@ -9,8 +9,8 @@ from contextlib import contextmanager
 
 import pytest
 
+from picluster.core.interfaces import AddressRemoved, LinkChanged
 from picluster.core.model.inventory import FloatingAddress, IPAddress
-from picluster.core.ports import AddressRemoved, LinkChanged
 from picluster.core.system.clock import BootClock
 from picluster.core.system.network.addresses import GATED_SPARE_S
 from picluster.core.system.network.links import IFA_F_NODAD, IFA_F_NOPREFIXROUTE

@@ -8,8 +8,8 @@ import ipaddress
 
 import pytest
 
+from picluster.core.interfaces import AddressRemoved, ForeignClaim, LinkChanged, Observation
 from picluster.core.model.inventory import FloatingAddress
-from picluster.core.ports import AddressRemoved, ForeignClaim, LinkChanged, Observation
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import describe_missing_namespaces, run_isolated
 from picluster.errors import KernelError

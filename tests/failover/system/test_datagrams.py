@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from picluster.core.interfaces import Datagrams
 from picluster.core.model.endpoint import Endpoint
-from picluster.core.ports import Datagrams
 from picluster.core.system.network.links import Links
 from picluster.errors import KernelError
 from picluster.failover.system.datagrams import MOST_AT_ONCE, UdpDatagrams

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from picluster.core.ports import GateRestored
+from picluster.core.interfaces import GateRestored
 from picluster.core.system.network.netlink import Netlink, encode_attribute, encode_string
 from picluster.core.system.network.nftables import (
     NETLINK_NETFILTER,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from contextlib import suppress
 
-from picluster.core.ports import ForeignClaim, Observation
+from picluster.core.interfaces import ForeignClaim, Observation
 from picluster.core.system.network.addresses import Addresses
 from picluster.failover.system.address_keeper import KernelAddressKeeper
 from picluster.failover.system.arp_ndp import ARP, ARP_REPLY, ETH_P_ARP, MOST_AT_ONCE, Neighbours, RawSocket, build_arp_frame

@@ -7,8 +7,8 @@ import ipaddress
 import select
 import socket
 
+from picluster.core.interfaces import ForeignClaim, GatewayAnswered
 from picluster.core.model.inventory import FloatingAddress
-from picluster.core.ports import ForeignClaim, GatewayAnswered
 from picluster.core.system.clock import BootClock
 from picluster.core.system.network.netlink import Netlink
 from picluster.failover.system.address_keeper import KernelAddressKeeper

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from picluster.core.interfaces import GatewayAnswered
 from picluster.core.model.inventory import FloatingAddress
-from picluster.core.ports import GatewayAnswered
 from picluster.core.system.clock import BootClock
 from picluster.errors import KernelError
 from picluster.failover.system.loopback_keeper import LoopbackAddressKeeper

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 
-from picluster.core.ports import AddressRemoved, LinkChanged
+from picluster.core.interfaces import AddressRemoved, LinkChanged
 from picluster.core.system.network.addresses import RTNLGRP_LINK, Addresses
 from picluster.core.system.network.links import NETLINK_ROUTE, Links
 from picluster.core.system.network.netlink import Message, Netlink

@@ -13,8 +13,8 @@ import random
 from contextlib import suppress
 from functools import partial
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode

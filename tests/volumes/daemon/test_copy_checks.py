@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from picluster.core.conditions.reasons import BY_WALL_CLOCK, extract_error_reason
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.units import NS_PER_S
 from picluster.errors import DataElsewhereError
 from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.rules.lineage import Lineage

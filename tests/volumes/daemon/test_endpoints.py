@@ -4,8 +4,8 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import Configuration, Inventory, Node
-from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.endpoints import Endpoints
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 from picluster.errors import DataElsewhereError, VolumeError, VolumeFullError
 from picluster.volumes.rules.messages import OfferSnapshot, Snapshots
 from tests.volumes.daemon.house import Disk

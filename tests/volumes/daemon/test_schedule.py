@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 from tests.volumes.daemon.simulation import KEEP_S, World
 
 STEP_NS = NS_PER_S // 10

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from picluster.core.measures import DAY_S, NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.units import DAY_S, NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.mirror_comparison import MirrorComparison
 from picluster.volumes.daemon.scrub import CheckDependencies, DamageChecks

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.warm_starts import LONGEST_BYTES, READ_S, SEND_AGAIN_S, WarmStarts
 from picluster.volumes.rules import messages

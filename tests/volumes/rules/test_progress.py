@@ -1,6 +1,6 @@
 """What the owner is told of a copy that is under way."""
 
-from picluster.core.units import NS_PER_S
+from picluster.core.measures import NS_PER_S
 from picluster.volumes.rules.progress import Progress
 from tests.support.tables import cases
 

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.units import NS_PER_S
 from picluster.errors import VolumeError
 from picluster.volumes.rules.messages import OfferSnapshot
 from picluster.volumes.space.system.watch import SpaceWatch

@@ -15,9 +15,10 @@ import socket
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
+from picluster.core.interfaces import AddressRemoved, LinkChanged
+from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, IPAddress
 from picluster.core.model.local_network import NetworkInterface
-from picluster.core.ports import AddressRemoved, LinkChanged
 from picluster.core.system.network.links import (
     ADDRESS,
     CACHE,
@@ -51,7 +52,6 @@ from picluster.core.system.network.netlink import (
     encode_attribute,
     encode_string,
 )
-from picluster.core.units import NS_PER_S
 from picluster.errors import KernelError
 
 RTNLGRP_LINK = 1

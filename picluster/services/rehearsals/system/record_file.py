@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster import __version__
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.system.durable import write_durably
-from picluster.core.units import MEGABYTE
 from picluster.services.rehearsals.records import RECORDS, MachineState, RehearsalRecords
 from picluster.services.rehearsals.system.node_ports import list_listeners
 

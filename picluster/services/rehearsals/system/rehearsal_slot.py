@@ -11,11 +11,11 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import health_file
 from picluster.core.model.service_notes import note_path
 from picluster.core.model.services import LEASES_DIR
 from picluster.core.system.programs import run
-from picluster.core.units import MEGABYTE
 from picluster.errors import BackupError, CopyTooLargeError, GaveWayError
 from picluster.services.rehearsals.copy_units import ALLOWED, NAME, SLICE
 from picluster.services.rehearsals.records import UNIT

@@ -10,13 +10,13 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import IMAGES, Mount, Port
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.service_notes import parse_noted_exit_code
 from picluster.core.model.services import Check, Service
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.programs import run
-from picluster.core.units import MEGABYTE
 from picluster.errors import BackupError, CopyTooLargeError
 from picluster.services.containers.image import read_health_check
 from picluster.services.containers.install import UnitFile, build_unit

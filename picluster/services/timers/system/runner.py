@@ -11,13 +11,13 @@ from pathlib import Path
 from zoneinfo import ZoneInfo
 
 from picluster.agent.system.control import fetch_local_status
+from picluster.core.measures import US_PER_S
 from picluster.core.model.containers import container_unit_name
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.portable.processes import capture
 from picluster.core.timed_commands import RunEnding, TimedCommand, TimedRun
 from picluster.core.unit_steps import SCRIPT, UnitStep
-from picluster.core.units import US_PER_S
 from picluster.errors import ControlError
 from picluster.provision.remote.failure import Failure
 from picluster.services.timers.run_decision import PATIENCE_S, AppLocation, Decision, RunDecider

@@ -8,9 +8,9 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import LEAST_GROWN_MB
-from picluster.core.units import MEGABYTE
 from picluster.provision.remote.edits.copies import list_applied
 from picluster.volumes.rules.space_ranks import Rank
 from picluster.volumes.space import sizing

@@ -15,10 +15,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import APP_RESERVE_BYTES, CARD_RESERVE_BYTES, LEAST_GROWN_MB, Space
 from picluster.core.system.programs import space_of
-from picluster.core.units import MEGABYTE
 from picluster.errors import VolumeError
 from picluster.provision.remote.edits.copies import open_descriptor
 from picluster.volumes.rules.space_ranks import Concession, Rank, decide_concession

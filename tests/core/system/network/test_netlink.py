@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import struct
 
-from picluster.core.ports import LinkChanged, Observation
+from picluster.core.interfaces import LinkChanged, Observation
 from picluster.core.system.network.addresses import Addresses
 from picluster.core.system.network.links import (
     IFLA_ADDRESS,
