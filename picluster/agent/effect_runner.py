@@ -156,9 +156,9 @@ class EffectRunner:
         volumes = tuple(
             dict.fromkeys(name for service in services.list_services_to_copy(address) for name in service.moving_volumes)
         )
-        problem = self._find_obstacle(address, effect.heir) if volumes else ""
+        problem = self._find_obstacle(address, effect.successor) if volumes else ""
         if volumes and not problem:
-            services.handovers.request_copy(now_ns, address, effect.heir, volumes)
+            services.handovers.request_copy(now_ns, address, effect.successor, volumes)
         else:
             services.handovers.forget(address)
             self.run(self._member.handle_data_copied(now_ns, address, problem))

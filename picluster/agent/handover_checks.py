@@ -35,7 +35,7 @@ class HandoverChecks:
             if (
                 floating
                 and moving
-                and (refusal := self.find_obstacle(inventory, held.address, self._member.choose_heir(now_ns, floating)))
+                and (refusal := self.find_obstacle(inventory, held.address, self._member.choose_successor(now_ns, floating)))
             ):
                 raise ValueError(f"{refusal}. To go on without it: picluster services stop {moving[0].name}")
             self.cancel_reasons.pop(held.address, None)

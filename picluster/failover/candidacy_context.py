@@ -34,7 +34,7 @@ class CandidacyContext(Protocol):
     def compute_own_rank(self, now_ns: int, floating: FloatingAddress) -> int:
         """Return how many candidates rank before this node for a vacant address."""
 
-    def choose_heir(self, now_ns: int, floating: FloatingAddress) -> str:
+    def choose_successor(self, now_ns: int, floating: FloatingAddress) -> str:
         """Return the peer that should take the address over, or an empty string if no peer can."""
 
     def draw_jitter_ns(self, max_ns: int) -> int:

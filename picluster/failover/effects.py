@@ -68,11 +68,12 @@ class StopServices:
 
 @dataclass(frozen=True, slots=True)
 class CopyData:
-    """Send the data of the address's services to the heir, and call the member's `handle_data_copied`: when little is left
-    if they run, and when the heir has everything if they have stopped. It replaces an earlier request for this address."""
+    """Send the data of the address's services to the successor, and call the member's `handle_data_copied`: when little is
+    left if they run, and when the successor has everything if they have stopped. It replaces an earlier request for this
+    address."""
 
     address: str
-    heir: str
+    successor: str
 
 
 @dataclass(frozen=True, slots=True)

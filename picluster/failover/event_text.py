@@ -18,31 +18,35 @@ def make_takeover_event(floating: FloatingAddress, previous: str, cause: Cause, 
     return Event(EventKind.TOOK, Severity.INFO, text, floating.name, previous, cause.value, took_ms)
 
 
-def make_release_event(floating: FloatingAddress, cause: Cause, heir: str) -> Event:
-    """Return the event that the address was released on purpose. `heir` is empty if no node is fit to take over."""
-    outlook = f"{heir} is to take over" if heir else "nobody is fit to take over"
+def make_release_event(floating: FloatingAddress, cause: Cause, successor: str) -> Event:
+    """Return the event that the address was released on purpose. `successor` is empty if no node is fit to take over."""
+    outlook = f"{successor} is to take over" if successor else "nobody is fit to take over"
     text = f"{floating.name} released ({cause.value}), {outlook}"
-    return Event(EventKind.RELEASED, Severity.INFO if heir else Severity.BAD, text, floating.name, heir, cause.value)
+    return Event(
+        EventKind.RELEASED, Severity.INFO if successor else Severity.BAD, text, floating.name, successor, cause.value
+    )
 
 
-def make_leaving_event(floating: FloatingAddress, cause: Cause, heir: str) -> Event:
-    """Return the event that the address will be handed over once its services have stopped. `heir` is the node that takes
-    over; empty if none is chosen."""
-    text = f"{floating.name} is leaving ({cause.value}): its services stop" + (f", then {heir} takes over" if heir else "")
-    return Event(EventKind.LEAVING, Severity.INFO, text, floating.name, heir, cause.value)
+def make_leaving_event(floating: FloatingAddress, cause: Cause, successor: str) -> Event:
+    """Return the event that the address will be handed over once its services have stopped. `successor` is the node that
+    takes over; empty if none is chosen."""
+    text = f"{floating.name} is leaving ({cause.value}): its services stop" + (
+        f", then {successor} takes over" if successor else ""
+    )
+    return Event(EventKind.LEAVING, Severity.INFO, text, floating.name, successor, cause.value)
 
 
-def make_cancelled_handover_event(floating: FloatingAddress, cause: Cause, heir: str, problem: str) -> Event:
-    """Return the event that the address stays here, because a planned handover was cancelled. `heir` is the node that was to
-    take over, `cause` why the handover began, and `problem` why it was cancelled."""
+def make_cancelled_handover_event(floating: FloatingAddress, cause: Cause, successor: str, problem: str) -> Event:
+    """Return the event that the address stays here, because a planned handover was cancelled. `successor` is the node that
+    was to take over, `cause` why the handover began, and `problem` why it was cancelled."""
     text = f"{floating.name} stays here ({cause.value} cancelled): {problem}"
-    return Event(EventKind.STAYED, Severity.WARNING, text, floating.name, heir, problem)
+    return Event(EventKind.STAYED, Severity.WARNING, text, floating.name, successor, problem)
 
 
-def make_failure_event(floating: FloatingAddress, reason: str, heir: str) -> Event:
-    """Return the event that the address was given up because of a failure. `reason` describes the failure. `heir`, the node
-    that should take over, is stored in the event but is not in its text."""
-    return Event(EventKind.LOST, Severity.BAD, f"{floating.name} given up: {reason}", floating.name, heir, reason)
+def make_failure_event(floating: FloatingAddress, reason: str, successor: str) -> Event:
+    """Return the event that the address was given up because of a failure. `reason` describes the failure. `successor`, the
+    node that should take over, is stored in the event but is not in its text."""
+    return Event(EventKind.LOST, Severity.BAD, f"{floating.name} given up: {reason}", floating.name, successor, reason)
 
 
 def make_lost_majority_event(floating: FloatingAddress) -> Event:

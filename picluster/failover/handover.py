@@ -25,7 +25,7 @@ OFFER_TIMEOUT_NS = 20_000_000
 class Handover:
     """A handover that is under way: to which node, why, and when its present step times out."""
 
-    heir: str
+    successor: str
     cause: Cause
     until_ns: int
     voluntary: bool = False

@@ -32,14 +32,16 @@ class HandoverTriggers:
     def give_up_addresses(self, now_ns: int, cause: Cause, candidacies: Collection[Candidacy]) -> None:
         """Hand over the addresses of these candidacies that are held, and stop claiming the others. An unfit node releases
         them at once, unless a service gives it a grace period."""
-        heirs = self._succession.choose_heirs(now_ns, [candidacy for candidacy in candidacies if candidacy.holding])
+        successors = self._succession.choose_successors(
+            now_ns, [candidacy for candidacy in candidacies if candidacy.holding]
+        )
         for candidacy in candidacies:
             if candidacy.holding:
-                heir = heirs[candidacy.floating.name]
+                successor = successors[candidacy.floating.name]
                 if cause is not Cause.UNFIT:
-                    candidacy.leaving.hand_over(now_ns, cause, heir)
+                    candidacy.leaving.hand_over(now_ns, cause, successor)
                 elif not candidacy.leaving.start_unfit_grace_period(now_ns):
-                    candidacy.leaving.release_now(now_ns, cause, heir)
+                    candidacy.leaving.release_now(now_ns, cause, successor)
             else:
                 candidacy.withdraw(now_ns)
 
@@ -50,19 +52,19 @@ class HandoverTriggers:
 
     def review_address(self, now_ns: int, candidacy: Candidacy) -> None:
         """Cancel a handover to a peer that can no longer take over, and begin a failback that is due."""
-        if (heir := candidacy.leaving.awaited_heir) and heir not in ranking.list_eligible_candidates(
+        if (successor := candidacy.leaving.awaited_successor) and successor not in ranking.list_eligible_candidates(
             candidacy.floating, self._member.peers
         ):
-            candidacy.leaving.cancel(now_ns, f"{heir} cannot take over any more")
+            candidacy.leaving.cancel(now_ns, f"{successor} cannot take over any more")
         failback_target = self._succession.choose_failback_target(now_ns, candidacy)
         if failback_target:
             candidacy.leaving.hand_over(now_ns, Cause.FAILBACK, failback_target)
 
     def move_to_healthier_peers(self, now_ns: int) -> None:
         for candidacy in self._member.list_holding_candidacies():
-            heir = self._succession.choose_healthier_heir(now_ns, candidacy)
-            if heir:
-                candidacy.leaving.hand_over(now_ns, Cause.UNFIT, heir)
+            successor = self._succession.choose_healthier_successor(now_ns, candidacy)
+            if successor:
+                candidacy.leaving.hand_over(now_ns, Cause.UNFIT, successor)
 
     def move(self, now_ns: int, address: str, to: str) -> None:
         """Raises ValueError, with the reason, if the address cannot go to that node."""
@@ -81,9 +83,9 @@ class HandoverTriggers:
             raise ValueError(f"{to} cannot hold {address} now; these can: {homes or 'none'}")
         candidacy.leaving.hand_over(now_ns, Cause.MOVED, to)
 
-    def hand_over_to_best(self, now_ns: int, address: str, heirs: Collection[str]) -> None:
+    def hand_over_to_best(self, now_ns: int, address: str, successors: Collection[str]) -> None:
         candidacy = self._member.candidacies.get(address)
         if candidacy and candidacy.holding and not candidacy.leaving.under_way and not self._member.maintained:
-            heir = self._succession.choose_heir_among(now_ns, candidacy.floating, heirs)
-            if heir:
-                candidacy.leaving.hand_over(now_ns, Cause.UNFIT, heir, voluntary=True)
+            successor = self._succession.choose_successor_among(now_ns, candidacy.floating, successors)
+            if successor:
+                candidacy.leaving.hand_over(now_ns, Cause.UNFIT, successor, voluntary=True)

@@ -8,8 +8,8 @@ A planned handover of services with copied data loses nothing, or does not happe
     copying ──▶ stopping ──▶ confirming ──▶ offer and release
        └───────────┴─────────────┴──▶ cancelled: the services run here again
 
-The services run during `copying`, until little is left to send. `confirming` ends when the heir has everything. A node that
-stops or is unfit cannot cancel: there the voters' record keeps a copy that lacks something from being used.
+The services run during `copying`, until little is left to send. `confirming` ends when the successor has everything. A node
+that stops or is unfit cannot cancel: there the voters' record keeps a copy that lacks something from being used.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ class Leaving:
         self.copying: Handover | None = None
         """The handover, while the data of the services is sent before they stop."""
         self.confirming: Handover | None = None
-        """The handover, after the services have stopped and until the heir has all their data."""
+        """The handover, after the services have stopped and until the successor has all their data."""
         self.failback_from_ns = 0
         self._cancellations = 0
         self.needs_draining = False
@@ -97,7 +97,7 @@ class Leaving:
         self.draining: Handover | None = None
         """The handover, while it waits for requests to end."""
         self.offer: Handover | None = None
-        """The handover, while this node still holds the address and has offered it to the heir."""
+        """The handover, while this node still holds the address and has offered it to the successor."""
         self.releases = ReleaseRepeats()
         self.barred_until_ns = 0
         """The time until which this node does not claim the address again."""
@@ -118,11 +118,11 @@ class Leaving:
         return bool(self.copying or self.stopping or self.confirming or self.draining or self.offer)
 
     @property
-    def awaited_heir(self) -> str:
-        """The heir for which the services are stopping or have stopped, if the handover can still be cancelled; otherwise
-        empty."""
+    def awaited_successor(self) -> str:
+        """The successor for which the services are stopping or have stopped, if the handover can still be cancelled;
+        otherwise empty."""
         handover = self.stopping or self.confirming
-        return handover.heir if handover is not None and self._is_cancellable(handover) else ""
+        return handover.successor if handover is not None and self._is_cancellable(handover) else ""
 
     @property
     def due_ns(self) -> int:
@@ -159,7 +159,7 @@ class Leaving:
         """Handle timeouts while the address is held: those of a handover's steps, and the end of an unfit node's grace
         period."""
         if self.offer is not None and now_ns >= self.offer.until_ns:
-            self.release_now(now_ns, self.offer.cause, self.offer.heir)
+            self.release_now(now_ns, self.offer.cause, self.offer.successor)
         elif self.draining is not None and now_ns >= self.draining.until_ns:
             self.handle_requests_ended(now_ns)
         elif self.copying is not None and now_ns >= self.copying.until_ns:
@@ -173,51 +173,51 @@ class Leaving:
         """Hand the address over from this unfit node, or keep its services for another grace period if no node can replace
         it.
 
-        Services are stopped only for an heir. If the renewals have ended too, this node is cut off, and the others may be no
-        better off.
+        Services are stopped only for a successor. If the renewals have ended too, this node is cut off, and the others may
+        be no better off.
         """
-        heir = self._member.choose_heir(now_ns, self.floating)
+        successor = self._member.choose_successor(now_ns, self.floating)
         is_renewed = self._lease.end_ns - self._claims.term_ns > now_ns - UNFIT_GRACE_NS
-        if (heir and is_renewed) or not self.start_unfit_grace_period(now_ns):
-            self.hand_over(now_ns, Cause.UNFIT, heir)
+        if (successor and is_renewed) or not self.start_unfit_grace_period(now_ns):
+            self.hand_over(now_ns, Cause.UNFIT, successor)
 
     # ── planned handovers ───────────────────────────────────────────────────────────────────────────────────────────
 
-    def hand_over(self, now_ns: int, cause: Cause, heir: str, *, voluntary: bool = False) -> None:
-        """Begin or continue a planned handover of the address to `heir`. First the services stop that may not run twice, and
-        requests end; then the address is offered to the heir or released (see `handover`). With `voluntary`, the handover of
-        an address with copied data can be cancelled, whatever its cause."""
+    def hand_over(self, now_ns: int, cause: Cause, successor: str, *, voluntary: bool = False) -> None:
+        """Begin or continue a planned handover of the address to `successor`. First the services stop that may not run
+        twice, and requests end; then the address is offered to the successor or released (see `handover`). With `voluntary`,
+        the handover of an address with copied data can be cancelled, whatever its cause."""
         if self.has_exclusive_service:
-            self._begin_moving_services(now_ns, Handover(heir, cause, NEVER_NS, voluntary))
+            self._begin_moving_services(now_ns, Handover(successor, cause, NEVER_NS, voluntary))
             return
-        if self._redirect_final_step(now_ns, Handover(heir, cause, NEVER_NS, voluntary)):
+        if self._redirect_final_step(now_ns, Handover(successor, cause, NEVER_NS, voluntary)):
             return
         if self.needs_draining and cause is not Cause.UNFIT:
             if self.draining is None:
                 self._member.add_effect(EndRequests(self.floating.name))
             until_ns = now_ns + LONGEST_DRAIN_NS if self.draining is None else self.draining.until_ns
-            self.draining = Handover(heir, cause, until_ns)
+            self.draining = Handover(successor, cause, until_ns)
             return
         self.draining = None
-        if not heir or not is_majority((self._member.me.node, heir), self._member.configuration.electorate):
-            self.release_now(now_ns, cause, heir)
+        if not successor or not is_majority((self._member.me.node, successor), self._member.configuration.electorate):
+            self.release_now(now_ns, cause, successor)
             return
-        self.offer = Handover(heir, cause, now_ns + OFFER_TIMEOUT_NS)
-        self._member.add_effect(Send(heir, Offer(self.floating.name, cause)))
+        self.offer = Handover(successor, cause, now_ns + OFFER_TIMEOUT_NS)
+        self._member.add_effect(Send(successor, Offer(self.floating.name, cause)))
 
     def _redirect_final_step(self, now_ns: int, handover: Handover) -> bool:
         """Handle a new cancellable handover while an earlier one is already draining requests or offering the address. If
-        the earlier one is cancellable and has another heir, its draining or offer is dropped.
+        the earlier one is cancellable and has another successor, its draining or offer is dropped.
 
-        Another heir needs a copy of the data too, which this starts; an earlier handover that cannot be cancelled goes on
-        unchanged. Return True in these two cases, and False if the caller should go on with the new handover.
+        Another successor needs a copy of the data too, which this starts; an earlier handover that cannot be cancelled goes
+        on unchanged. Return True in these two cases, and False if the caller should go on with the new handover.
         """
         current = self.draining or self.offer
         if current is None or not self._is_cancellable(handover):
             return False
         if not self._is_cancellable(current):
             return True
-        if current.heir == handover.heir:
+        if current.successor == handover.successor:
             return False
         self.draining = None
         self.offer = None
@@ -227,7 +227,7 @@ class Leaving:
 
     def _begin_moving_services(self, now_ns: int, handover: Handover) -> None:
         """Begin to copy the data or stop the services for a handover, or give the step that is under way another cause or
-        heir. A cancellable handover is ignored while one that cannot be cancelled is under way."""
+        successor. A cancellable handover is ignored while one that cannot be cancelled is under way."""
         current = self.copying or self.stopping or self.confirming
         if current is not None and not self._is_cancellable(current) and self._is_cancellable(handover):
             return
@@ -235,10 +235,12 @@ class Leaving:
             self._request_final_copy(now_ns, handover)
         elif self.stopping is not None:
             self.stopping = handover
-        elif self._is_cancellable(handover) or (self.floating.copied and handover.cause is Cause.STOPPED and handover.heir):
+        elif self._is_cancellable(handover) or (
+            self.floating.copied and handover.cause is Cause.STOPPED and handover.successor
+        ):
             until_ns = NEVER_NS if self._is_cancellable(handover) else now_ns + LONGEST_COPY_NS
             self.copying = replace(handover, until_ns=until_ns)
-            self._member.add_effect(CopyData(self.floating.name, handover.heir))
+            self._member.add_effect(CopyData(self.floating.name, handover.successor))
         else:
             self._stop_services(handover)
 
@@ -253,7 +255,7 @@ class Leaving:
         self.copying = None
         self.stopping = replace(handover, until_ns=NEVER_NS)
         self._member.add_effect(StopServices(self.floating.name))
-        self._member.add_effect(Emit(event_text.make_leaving_event(self.floating, handover.cause, handover.heir)))
+        self._member.add_effect(Emit(event_text.make_leaving_event(self.floating, handover.cause, handover.successor)))
 
     def handle_services_stopped(self, now_ns: int) -> None:
         """Continue the handover that has waited for the address's services to stop, if there is one."""
@@ -263,11 +265,11 @@ class Leaving:
             self._request_final_copy(now_ns, stopping)
 
     def _request_final_copy(self, now_ns: int, handover: Handover) -> None:
-        """Request that the stopped services' last data is sent to the heir. A handover that cannot be cancelled goes on
+        """Request that the stopped services' last data is sent to the successor. A handover that cannot be cancelled goes on
         without that."""
         if self._is_cancellable(handover):
             self.confirming = handover
-            self._member.add_effect(CopyData(self.floating.name, handover.heir))
+            self._member.add_effect(CopyData(self.floating.name, handover.successor))
         else:
             self._finish_moving_services(now_ns, handover)
 
@@ -304,7 +306,7 @@ class Leaving:
         self._member.standby = False
         self._member.add_effect(ResumeServices(self.floating.name))
         self._member.add_effect(
-            Emit(event_text.make_cancelled_handover_event(self.floating, handover.cause, handover.heir, problem))
+            Emit(event_text.make_cancelled_handover_event(self.floating, handover.cause, handover.successor, problem))
         )
 
     def handle_requests_ended(self, now_ns: int) -> None:
@@ -315,22 +317,22 @@ class Leaving:
         self._resume_handover(now_ns, handover)
 
     def _resume_handover(self, now_ns: int, handover: Handover | None) -> None:
-        """Continue a handover that has waited, if the address is still held. The heir is chosen anew unless the handover is
-        meant for a particular node."""
+        """Continue a handover that has waited, if the address is still held. The successor is chosen anew unless the
+        handover is meant for a particular node."""
         if handover is not None and self._lease.end_ns:
-            is_heir_fixed = (
+            is_successor_fixed = (
                 handover.voluntary or handover.cause in (Cause.MOVED, Cause.FAILBACK) or self._is_cancellable(handover)
             )
-            heir = handover.heir if is_heir_fixed else self._member.choose_heir(now_ns, self.floating)
-            self.hand_over(now_ns, handover.cause, heir)
+            successor = handover.successor if is_successor_fixed else self._member.choose_successor(now_ns, self.floating)
+            self.hand_over(now_ns, handover.cause, successor)
 
     def release_if_offer_claimed(self, now_ns: int, sender: Holder, claim: Claim) -> bool:
-        """Release the address if this is the claim of the heir to which it was offered, and return whether it is. The claim
-        is answered once this node has stopped answering for the address."""
+        """Release the address if this is the claim of the successor to which it was offered, and return whether it is. The
+        claim is answered once this node has stopped answering for the address."""
         offer = self.offer
-        if offer is None or claim.ask or sender.node != offer.heir:
+        if offer is None or claim.ask or sender.node != offer.successor:
             return False
-        self.release_now(now_ns, offer.cause, offer.heir, Answer(sender, claim))
+        self.release_now(now_ns, offer.cause, offer.successor, Answer(sender, claim))
         return True
 
     def start_unfit_grace_period(self, now_ns: int) -> bool:
@@ -345,10 +347,10 @@ class Leaving:
 
     # ── at once ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def release_now(self, now_ns: int, cause: Cause, heir: str, answer: Answer | None = None) -> None:
-        """Give the address up at once in favour of `heir`, and report that. `heir` is empty if no node is fit."""
-        self._end_holding(now_ns, cause, heir, answer)
-        self._member.add_effect(Emit(event_text.make_release_event(self.floating, cause, heir)))
+    def release_now(self, now_ns: int, cause: Cause, successor: str, answer: Answer | None = None) -> None:
+        """Give the address up at once in favour of `successor`, and report that. `successor` is empty if no node is fit."""
+        self._end_holding(now_ns, cause, successor, answer)
+        self._member.add_effect(Emit(event_text.make_release_event(self.floating, cause, successor)))
 
     def handle_lost_lease(self, now_ns: int) -> None:
         """Give the address up and report why, because the lease has ended or the voters have deleted their grants. Lengthen
@@ -368,10 +370,10 @@ class Leaving:
         self._end_holding(now_ns, Cause.EXPIRED, "")
         self._member.add_effect(Emit(event))
 
-    def handle_hold_failure(self, now_ns: int, heir: str, reason: str) -> None:
+    def handle_hold_failure(self, now_ns: int, successor: str, reason: str) -> None:
         """Give the address up and report it, because the kernel refused it for this reason, or got it too late (an empty
-        reason). After a refusal, this node does not take it for `BARRED_NS`. Do nothing without a lease. `heir` is the node
-        that should take over, or empty. Lateness after a renewal is handled as a lost lease, without an heir."""
+        reason). After a refusal, this node does not take it for `BARRED_NS`. Do nothing without a lease. `successor` is the
+        node that should take over, or empty. Lateness after a renewal is handled as a lost lease, without a successor."""
         if not self._lease.end_ns:
             return
         if reason:
@@ -380,9 +382,9 @@ class Leaving:
             self.handle_lost_lease(now_ns)
             return
         self._is_lost = True
-        self._end_holding(now_ns, Cause.UNFIT if reason else Cause.EXPIRED, heir)
+        self._end_holding(now_ns, Cause.UNFIT if reason else Cause.EXPIRED, successor)
         explanation = reason or "the lease ran out before the kernel had it"
-        self._member.add_effect(Emit(event_text.make_failure_event(self.floating, explanation, heir)))
+        self._member.add_effect(Emit(event_text.make_failure_event(self.floating, explanation, successor)))
 
     def handle_let_go_failure(self) -> None:
         """Send no more releases, and claim nothing until the old lease has ended, because the kernel may answer until then.
@@ -392,24 +394,24 @@ class Leaving:
         self.releases.end()
         self.barred_until_ns = max(self.barred_until_ns, self._gate_until_ns)
 
-    def _end_holding(self, now_ns: int, cause: Cause, heir: str, answer: Answer | None = None) -> None:
+    def _end_holding(self, now_ns: int, cause: Cause, successor: str, answer: Answer | None = None) -> None:
         """Stop answering for the address, release it if that is safe, record this node as the previous holder, and go back
-        to watching. `heir` is the successor that the release names; with one, this node waits longer before it tries again.
-        `answer` is the heir's waiting claim."""
+        to watching. `successor` is the node that the release names; with one, this node waits longer before it tries again.
+        `answer` is the successor's waiting claim."""
         self.offer = None
         self.draining = None
-        self.silence_then_release(now_ns, cause, heir, answer)
+        self.silence_then_release(now_ns, cause, successor, answer)
         self._previous_holder.name = self._member.me.node
         self._previous_holder.mark_vacant(now_ns, cause)
         self._gate_until_ns = self._lease.end_ns
         # This node takes the address again only if no other node does so first.
-        self._watch(now_ns + (self._claims.timing.grant_ns if heir else self._claims.timing.retry_ns))
+        self._watch(now_ns + (self._claims.timing.grant_ns if successor else self._claims.timing.retry_ns))
 
     # ── the release ─────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def silence_then_release(self, now_ns: int, cause: Cause, heir: str, answer: Answer | None = None) -> None:
+    def silence_then_release(self, now_ns: int, cause: Cause, successor: str, answer: Answer | None = None) -> None:
         """Stop answering for the address, and then send the release. If a service may still run that may not run twice, send
-        none: drop its handover, and bar this node from claiming until the lease ends. `heir` is the successor that the
+        none: drop its handover, and bar this node from claiming until the lease ends. `successor` is the node that the
         release names, or empty. `answer` is its waiting claim, which is answered with the release.
 
         The order matters: a node that gets the release, or the answer to its claim, may answer in the same microsecond.
@@ -425,27 +427,28 @@ class Leaving:
             self.stopping = None
             self.confirming = None
             return
-        self._release(now_ns, cause, heir, answer)
+        self._release(now_ns, cause, successor, answer)
 
     def repeat_release(self, now_ns: int) -> None:
         for release in self.releases.take_due(now_ns):
             self._send_release(release)
 
-    def _release(self, now_ns: int, cause: Cause, heir: str, answer: Answer | None = None) -> None:
-        """Void this node's claims, send the release, and schedule its repetitions. `answer` is the heir's waiting claim,
-        which is answered as soon as this node's own vote is free."""
+    def _release(self, now_ns: int, cause: Cause, successor: str, answer: Answer | None = None) -> None:
+        """Void this node's claims, send the release, and schedule its repetitions. `answer` is the successor's waiting
+        claim, which is answered as soon as this node's own vote is free."""
         self._claims.ballot.void_claims()
-        release = Release(self.floating.name, self._claims.number, heir, cause)
+        release = Release(self.floating.name, self._claims.number, successor, cause)
         self.releases.begin(now_ns, self._claims.timing.retry_ns, release)
         if answer is None:
             self._send_release(release)
             return
-        # The heir needs this node's vote and its own, so these two voters get the release first.
+        # The successor needs this node's vote and its own, so these two voters get the release first.
         me = self._member.me.node
         self._send_release(release, [me])
         self._member.add_effect(answer)
         self._send_release(
-            release, [heir, *(name for name in self._claims.list_voters_and_candidates() if name not in (heir, me))]
+            release,
+            [successor, *(name for name in self._claims.list_voters_and_candidates() if name not in (successor, me))],
         )
 
     def _send_release(self, release: Release, receivers: list[str] | None = None) -> None:

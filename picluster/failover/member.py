@@ -245,7 +245,7 @@ class Member:
         """Give the address up because `Hold` has failed: the kernel refused for this reason, or was told too late (an empty
         reason)."""
         candidacy = self.candidacies[address]
-        candidacy.leaving.handle_hold_failure(now_ns, self._succession.choose_heir(now_ns, candidacy), reason)
+        candidacy.leaving.handle_hold_failure(now_ns, self._succession.choose_successor(now_ns, candidacy), reason)
         return self._take_effects()
 
     def handle_let_go_failure(self) -> None:
@@ -382,14 +382,14 @@ class Member:
         self._triggers.move(now_ns, address, to)
         return self._take_effects()
 
-    def hand_over_to_best(self, now_ns: int, address: str, heirs: Collection[str]) -> list[Effect]:
-        """Hand an address over to the best of the nodes named in `heirs`, because this one serves it badly.
+    def hand_over_to_best(self, now_ns: int, address: str, successors: Collection[str]) -> list[Effect]:
+        """Hand an address over to the best of the nodes named in `successors`, because this one serves it badly.
 
         It stays if none of them could run its services, or if their data does not arrive. Nothing begins in maintenance,
         during another handover, or if this node does not hold it.
         """
         self._expire_leases(now_ns)
-        self._triggers.hand_over_to_best(now_ns, address, heirs)
+        self._triggers.hand_over_to_best(now_ns, address, successors)
         return self._take_effects()
 
     def reconfigure(self, now_ns: int, configuration: Configuration) -> list[Effect]:
@@ -402,7 +402,7 @@ class Member:
         self._expire_leases(now_ns)
         for candidacy in self.list_holding_candidacies():
             if not self._can_keep_candidacy(candidacy, configuration):
-                candidacy.leaving.release_now(now_ns, Cause.MOVED, self._succession.choose_heir(now_ns, candidacy))
+                candidacy.leaving.release_now(now_ns, Cause.MOVED, self._succession.choose_successor(now_ns, candidacy))
         self.configuration = configuration
         self._voter.enter_epoch(now_ns, configuration.epoch)
         self._sync_candidacies(now_ns)
@@ -431,9 +431,9 @@ class Member:
         """Return how many candidates rank before this node for a vacant address."""
         return self._succession.compute_own_rank(now_ns, floating)
 
-    def choose_heir(self, now_ns: int, floating: FloatingAddress) -> str:
+    def choose_successor(self, now_ns: int, floating: FloatingAddress) -> str:
         """Return the peer that should take the address over, or an empty string if no peer can."""
-        return self._succession.choose_heir(now_ns, self.candidacies[floating.name])
+        return self._succession.choose_successor(now_ns, self.candidacies[floating.name])
 
     def draw_jitter_ns(self, max_ns: int) -> int:
         return self._chance.randrange(max_ns + 1)

@@ -63,7 +63,7 @@ class Succession:
         load = self._count_held_addresses(now_ns)
         return ranking.rank_candidates([floating], self._view_all_nodes(), load, {floating.name: holder})[floating.name]
 
-    def choose_heirs(self, now_ns: int, candidacies: list[Candidacy]) -> dict[str, str]:
+    def choose_successors(self, now_ns: int, candidacies: list[Candidacy]) -> dict[str, str]:
         """Return the peer that should take over each candidacy's address, by address; an empty string if no peer can.
 
         The addresses are spread over the peers as after a failure.
@@ -72,18 +72,18 @@ class Succession:
         ranks = ranking.rank_candidates([candidacy.floating for candidacy in candidacies], self._member.peers, load, {})
         return {address: names[0] if names else "" for address, names in ranks.items()}
 
-    def choose_heir(self, now_ns: int, candidacy: Candidacy) -> str:
+    def choose_successor(self, now_ns: int, candidacy: Candidacy) -> str:
         """Return the peer that should take over the candidacy's address, or an empty string if no peer can."""
-        return self.choose_heirs(now_ns, [candidacy])[candidacy.floating.name]
+        return self.choose_successors(now_ns, [candidacy])[candidacy.floating.name]
 
-    def choose_heir_among(self, now_ns: int, floating: FloatingAddress, nodes: Collection[str]) -> str:
+    def choose_successor_among(self, now_ns: int, floating: FloatingAddress, nodes: Collection[str]) -> str:
         """Return the best of these nodes that could run the address's services, or an empty string if none could."""
         peers = self._member.peers
         able_peers = {name: peer for name, peer in peers.items() if name in nodes and floating.name not in peer.unable}
         names = ranking.rank_candidates([floating], able_peers, self._count_held_addresses(now_ns), {})[floating.name]
         return names[0] if names and floating.is_home(names[0]) else ""
 
-    def choose_healthier_heir(self, now_ns: int, candidacy: Candidacy) -> str:
+    def choose_healthier_successor(self, now_ns: int, candidacy: Candidacy) -> str:
         """Return the peer that should get a held address because its services run badly here and would run well there.
 
         An empty string means that the address stays for now.
@@ -94,12 +94,12 @@ class Succession:
         stay_ns = SHORTEST_STAY_NS if candidacy.floating.is_home(member.me.node) else 0
         if address not in member.fitness.unable or now_ns < candidacy.lease.taken_ns + stay_ns:
             return ""
-        heir = self.choose_heir(now_ns, candidacy)
-        if not heir or address in member.peers[heir].unable:
+        successor = self.choose_successor(now_ns, candidacy)
+        if not successor or address in member.peers[successor].unable:
             return ""
         # A node that has just booted lacks the newest data, which only the holder of the address can send.
-        peer = member.peers[heir]
-        return heir if peer.has_reported or now_ns >= peer.well_since_ns + FIRST_REPORT_NS else ""
+        peer = member.peers[successor]
+        return successor if peer.has_reported or now_ns >= peer.well_since_ns + FIRST_REPORT_NS else ""
 
     def choose_failback_target(self, now_ns: int, candidacy: Candidacy) -> str | None:
         """Return the preferred peer to which a held address should go back now, or None if the address stays. It stays in

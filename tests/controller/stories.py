@@ -62,8 +62,8 @@ class Stack:
         for other in self.running - {node}:
             self._hear(other, HEARD_US)
 
-    def let_go(self, heir: str = "", kind: EventKind = EventKind.RELEASED) -> None:
-        self._write(self.holder, kind, node=heir)
+    def let_go(self, successor: str = "", kind: EventKind = EventKind.RELEASED) -> None:
+        self._write(self.holder, kind, node=successor)
         self.previous = self.holder
         self._turn("")
 

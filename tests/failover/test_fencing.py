@@ -13,7 +13,7 @@ VOTERS = ("pi1", "pi2", "pi3", "pi4", "pi5")
 PI1, PI4 = Holder("pi1", 1), Holder("pi4", 1)
 NOW_NS = 10**12
 HOLDERS = {"a": PI1, "b": PI1, "c": PI4}
-HEIRS = {"a": ["pi2"], "b": ["pi3"], "c": ["pi3"]}
+SUCCESSORS = {"a": ["pi2"], "b": ["pi3"], "c": ["pi3"]}
 
 
 def address(name, *, fence):
@@ -34,7 +34,7 @@ class Node:
         return HOLDERS[address]
 
     def rank_successors(self, _now_ns, floating, _holder):
-        return HEIRS[floating.name]
+        return SUCCESSORS[floating.name]
 
     def forget_dead_holder(self, _now_ns, holder):
         self.done.append(holder)

@@ -81,8 +81,8 @@ class Holder:
 
 def word_for(effect):
     match effect:
-        case CopyData(heir=heir):
-            return f"copy {heir}"
+        case CopyData(successor=successor):
+            return f"copy {successor}"
         case Send(to, Offer()):
             return f"offer {to}"
         case Send("pi2", Release()):

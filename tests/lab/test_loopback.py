@@ -54,17 +54,17 @@ def test_a_holder_cut_off_lets_go_before_another_takes_over(world: LoopbackWorld
     Director(world).start()
     alone = holder(world)
     world.partition([alone])
-    heir = found(
+    successor = found(
         lambda: answering(world).replace(alone, ""), "another answers", meanwhile=lambda: world.client.read_records(0.02)
     )
-    until(world, lambda: GIVEN_UP in said(world, alone) and TAKEN in said(world, heir))
-    # A port has one owner: an heir that came too early would have been refused.
+    until(world, lambda: GIVEN_UP in said(world, alone) and TAKEN in said(world, successor))
+    # A port has one owner: a successor that came too early would have been refused.
     assert not any(STILL_BOUND in said(world, name) for name in world.stack.names)
     assert world.client.ledger.double_ms == 0
-    until(world, lambda: world.status(heir)[alone] == "silent")
+    until(world, lambda: world.status(successor)[alone] == "silent")
     world.heal()
-    until(world, lambda: sorted(world.status(heir).values()) == ["holder", "ready", "ready"])
-    assert holder(world) == heir
+    until(world, lambda: sorted(world.status(successor).values()) == ["holder", "ready", "ready"])
+    assert holder(world) == successor
     assert world.client.ledger.double_ms == 0
 
 

@@ -131,7 +131,7 @@ class DeadConnections:
         A whole list is sent even if it is empty, so that successors forget the connections that have ended.
         """
         capable_peers = self._messenger.list_peers_since_0_3(now_ns)
-        ranked = dict.fromkeys((self._member.choose_heir(now_ns, floating), *floating.candidate_names))
+        ranked = dict.fromkeys((self._member.choose_successor(now_ns, floating), *floating.candidate_names))
         successors = [name for name in ranked if name in capable_peers and floating.is_home(name)][:MOST_SUCCESSORS]
         previous_successors = self._successors.get(floating.name, [])
         self._successors[floating.name] = successors

@@ -42,14 +42,14 @@ def match_edited_services(situation: EditSituation) -> dict[Service, Service]:
             if old in inventory.services
             for other in inventory.services
         }
-        heirs = [
+        possible_successors = [
             new for new in requested.values() if new.name not in installed_names and _is_renamed_form(situation, old, new)
         ]
         if old.name in requested:
             successors[old] = requested[old.name]
-        elif heirs:
+        elif possible_successors:
             successors[old] = max(
-                heirs,
+                possible_successors,
                 key=lambda new, old=old: (  # type: ignore[misc]
                     _strip_app_name(new) == _strip_app_name(old),
                     _map_targets_to_folders(new) == _map_targets_to_folders(old),

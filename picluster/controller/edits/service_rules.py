@@ -54,24 +54,26 @@ def _judge_lease_change(
     after the edit are compared with it too.
     """
     volume_names = {volume.name for volume in old.volumes}
-    heirs = [
+    new_services = [
         service
         for service in situation.asked.services
         if service is new or any(volume.name in volume_names and volume.is_copied for volume in service.volumes)
     ]
-    for heir in heirs:
-        is_replaced = heir.name == old.name and heir.unit != old.unit and bool(volume_names)
-        if is_replaced or (RunMode.ONCE in (old.run, heir.run) and (heir.address, heir.run) != (old.address, old.run)):
+    for new_service in new_services:
+        is_replaced = new_service.name == old.name and new_service.unit != old.unit and bool(volume_names)
+        if is_replaced or (
+            RunMode.ONCE in (old.run, new_service.run) and (new_service.address, new_service.run) != (old.address, old.run)
+        ):
             if is_replaced:
                 setting = "unit"
-            elif heir.run is old.run:
+            elif new_service.run is old.run:
                 setting = "address"
             else:
                 setting = "value of run"
             yield from (
-                RequiredNodes(heir.name, f"the new {setting} of {heir.name}", nodes),
+                RequiredNodes(new_service.name, f"the new {setting} of {new_service.name}", nodes),
                 RequiredStop(old.name),
-                RequiredStop(heir.name),
+                RequiredStop(new_service.name),
             )
 
 

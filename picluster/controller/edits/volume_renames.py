@@ -24,12 +24,12 @@ def find_earlier_name(
     if volume.was and volume.was in removed:
         return volume.was
     candidates = {name for name, home in removed.items() if home.volume.path == volume.path}
-    for old, heir in successors.items() if not candidates else ():
+    for old, successor in successors.items() if not candidates else ():
         lost = {other.name for other in old.volumes if other.name in removed} - {other.was for other in new_volumes}
         lost -= {name for name in lost if removed[name].volume.path in {other.path for other in new_volumes}}
-        if old.container and heir.container:
+        if old.container and successor.container:
             before = map_mounted_folders(old)
-            after = map_mounted_folders(heir)
+            after = map_mounted_folders(successor)
             pairs = [(place.key, after[target].key) for target, place in before.items() if target in after]
             destinations = {
                 name: {(to[0], to[1] == origin[1]) for origin, to in pairs if origin[0] == name} for name in lost
@@ -37,7 +37,7 @@ def find_earlier_name(
             candidates |= {name for name in lost if destinations[name] == {(volume.name, True)}}
         elif [
             added
-            for added in heir.volumes
+            for added in successor.volumes
             if added in new_volumes and added.path not in {earlier.path for earlier in old.volumes}
         ] == [volume]:
             candidates |= lost

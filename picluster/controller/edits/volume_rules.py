@@ -87,9 +87,9 @@ def judge_volumes(situation: EditSituation, successors: Mapping[Service, Service
 def _judge_removed_volumes(removed: Mapping[str, DataLocation], successors: Mapping[Service, Service]) -> Iterator[Finding]:
     for name, home in removed.items():
         yield RemovedVolume(home.volume)
-        for old, heir in successors.items():  # only the replicator with the old inventory can close it
+        for old, successor in successors.items():  # only the replicator with the old inventory can close it
             if any(volume.name == name and volume.is_copied for volume in old.volumes):
-                yield from (RequiredStop(old.name), RequiredStop(heir.name))
+                yield from (RequiredStop(old.name), RequiredStop(successor.name))
         if home.nodes:
             yield Notice(
                 f"the volume {name} is no longer used or backed up. Its data stays in {_describe_data_location(home)}"
@@ -309,30 +309,30 @@ def _judge_in_place_edit(situation: EditSituation, home: DataLocation, volume: V
 
 
 def _refuse_leaving_data_behind(
-    situation: EditSituation, home: DataLocation, volume: Volume, heirs: tuple[str, ...], first_advice: str
+    situation: EditSituation, home: DataLocation, volume: Volume, successors: tuple[str, ...], first_advice: str
 ) -> Refusal:
     """Return the refusal of an edit that would leave the volume's newest data behind, with advice on how to move the service
-    to one of the nodes in `heirs` first."""
+    to one of the nodes in `successors` first."""
     old = home.volume
     [source] = home.nodes
-    heir = next((node for node in heirs if node in old.nodes), "")
+    successor = next((node for node in successors if node in old.nodes), "")
     address = next((service.address for service in list_installed_users(situation, old.name)), None)
     if not address:
         advice = f"{first_advice}, run picluster up, and move the service before you change that"
-    elif not heir:
+    elif not successor:
         advice = f"{first_advice}. First add the new node to nodes, run picluster up, and move the service there"
     elif source in situation.seen:
-        advice = f"{first_advice}, or first move the service: picluster move {address} --to {heir}"
+        advice = f"{first_advice}, or first move the service: picluster move {address} --to {successor}"
     else:
-        move = f"picluster move {address} --to {heir} --force"
+        move = f"picluster move {address} --to {successor} --force"
         accept = f"sudo picluster volumes accept {old.name}"
-        advice = f"Switch {source} on. If it is lost for good, first run {move}, and on {heir}: {accept}"
+        advice = f"Switch {source} on. If it is lost for good, first run {move}, and on {successor}: {accept}"
     reason = f"the newest data of {old.name} is on {source}, and would stay behind"
     return Refusal(
         RefusalCode.DATA_ELSEWHERE,
         volume.name,
         reason,
-        advice + (f". {START_EMPTY_ADVICE}" if source not in situation.seen and not heir else ""),
+        advice + (f". {START_EMPTY_ADVICE}" if source not in situation.seen and not successor else ""),
     )
 
 

@@ -199,7 +199,7 @@ class EffectRunner:
                 return []
             if self._shared.chance.random() < self._host.executor.copy_failures:
                 return member.handle_data_copied(local_ns, effect.address, "the transfer has failed")
-            self._shared.oracle.record_data_copied(effect.address, self._host.name, effect.heir)
+            self._shared.oracle.record_data_copied(effect.address, self._host.name, effect.successor)
             return member.handle_data_copied(local_ns, effect.address, "")
 
         self._order("data copied", notify_member)

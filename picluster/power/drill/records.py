@@ -21,7 +21,7 @@ class DrillPlan:
 
     floating: FloatingAddress
     holder: Node
-    heirs: tuple[str, ...]
+    successors: tuple[str, ...]
     """The nodes that could take over."""
     boot_id: str
     """The holder's boot id before the cut."""

@@ -27,7 +27,7 @@ def describe_drill_plan(plan: DrillPlan, service: Service | None = None) -> list
     else:
         method = f"{holder} loses its power for some seconds, by {plan.outlet}: {consequence}"
     return [
-        f"{floating.name} ({floating.address}) is held by {holder}; {' or '.join(plan.heirs)} could take over",
+        f"{floating.name} ({floating.address}) is held by {holder}; {' or '.join(plan.successors)} could take over",
         method,
         *([f"{' and '.join(plan.going_too)} on the same outlet loses its power too"] if plan.going_too else []),
         expected if service is None else f"the drill measures how long {service.app_name} does not answer",
@@ -43,7 +43,7 @@ def drill_plan_as_json(plan: DrillPlan) -> dict[str, object]:
         "by": plan.by,
         "outlet": None if plan.outlet is None else str(plan.outlet),
         "going_too": list(plan.going_too),
-        "heirs": list(plan.heirs),
+        "heirs": list(plan.successors),
         "longest_ms": round(plan.longest_ms, 1),
         "troubles": list(plan.troubles),
     }
@@ -129,7 +129,7 @@ def drill_result_as_json(
     move = measurement.move
     return {
         **history_entry,
-        "heirs": list(plan.heirs),
+        "heirs": list(plan.successors),
         "timeline_ms": _timeline_as_json(measurement),
         "unanswered": 0 if outage is None else outage.unanswered,
         "requests_a_second": round(measurement.requests_a_second),

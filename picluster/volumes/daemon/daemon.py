@@ -235,12 +235,12 @@ class Replicator:
         finally:
             self._node.write_note(size_note_name(name), str(self._get_backend(volume).size_mb(volume) or ""))
 
-    def send_to(self, name: str, heir: str, report: Callable[[str], None]) -> None:
-        """Send the data to the next holder, `heir`, before a planned move: nearly all while a service uses the volume, and
-        all after that. `report` gets the progress. Raises VolumeError."""
+    def send_to(self, name: str, successor: str, report: Callable[[str], None]) -> None:
+        """Send the data to the next holder, `successor`, before a planned move: nearly all while a service uses the volume,
+        and all after that. `report` gets the progress. Raises VolumeError."""
         volume = self._get_local_volume(name)
-        if heir in volume.nodes:
-            self._get_backend(volume).send_to(volume, heir, report)
+        if successor in volume.nodes:
+            self._get_backend(volume).send_to(volume, successor, report)
 
     def drop_damaged(self, name: str) -> None:
         """Give up this node's damaged copy, so that the node with the sound one sends it anew. Raises VolumeError."""

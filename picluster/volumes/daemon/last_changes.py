@@ -56,29 +56,31 @@ class LastChanges:
         """Return whether a service wrote this node's newest data, as opposed to a received snapshot. Raises VolumeError."""
         return self._node.files.position(volume) not in ("", *self._node.files.snapshots(volume))
 
-    def send(self, volume: Volume, heir: str) -> None:
-        """Send one last snapshot to the next holder, `heir`, after all services have stopped writing here.
+    def send(self, volume: Volume, successor: str) -> None:
+        """Send one last snapshot to the next holder, `successor`, after all services have stopped writing here.
 
-        Nothing is sent unless the data here continues the heir's newest snapshot, which that of an old or new card does not.
-        Raises VolumeError or OSError.
+        Nothing is sent unless the data here continues the successor's newest snapshot, which that of an old or new card does
+        not. Raises VolumeError or OSError.
         """
         node = self._node
-        heir_holding = node.call(heir, ListSnapshots(volume.name))
+        successor_holding = node.call(successor, ListSnapshots(volume.name))
         names = node.files.snapshots(volume)
         lineage = node.files.lineage(volume)
-        is_continued = heir_holding.reached_position in names and is_same_identity(
-            heir_holding.lineage.identity, lineage.identity
+        is_continued = successor_holding.reached_position in names and is_same_identity(
+            successor_holding.lineage.identity, lineage.identity
         )
         if not is_continued or not self.was_written_here(volume):
             return
         turn = node.files.turn(volume)
         name = node.files.snapshot(volume, turn)
-        if name != heir_holding.reached_position:
-            with closing(node.files.send(volume, name, heir_holding.reached_position)) as stream:
+        if name != successor_holding.reached_position:
+            with closing(node.files.send(volume, name, successor_holding.reached_position)) as stream:
                 node.call(
-                    heir, TakeSnapshot(volume.name, turn, name, heir_holding.reached_position, lineage=lineage), stream
+                    successor,
+                    TakeSnapshot(volume.name, turn, name, successor_holding.reached_position, lineage=lineage),
+                    stream,
                 )
-            node.log(f"{volume.name}: {heir} takes over, and has got the last changes")
+            node.log(f"{volume.name}: {successor} takes over, and has got the last changes")
 
     # ── on the next holder ──────────────────────────────────────────────────────────────────────────────────────────
 

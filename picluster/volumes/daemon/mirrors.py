@@ -181,19 +181,19 @@ class Mirrors:
             open_mirror.over.wait(AGAIN_S)
         raise VolumeError(f"this node may not write to {volume.name} any more")
 
-    def send_to(self, volume: Volume, heir: str, report: Callable[[str], None]) -> None:
-        """Wait until the copy of the next holder, `heir`, is current before a planned move. `report` gets the progress.
+    def send_to(self, volume: Volume, successor: str, report: Callable[[str], None]) -> None:
+        """Wait until the copy of the next holder, `successor`, is current before a planned move. `report` gets the progress.
         Raises VolumeError."""
         while (open_mirror := self._open_mirrors.get(volume.name)) is not None:
             mirror = self._node.disks.state(volume)
             if not mirror.is_connected or mirror.peer_disk in NO_DISK:
-                raise VolumeError(f"the disk of {heir} is not connected")
-            if mirror.peer_disk == "UpToDate" and heir in open_mirror.writer.current:
+                raise VolumeError(f"the disk of {successor} is not connected")
+            if mirror.peer_disk == "UpToDate" and successor in open_mirror.writer.current:
                 return
             report("" if mirror.done_percent is None else f"{mirror.done_percent:.0f} %")
             open_mirror.over.wait(WATCH_S)
-        if heir not in self._record.read(volume).current:
-            raise VolumeError(f"{heir} lacks the last changes")
+        if successor not in self._record.read(volume).current:
+            raise VolumeError(f"{successor} lacks the last changes")
 
     def check_copy(self, volume: Volume) -> None:
         """Raise VolumeError if this node's copy is incomplete, since it was being replaced by a newer one."""

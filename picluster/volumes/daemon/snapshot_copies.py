@@ -205,26 +205,28 @@ class SnapshotCopies:
         elif self._last_changes.was_written_here(volume):  # before this process began
             self._last_changes.announce(volume, (peer for peer in volume.nodes if peer != node.name))
 
-    def send_to(self, volume: Volume, heir: str, report: Callable[[str], None]) -> None:
-        """Send the data to the next holder, `heir`, before a planned move. Return when it lacks little of an open volume, or
-        nothing of a closed one. Raises VolumeError.
+    def send_to(self, volume: Volume, successor: str, report: Callable[[str], None]) -> None:
+        """Send the data to the next holder, `successor`, before a planned move. Return when it lacks little of an open
+        volume, or nothing of a closed one. Raises VolumeError.
 
         `report` gets a line about the progress at intervals.
         """
         sender = self._senders.get(volume.name)
         if sender is not None and not sender.has_ended:
-            sender.catch_up(heir, report)
+            sender.catch_up(successor, report)
             if sender.is_open:
                 return
-            sender.await_record(heir)
-        if sender is not None and heir in sender.list_complete_peers():
+            sender.await_record(successor)
+        if sender is not None and successor in sender.list_complete_peers():
             return
         files = self._node.files
-        heirs_newest = "".join(self._node.call(heir, ListSnapshots(volume.name)).have[-1:])
-        is_newer = turn_of(heirs_newest) > files.turn(volume)
-        if (not is_newer and files.has_changes_since(volume, heirs_newest)) or heir not in self._record.read(volume).current:
-            problem = sender.state()["problems"].get(heir) if sender else ""
-            raise VolumeError(problem or f"{heir} lacks the last changes")
+        successors_newest = "".join(self._node.call(successor, ListSnapshots(volume.name)).have[-1:])
+        is_newer = turn_of(successors_newest) > files.turn(volume)
+        if (not is_newer and files.has_changes_since(volume, successors_newest)) or successor not in self._record.read(
+            volume
+        ).current:
+            problem = sender.state()["problems"].get(successor) if sender else ""
+            raise VolumeError(problem or f"{successor} lacks the last changes")
 
     # ── for other nodes ─────────────────────────────────────────────────────────────────────────────────────────────
 

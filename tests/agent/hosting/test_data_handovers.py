@@ -109,8 +109,8 @@ def test_an_agent_that_stops_copies_first_and_lets_go_in_any_case(bench):
     assert not bench.keeper.held
 
 
-def evade(bench, *heirs):
-    bench.agent._carry_out(bench.agent.member.hand_over_to_best(bench.clock.ns, "web", heirs))
+def evade(bench, *successors):
+    bench.agent._carry_out(bench.agent.member.hand_over_to_best(bench.clock.ns, "web", successors))
 
 
 def test_a_holder_with_a_lossy_link_copies_first_and_stays_if_the_data_does_not_arrive(bench):

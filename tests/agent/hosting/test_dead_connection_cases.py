@@ -17,7 +17,7 @@ CLIENTS = tuple(TcpClient(bytes(4), port, 80) for port in range(481))
 
 
 class Node:
-    """Its heir is pi6."""
+    """Its successor is pi6."""
 
     def __init__(self, holds="web"):
         self.connected, self.sent, self.tickled, thing = (), [], [], SimpleNamespace
@@ -27,7 +27,7 @@ class Node:
             thing(
                 configuration=Configuration(1, (), (WEB,)),
                 report_leases=lambda _: [thing(address=holds)],
-                choose_heir=lambda *_: "pi6",
+                choose_successor=lambda *_: "pi6",
             ),
             thing(get_floating_address=lambda _: WEB),
         )

@@ -30,7 +30,7 @@ def test_of_two_the_one_that_took_it_later_holds_it() -> None:
     assert seen == {"pi1": ("db",), "pi2": ("web",)}
 
 
-def test_a_dead_holder_does_not_come_back_when_its_heir_lets_go() -> None:
+def test_a_dead_holder_does_not_come_back_when_its_successor_lets_go() -> None:
     succession = LastTakeovers()
     assert holders(succession, 0, pi1=word(300, web=9_000), pi2=word(50, web=100)) == {"pi1": (), "pi2": ("web",)}
     assert holders(succession, 100, pi1=word(400, web=9_100), pi2=word(20)) == {"pi1": (), "pi2": ()}

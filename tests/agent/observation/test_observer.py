@@ -83,7 +83,7 @@ def test_a_challenge_is_answered_at_once_and_only_once() -> None:
     assert table.datagrams.sent == []
 
 
-def test_a_dead_holder_is_not_shown_again_when_its_heir_loses_its_majority() -> None:
+def test_a_dead_holder_is_not_shown_again_when_its_successor_loses_its_majority() -> None:
     table = Table()
     table.say(pi1=web(5_000))
     assert table.observer.snapshot().addresses[0].holder == "pi1"

@@ -30,7 +30,7 @@ from tests.dashboard.example import SCENES
 
 SAFE = SCENES["house"]
 PHOTOS = next(service for service in SAFE.services if service.name == "photos")
-HEIR = predict_service_succession(SAFE, PHOTOS).successor
+SUCCESSOR = predict_service_succession(SAFE, PHOTOS).successor
 FAILED, MISSING = ServiceState.FAILED, ServiceState.MISSING
 
 
@@ -165,15 +165,17 @@ def test_an_app_is_down_once_with_the_cause_and_the_command_that_shows_more():
 
 
 def test_a_node_that_has_missed_an_update_is_never_safe():
-    [other] = {"pi1", "pi2"} - {HEIR}
-    for node in (HEIR, other):
+    [other] = {"pi1", "pi2"} - {SUCCESSOR}
+    for node in (SUCCESSOR, other):
         cluster = house(photos(**{node: (ServiceState.STOPPED, Reason(Code.OUTDATED))}))
         assert (judge_survival(cluster).word, cluster.health) == ("AT RISK", Health.DEGRADED)
         assert (
             str(list_cluster_problems(cluster)[0])
             == f"photos: {node} has missed an update. To bring it up to date: picluster up"
         )
-        assert predict_service_succession(cluster, cluster.services[-1]).successor == ("" if node == HEIR else HEIR)
+        assert predict_service_succession(cluster, cluster.services[-1]).successor == (
+            "" if node == SUCCESSOR else SUCCESSOR
+        )
 
 
 @pytest.mark.parametrize(

@@ -66,13 +66,13 @@ def test_why_it_runs_there():
     )
 
 
-def heirs(*names):
+def successors(*names):
     return replace(SCENE, addresses=(replace(SCENE.addresses[0], successors=names),))
 
 
 def test_who_would_take_over():
     assert describe_successor(SCENE, HOME) == "pi1 takes over"
-    standby = replace(heirs("pi2"), nodes=(replace(SCENE.nodes[0], state=NodeState.STANDBY), *SCENE.nodes[1:]))
+    standby = replace(successors("pi2"), nodes=(replace(SCENE.nodes[0], state=NodeState.STANDBY), *SCENE.nodes[1:]))
     assert describe_successor(standby, HOME) == "nobody: pi1 is on standby; pi2 has no /dev/ttyUSB0"
     assert describe_successor(replace(SCENE, quorum=QuorumView(("pi2", "pi3"), ("pi2", "pi3"), 2)), HOME) == (
         "nobody: no majority of the voters would be left"

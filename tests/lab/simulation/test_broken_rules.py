@@ -86,8 +86,8 @@ class TwoGrants(Member):
 
 
 class TalkativeLeaving(Leaving):
-    def silence_then_release(self, now_ns: int, cause: Cause, heir: str, answer: Answer | None = None) -> None:
-        self._release(now_ns, cause, heir, answer)
+    def silence_then_release(self, now_ns: int, cause: Cause, successor: str, answer: Answer | None = None) -> None:
+        self._release(now_ns, cause, successor, answer)
         self._member.add_effect(LetGo(self.floating.name))
 
 

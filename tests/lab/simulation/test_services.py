@@ -21,9 +21,9 @@ def test_nothing_goes_wrong(seed):
 
 
 class HastyLeaving(Leaving):
-    def hand_over(self, now_ns, cause, heir):
+    def hand_over(self, now_ns, cause, successor):
         self.has_exclusive_service = False
-        super().hand_over(now_ns, cause, heir)
+        super().hand_over(now_ns, cause, successor)
 
 
 class HastyCandidacy(Candidacy):
@@ -52,9 +52,9 @@ class DoesNotNoteWhatComes(Member):
 
 
 class TalkativeLeaving(Leaving):
-    def silence_then_release(self, now_ns, cause, heir, answer=None):
+    def silence_then_release(self, now_ns, cause, successor, answer=None):
         self.has_exclusive_service = False
-        super().silence_then_release(now_ns, cause, heir, answer)
+        super().silence_then_release(now_ns, cause, successor, answer)
 
 
 class TalkativeCandidacy(Candidacy):
@@ -102,7 +102,7 @@ PLANNED = frozenset({"voters", "move", "standby"})
 
 
 @pytest.mark.parametrize("seed", [29, 31])
-def test_an_heir_that_is_named_while_requests_end_gets_the_last_copy_too(seed):
+def test_a_successor_that_is_named_while_requests_end_gets_the_last_copy_too(seed):
     assert World(seed, services=True, only=PLANNED).run().violations == ()
 
 

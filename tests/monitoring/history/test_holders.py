@@ -65,7 +65,7 @@ def test_whoever_lost_its_majority_leaves_it_dark_until_somebody_takes_it() -> N
     assert told(stack, stack.now_us - 150 * SECOND) == [("pi1", 100), ("dark", 40), ("pi1", 10)]
 
 
-def test_a_holder_that_fell_silent_without_an_heir_leaves_it_dark() -> None:
+def test_a_holder_that_fell_silent_without_a_successor_leaves_it_dark() -> None:
     stack = holding(Stack(), 100)
     stack.cut("pi3")
     stack.cut("pi1")
@@ -110,7 +110,7 @@ def test_who_claimed_it_in_vain_has_never_held_it() -> None:
     assert told(stack, stack.now_us - round(110.25 * SECOND)) == [("pi1", 100), ("dark", 0.25), ("pi2", 10)]
 
 
-def test_a_holder_that_nobody_remembers_is_named_by_its_heir_and_its_time_is_unknown() -> None:
+def test_a_holder_that_nobody_remembers_is_named_by_its_successor_and_its_time_is_unknown() -> None:
     stack = holding(Stack(), 100)
     stack.let_go("pi2")
     stack.wait(0.02)

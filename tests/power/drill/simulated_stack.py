@@ -38,7 +38,7 @@ class Stack:
         self.cut_ns: int | None = None
         self.outage_ns: int = 146 * MS
         self.took_ms = 148.2
-        self.heir = "pi2"
+        self.successor = "pi2"
         self.refusal = ""
         """Why a node cannot be cut."""
         self.obeys = True
@@ -96,7 +96,7 @@ class Stack:
         self.cut_ns = at_ns
         self.boots[name] += 1
         self.gone.add(name)
-        self.holder = self.heir
+        self.holder = self.successor
 
     def _cluster(self):
         states = {name: "silent" if name in self.gone else state for name, state in self.states.items()}

@@ -11,7 +11,7 @@ from tests.power.drill.simulated_stack import BOOT_S, MS, S, Stack, measured
 def test_the_holder_is_cut_and_the_outage_measured() -> None:
     stack = Stack()
     prospect, seen = measured(stack)
-    assert (prospect.holder.name, prospect.heirs, prospect.troubles) == ("pi1", ("pi2", "pi3"), ())
+    assert (prospect.holder.name, prospect.successors, prospect.troubles) == ("pi1", ("pi2", "pi3"), ())
     assert seen.outage is not None
     assert seen.outage.length_ms == 146.5
     assert (seen.verdict.met, seen.holder, round(seen.requests_a_second)) == (True, "pi2", 500)

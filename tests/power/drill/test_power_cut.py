@@ -62,9 +62,9 @@ def test_two_voters_at_one_outlet_are_not_cut_and_one_that_does_not_vote_is_told
 
     with pytest.raises(ProvisionError, match="without pi1 and pi2 no majority"):
         at_one_outlet("pi1", "pi2").drill().survey(WEB)
-    assert at_one_outlet("pi1", "pi2").drill().survey(WEB, "sysrq").heirs == ("pi2", "pi3")
+    assert at_one_outlet("pi1", "pi2").drill().survey(WEB, "sysrq").successors == ("pi2", "pi3")
     prospect = at_one_outlet("pi1", "pi4").drill().survey(WEB)
-    assert (prospect.heirs, prospect.going_too) == (("pi2", "pi3"), ("pi4",))
+    assert (prospect.successors, prospect.going_too) == (("pi2", "pi3"), ("pi4",))
     assert "pi4 on the same outlet loses its power too" in text.describe_drill_plan(prospect)
 
 

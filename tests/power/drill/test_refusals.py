@@ -45,9 +45,9 @@ def test_what_would_stay_dark_is_not_cut(happens: Callable[[Stack], None], said:
 def test_where_maintenance_would_keep_its_services_down_nobody_is_cut() -> None:
     stack, once = Stack(), replace(WEB, once=True)
     stack.maintained = {"pi1", "pi2"}
-    assert stack.drill().survey(once).heirs == ("pi2", "pi3"), "pi3 starts them"
+    assert stack.drill().survey(once).successors == ("pi2", "pi3"), "pi3 starts them"
     stack.maintained.add("pi3")
-    assert stack.drill().survey(WEB).heirs == ("pi2", "pi3"), "an address alone moves as ever"
+    assert stack.drill().survey(WEB).successors == ("pi2", "pi3"), "an address alone moves as ever"
     with pytest.raises(ProvisionError, match=r"pi2 and pi3 would start no service of web: .* picluster maintenance off"):
         stack.drill().survey(once)
     assert CUT not in stack.commands
@@ -55,7 +55,7 @@ def test_where_maintenance_would_keep_its_services_down_nobody_is_cut() -> None:
 
 def test_only_a_node_with_the_data_counts_as_a_successor() -> None:
     stack, copied = Stack(), replace(WEB, once=True, homes=("pi1", "pi3"))
-    assert stack.drill().survey(copied).heirs == ("pi3",)
+    assert stack.drill().survey(copied).successors == ("pi3",)
     stack.states["pi3"] = "standby"
     with pytest.raises(ProvisionError, match="no node but pi1 could hold web"):
         stack.drill().survey(copied)

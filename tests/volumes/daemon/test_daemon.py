@@ -270,26 +270,26 @@ def test_no_walk_of_planned_moves_loses_a_write(seed, monkeypatch):
     def write_and_disturb():
         written.append(chance.random())
         house.disks[holder].live.append(written[-1])
-        house.refusing = {heir} if chance.random() < 0.25 else set()
+        house.refusing = {successor} if chance.random() < 0.25 else set()
 
     for _ in range(30):
-        holder, heir = ("pi1", "pi2") if house.holder == "pi1" else ("pi2", "pi1")
+        holder, successor = ("pi1", "pi2") if house.holder == "pi1" else ("pi2", "pi1")
         is_confirmed, shuts_down = False, chance.random() < 0.3
         with suppress(VolumeError):
             write_and_disturb()
             if not shuts_down:
-                house.replicators[holder].send_to("diary", heir, print)
+                house.replicators[holder].send_to("diary", successor, print)
             write_and_disturb()
             house.stop(holder)
             house.holder = ""
-            house.replicators[holder].send_to("diary", heir, print)
+            house.replicators[holder].send_to("diary", successor, print)
             is_confirmed = True
         try:
-            data = house.start(heir if is_confirmed or shuts_down else holder)
+            data = house.start(successor if is_confirmed or shuts_down else holder)
         except VolumeError:
             assert not is_confirmed
             data = house.start(holder)
-        moves += house.holder == heir
+        moves += house.holder == successor
         assert data == written
     house.cut(house.holder)
     assert moves

@@ -19,8 +19,8 @@ class Link:
         self.sent, self.endings, self.answers = [], SimpleQueue(), SimpleQueue()
         self.handovers = Handovers(self._send_to, self.answers.put)
 
-    def _send_to(self, volume, heir, report):
-        self.sent.append((volume, heir))
+    def _send_to(self, volume, successor, report):
+        self.sent.append((volume, successor))
         report("40 %" if volume == "photos" else "")
         if error := self.endings.get(timeout=PATIENCE_S):
             raise error
