@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator
 
 from picluster.apps.evidence import OldSide, OwnFiles
-from picluster.apps.links.link_fates import join_first_few
+from picluster.apps.links.link_decisions import join_first_few
 from picluster.apps.links.tasks import describe_tasks_after_move, list_dns_files
 from picluster.apps.moves.projects import MOVED_NETWORK
 from picluster.core.texts.amounts import join_with_and

@@ -106,7 +106,7 @@ TARGETS = {
         "services/layers/file_kinds.py services/layers/findings.py", "services/layers apps/moves/test_layers.py"
     ),
     "moves/plan": Target(
-        "apps/mounts/plan.py apps/moves/proxy_fate.py apps/moves/settings/comparison.py",
+        "apps/mounts/plan.py apps/moves/proxy_decision.py apps/moves/settings/comparison.py",
         "apps/mounts apps/moves/test_old_proxy.py apps/moves/test_docker_settings.py",
     ),
     "services/links": Target("services/links/peers.py services/links/calls.py", "services/links/test_peers.py apps/links"),

@@ -11,9 +11,9 @@ from picluster.apps.commands.app_plan import AppFacts, PlannedApp, check_answers
 from picluster.apps.commands.import_services import build_conversion_report, describe_conversion_notes
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.project import ComposeProject, find_compose_file
-from picluster.apps.mounts.fates import MountOutcome, describe_mounts
+from picluster.apps.mounts.decisions import MountOutcome, describe_mounts
 from picluster.apps.recipes.commands.keep_choice import describe_keep, find_ssd_nodes
-from picluster.apps.routes.fates import describe_route_fates, qualify_verdict
+from picluster.apps.routes.decisions import describe_route_decisions, qualify_verdict
 from picluster.core.console.dialogue import confirm, show_lines, show_next_steps
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.portable.console import has_keyboard
@@ -61,8 +61,8 @@ def add_app(
             **build_conversion_report(planned.imported),
             "data": data_folders,
         }
-        report["mounts"] = [fate.as_json() for fate in planned.folders.fates]
-        routes = [fate.as_json() for fate in planned.sites.fates]
+        report["mounts"] = [decision.as_json() for decision in planned.folders.decisions]
+        routes = [decision.as_json() for decision in planned.sites.decisions]
         print(
             json.dumps({**report, "routes": routes, "survives": can_survive_node_failure(after, name, services)}, indent=2)
         )
@@ -74,8 +74,12 @@ def add_app(
             replace(planned.imported, left=find_new_warnings(planned.text, document.text, str(path)))
         ),
         *describe_keep(services if planned.is_keep_chosen else ()),
-        *describe_mounts(fate for fate in planned.folders.fates if fate.fate is MountOutcome.SHARED or fate.warnings),
-        *describe_route_fates(planned.sites.fates),
+        *describe_mounts(
+            decision
+            for decision in planned.folders.decisions
+            if decision.outcome is MountOutcome.SHARED or decision.warnings
+        ),
+        *describe_route_decisions(planned.sites.decisions),
         *planned.notes,
         *(
             [
@@ -85,7 +89,7 @@ def add_app(
             if backup_file
             else []
         ),
-        qualify_verdict(describe_survival(after, name, services), planned.sites.fates),
+        qualify_verdict(describe_survival(after, name, services), planned.sites.decisions),
     )
     if backup_file:
         show_next_steps(*_describe_next_steps(path, name, planned.data_bytes, has_volume=bool(apps_of(after)[name].volume)))

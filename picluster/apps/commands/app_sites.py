@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from picluster.apps.commands.site_plan import HOME_ASSISTANT_ADVICE, Keys, SitePlan
 from picluster.apps.compose.conversion import ConvertedProject
-from picluster.apps.routes.fates import RouteFate, RouteOutcome, close_route
+from picluster.apps.routes.decisions import RouteDecision, RouteOutcome, close_route
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import TRAEFIK, ContainerTarget, Route
 from picluster.core.console.dialogue import ask_at_terminal
@@ -39,7 +39,7 @@ class AppSites:
 
         If nothing else leads to the app, the owner is asked for a site's name. Raises PiclusterError for a wrong answer.
         `is_reached` says that the app can be reached without a site, and suppresses that question. The outcomes go into the
-        plan's `fates`.
+        plan's `decisions`.
         """
         routes = self._collect_app_routes()
         names = self.given.get("site", "").replace(",", " ").split()
@@ -50,11 +50,13 @@ class AppSites:
         new_sites: list[tuple[Route, Keys]] = []
         for route in self._choose_routes(routes, names) if names else routes:
             if route.access.objection:
-                self.plan.fates.append(RouteFate(route, RouteOutcome.CLOSED, advice=self._advise_on_closed_route(route)))
+                self.plan.decisions.append(
+                    RouteDecision(route, RouteOutcome.CLOSED, advice=self._advise_on_closed_route(route))
+                )
                 continue
             part, port = self._choose_port(route)
             if objection := self._find_port_objection(part, port):
-                self.plan.fates.append(close_route(route, objection))
+                self.plan.decisions.append(close_route(route, objection))
             else:
                 new_sites.append((route, {"service": f"{self.app}/{part}", "port": port}))
         self.plan.add_sites(new_sites)
@@ -66,8 +68,10 @@ class AppSites:
             for (inside, protocol), number in service.published.items():
                 for key in self.plan.find_sites_to(number) if protocol == "tcp" else ():
                     advice = f'Replace its key to by service = "{self.app}/{part}" and port = {inside}'
-                    self.plan.fates = [fate for fate in self.plan.fates if fate.route.key != key]
-                    self.plan.fates.append(RouteFate(Route(*split_site_key(key)), RouteOutcome.STRANDED, advice=advice))
+                    self.plan.decisions = [decision for decision in self.plan.decisions if decision.route.key != key]
+                    self.plan.decisions.append(
+                        RouteDecision(Route(*split_site_key(key)), RouteOutcome.STRANDED, advice=advice)
+                    )
 
     def list_warnings(self, *, is_proxy_known: bool) -> Iterator[str]:
         """Yield warnings about the new sites: a login of the old proxy may be missing, or Home Assistant needs a setting.
@@ -75,11 +79,11 @@ class AppSites:
         `is_proxy_known` says that the old proxy's configuration was read, and suppresses the warning about its login.
         """
         images = dict(zip(self.imported.names, (service.image for service in self.imported.services), strict=True))
-        for fate in (fate for fate in self.plan.fates if fate.is_new_site):
-            route = fate.route
+        for decision in (decision for decision in self.plan.decisions if decision.is_new_site):
+            route = decision.route
             if not is_proxy_known and route.target and "site" not in self.given:
                 yield warn_of_unread_proxy([route])
-            if find_known_image(images[fate.destination.partition("/")[2]]).section == "home-assistant":
+            if find_known_image(images[decision.destination.partition("/")[2]]).section == "home-assistant":
                 yield f"! {route.key}: {HOME_ASSISTANT_ADVICE}"
 
     def _collect_app_routes(self) -> list[Route]:

@@ -38,7 +38,7 @@ class GroupedNotes:
                     self._add_note(app.name, heading, f"{mistake.wrong}. {mistake.mend}.").occurrences.append(mistake)
             for key in app.imported.own if verbose else ():
                 self._add_note(app.name, NOT_NEEDED, key)
-            routes = {warn_of_unread_proxy([fate.route]): fate.route for fate in app.sites.fates}
+            routes = {warn_of_unread_proxy([decision.route]): decision.route for decision in app.sites.decisions}
             for paragraph in join_paragraphs(app.notes):
                 if route := routes.get(paragraph):
                     kind = f"{'guarded' if has_guards(route) else 'open'} routes of {route.proxy}"

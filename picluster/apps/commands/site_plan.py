@@ -1,4 +1,4 @@
-"""Writes routes into the text of an inventory as sites, and notes the fate of each."""
+"""Writes routes into the text of an inventory as sites, and notes the decision on each."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any
 
 from picluster.apps.commands.import_services import append_checked_sections
 from picluster.apps.recipes.commands.files import create_secrets_and_files
-from picluster.apps.routes.fates import RouteFate, RouteOutcome, close_route
+from picluster.apps.routes.decisions import RouteDecision, RouteOutcome, close_route
 from picluster.apps.routes.route import Access, AddressTarget, ContainerTarget, Login, Route
 from picluster.discovery.system.free_address import find_free_floating_address
 from picluster.errors import InventoryError, PiclusterError
@@ -50,7 +50,7 @@ class SitePlan:
     secrets: dict[Path, str] = field(default_factory=dict, repr=False)
     """The files of users that have to be written with the text."""
     sections: str = ""
-    fates: list[RouteFate] = field(default_factory=list)
+    decisions: list[RouteDecision] = field(default_factory=list)
 
     def add_sites(self, new_sites: Sequence[tuple[Route, Keys]]) -> None:
         """Plan a site for each route, or record why it gets none. Its keys say where it leads: `service` and `port`, or
@@ -61,27 +61,27 @@ class SitePlan:
             if route.key not in existing_sites or self._can_replace_site(existing_sites[route.key], route, keys):
                 guarded_route = self._add_owners_guards(route, existing_sites)
                 if guarded_route.access.objection:
-                    self.fates.append(close_route(guarded_route))
+                    self.decisions.append(close_route(guarded_route))
                 else:
                     by_name.setdefault(route.name, []).append((guarded_route, keys))
             elif "to" in keys:
-                self.fates.append(RouteFate(route, RouteOutcome.EXISTS))
+                self.decisions.append(RouteDecision(route, RouteOutcome.EXISTS))
             else:
-                self.fates.append(close_route(route, "the inventory has another site of that name"))
+                self.decisions.append(close_route(route, "the inventory has another site of that name"))
         for paths in by_name.values():
             self._add_sites_of_host(paths, existing_sites)
 
     def add_staying_routes(self, routes: Sequence[Route]) -> None:
         """Plan a site with the key `to` for each of these routes, whose targets do not move to the Pis. A route that has a
-        site already, has an objection, or leads where the Pis cannot reach only gets its fate recorded."""
+        site already, has an objection, or leads where the Pis cannot reach only gets the decision recorded."""
         existing_sites = self._read_sites()
         new_sites: list[tuple[Route, Keys]] = []
         for route in routes:
             to, objection = self._find_target_address(route)
             if route.key in existing_sites and not _is_reserved(existing_sites[route.key]):
-                self.fates.append(RouteFate(route, RouteOutcome.EXISTS))
+                self.decisions.append(RouteDecision(route, RouteOutcome.EXISTS))
             elif route.access.objection or not to:
-                self.fates.append(close_route(route, objection))
+                self.decisions.append(close_route(route, objection))
             else:
                 new_sites.append((route, {"to": to}))
         self.add_sites(new_sites)
@@ -129,7 +129,7 @@ class SitePlan:
         )
 
     def _add_sites_of_host(self, paths: Sequence[tuple[Route, Keys]], existing: Mapping[str, Keys]) -> None:
-        """Plan the sites for all paths of one host name, and record the fate of each route.
+        """Plan the sites for all paths of one host name, and record the decision on each route.
 
         The paths come together or not at all, since a shorter one would get the requests for a missing one. `existing` has
         the inventory's sites by key; other routes below these paths that have no site get a closed one. If the inventory
@@ -146,15 +146,15 @@ class SitePlan:
                 sites[other_route.key] = {**outer_keys[0], "allow": [RESERVED]}
         if problem := self._insert_sites(sites):
             self.secrets = earlier_secrets
-            self.fates += [close_route(route, problem) for route, _ in paths]
+            self.decisions += [close_route(route, problem) for route, _ in paths]
             return
         for route, keys in paths:
             files = self._plan_password_files(route, sites[route.key].get("users", ""))
             if "to" in keys:
                 advice = HOME_ASSISTANT_ADVICE if keys["to"].endswith(":8123") else ""
-                self.fates.append(RouteFate(route, RouteOutcome.STAYS, keys["to"], advice, files))
+                self.decisions.append(RouteDecision(route, RouteOutcome.STAYS, keys["to"], advice, files))
             else:
-                self.fates.append(RouteFate(route, RouteOutcome.MOVES, keys["service"], password_files=files))
+                self.decisions.append(RouteDecision(route, RouteOutcome.MOVES, keys["service"], password_files=files))
 
     def _plan_password_files(self, route: Route, list_name: str) -> tuple[tuple[str, str], ...]:
         """Plan a file with a new password for each user whose hash HAProxy cannot check, and return these users and files. A

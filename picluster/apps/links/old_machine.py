@@ -56,7 +56,7 @@ class PlacedContainer:
 
     @property
     def is_proxy(self) -> bool:
-        """Whether the container is a reverse proxy that sites replace. Its links are routes, which have fates of their
+        """Whether the container is a reverse proxy that sites replace. Its links are routes, which have decisions of their
         own."""
         return not self.service and find_known_image(self.old.image).instead == "sites"
 

@@ -1,4 +1,4 @@
-"""The part of `services add --from` that gives each port and link its fate, and the apps their keys for that."""
+"""The part of `services add --from` that decides on each port and link, and gives the apps their keys for that."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from picluster.apps.compose.network import DOCKER_ADDRESS
-from picluster.apps.links.fates import LinkFate, LinkOutcome
-from picluster.apps.links.link_fates import (
+from picluster.apps.links.decisions import LinkDecision, LinkOutcome
+from picluster.apps.links.link_decisions import (
     collect_settings,
-    decide_link_fate,
+    decide_link_decision,
     find_old_links,
     is_link_preserved,
     join_first_few,
 )
 from picluster.apps.links.old_machine import OldMachine, PlacedContainer, place_containers
-from picluster.apps.links.port_fates import list_port_fates
-from picluster.apps.routes.fates import append_doubt
+from picluster.apps.links.port_decisions import list_port_decisions
+from picluster.apps.routes.decisions import append_doubt
 from picluster.core.model.inventory import Inventory
 from picluster.inventory import load
 from picluster.inventory.toml.editor import TomlEditor
@@ -35,26 +35,30 @@ class LinkPlan:
 
     text: str = ""
     """The inventory with the keys for the links."""
-    ports: Sequence[LinkFate] = ()
-    links: Sequence[LinkFate] = ()
+    ports: Sequence[LinkDecision] = ()
+    links: Sequence[LinkDecision] = ()
     advice: Sequence[str] = ()
 
     def describe(self, *, verbose: bool = True) -> Iterator[str]:
         """Yield the paragraphs "Ports:" and "Links:" of the plan, and then the advice."""
-        for heading, fates in (("Ports:", self.ports), ("Links:", self.links)):
-            if lines := [fate.describe() for fate in fates if verbose or fate.needs_attention]:
+        for heading, decisions in (("Ports:", self.ports), ("Links:", self.links)):
+            if lines := [decision.describe() for decision in decisions if verbose or decision.needs_attention]:
                 yield from (heading, *lines)
         yield from self.advice
 
     def qualify_verdict(self, app: str, verdict: str) -> str:
         """Return an app's failover verdict, extended by the ports and links that will not work as before."""
-        doubts = dict.fromkeys(fate.doubt for fate in (*self.ports, *self.links) if app in fate.apps and fate.doubt)
+        doubts = dict.fromkeys(
+            decision.doubt for decision in (*self.ports, *self.links) if app in decision.apps and decision.doubt
+        )
         return append_doubt(verdict, join_first_few(list(doubts))) if doubts else verdict
 
     def as_json(self, app: str) -> dict[str, object]:
-        """Return the fates of the ports and links that concern this app, as fields for `--json`."""
+        """Return the decisions on the ports and links that concern this app, as fields for `--json`."""
         kinds = {"ports": self.ports, "links": self.links}
-        return {kind: [fate.as_json() for fate in fates if app in fate.apps] for kind, fates in kinds.items()}
+        return {
+            kind: [decision.as_json() for decision in decisions if app in decision.apps] for kind, decisions in kinds.items()
+        }
 
 
 def plan_links(text: str, source: str, apps: Collection[str], machine: OldMachine) -> LinkPlan:
@@ -84,11 +88,11 @@ def plan_links(text: str, source: str, apps: Collection[str], machine: OldMachin
         new_links = list_links(load(editor.text, source))
     affected_containers = [container for container in containers if container.app in apps or not container.service]
     addresses = (machine.address or machine.name, _find_sites_address(inventory))
-    ports = [fate for container in affected_containers for fate in list_port_fates(container, *addresses)]
+    ports = [decision for container in affected_containers for decision in list_port_decisions(container, *addresses)]
     advice = list(_warn_of_unknown_links(machine, affected_containers))
-    if any(fate.outcome is LinkOutcome.MOVES for fate in ports):
+    if any(decision.outcome is LinkOutcome.MOVES for decision in ports):
         advice += _describe_uses_of_old_address(machine, affected_containers)
-    return LinkPlan(editor.text, ports, [decide_link_fate(link, new_links, machine) for link in old_links], advice)
+    return LinkPlan(editor.text, ports, [decide_link_decision(link, new_links, machine) for link in old_links], advice)
 
 
 def _append_to_app_lists(editor: TomlEditor, additions: Mapping[tuple[str, str], Sequence[str]], source: str) -> None:

@@ -114,7 +114,7 @@ class OldFolders:
 
     def find_outermost(self, path: str) -> str:
         """Return the outermost folder that a container mounts around this path, or the path itself. All within it has one
-        fate."""
+        decision."""
         return min((use.path for use in self._relevant_uses if is_within(path, use.path)), key=len, default=path)
 
     def list_sharing_uses(self, path: str) -> list[FolderUse]:
@@ -161,7 +161,7 @@ class OldFolders:
 
     @cached_property
     def _relevant_uses(self) -> list[FolderUse]:
-        """The mounts that decide a folder's fate: those of running or moving containers, unless they span other
+        """The mounts that decide what becomes of a folder: those of running or moving containers, unless they span other
         projects."""
         return [use for use in self.uses if (use.is_running or use.project in self.moving) and not use.is_around_projects]
 

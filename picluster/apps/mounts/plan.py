@@ -1,4 +1,4 @@
-"""Gives each mount of a new app its fate, and finds the keys of `[apps.NAME]` that carry these out."""
+"""Decides on each mount of a new app, and finds the keys of `[apps.NAME]` that carry these out."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import Volume
 from picluster.apps.compose.mounts import DOCKER_SOCKETS, DOCKER_VOLUMES, USUAL_MOUNT_POINT
-from picluster.apps.mounts.fates import MountFate, MountOutcome, warn_of_staying_folder
+from picluster.apps.mounts.decisions import MountDecision, MountOutcome, warn_of_staying_folder
 from picluster.apps.mounts.old_folders import OldFolders, is_media_path
 from picluster.apps.mounts.placed_folders import PlacedFolder, find_moved_projects, list_placed_folders
 from picluster.apps.moves.folder_matching import paths_overlap
@@ -41,9 +41,9 @@ class NewApp:
 
 @dataclass(slots=True)
 class FolderPlan:
-    """The fates of a new app's mounts, and the values of its keys `shares`, `volumes` and `folders`."""
+    """The decisions on a new app's mounts, and the values of its keys `shares`, `volumes` and `folders`."""
 
-    fates: list[MountFate] = field(default_factory=list)
+    decisions: list[MountDecision] = field(default_factory=list)
     shares: list[str] = field(default_factory=list)
     volumes: dict[str, str] = field(default_factory=dict)
     folders: dict[str, str] = field(default_factory=dict)
@@ -82,11 +82,11 @@ class _Planner:
         """The folders that were given a place in its own volume, by their sources."""
 
     def make_plan(self) -> FolderPlan:
-        """Decide the fate of each mount of the app, and return the finished plan."""
+        """Decide on each mount of the app, and return the finished plan."""
         for volume, source in sorted(self._sources.items(), key=lambda pair: pair[1]):
             if source and volume.folder not in self._app.settled:
-                self._plan.fates.append(self._plan_leaving(volume, source) or self._plan_copy(volume, source))
-        self._plan.fates += dict.fromkeys(self._list_other_fates())
+                self._plan.decisions.append(self._plan_leaving(volume, source) or self._plan_copy(volume, source))
+        self._plan.decisions += dict.fromkeys(self._list_other_decisions())
         if self._app.shares is None:
             self._follow_partner_apps()
         return self._plan
@@ -108,8 +108,8 @@ class _Planner:
         ]
         return min(sources)[1] if sources else ""
 
-    def _plan_leaving(self, volume: Volume, source: str) -> MountFate | None:
-        """Plan to leave the folder where it is and return that fate, or return None if the folder should be copied.
+    def _plan_leaving(self, volume: Volume, source: str) -> MountDecision | None:
+        """Plan to leave the folder where it is and return that decision, or return None if the folder should be copied.
 
         A folder that stays on a node ties the app to that node. Raises PiclusterError if a single file on that node or on
         the old machine would have to become a share. `source` is the folder's path on the old machine.
@@ -136,7 +136,7 @@ class _Planner:
         self._plan.node = node or self._plan.node
         machine = node or (old_folders.machine.rpartition("@")[2] if is_local else "")
         if not machine:
-            return MountFate(
+            return MountDecision(
                 self._app.name, path, MountOutcome.LEFT, f"is a share, since {reason}. Mount it on each of its Pis"
             )
         measure = old_folders.measures.get(source)
@@ -148,7 +148,7 @@ class _Planner:
         if source in around_projects:
             warnings += ("Of apps that move in, it keeps only the old files.",)
         explanation = f"stays on {machine}, since {reason}"
-        return MountFate(
+        return MountDecision(
             self._app.name, path, MountOutcome.LEFT, explanation, measure.full_bytes if measure else None, warnings
         )
 
@@ -192,8 +192,9 @@ class _Planner:
             plan.shares.append(path)
         return path
 
-    def _plan_copy(self, volume: Volume, source: str) -> MountFate:
-        """Plan to put the folder into the app's volume, or to share it with the apps that mount it too, and return its fate.
+    def _plan_copy(self, volume: Volume, source: str) -> MountDecision:
+        """Plan to put the folder into the app's volume, or to share it with the apps that mount it too, and return the
+        decision.
 
         Raises PiclusterError if the folder has to be shared and cannot be. Without an old machine, or if the app has an
         address, it gets its own copy and a warning instead. `source` is the folder's old path. Its size is added to the
@@ -203,7 +204,7 @@ class _Planner:
         self._refuse_mount_of_other_projects(source)
         measure = old_folders.measures.get(source)
         warnings = tuple(dict.fromkeys(self._warn_of_diverging_copy(source)))
-        fate = MountFate(
+        decision = MountDecision(
             self._app.name,
             source,
             MountOutcome.OWN,
@@ -228,10 +229,14 @@ class _Planner:
                 raise PiclusterError(
                     f"it cannot share {source} with {other_apps}: {obstacle}. For a copy of its own, say --set address=…"
                 )
-            fate = replace(fate, warnings=(*warnings, f"It has other files there than {other_apps}, since {obstacle}."))
+            decision = replace(
+                decision, warnings=(*warnings, f"It has other files there than {other_apps}, since {obstacle}.")
+            )
         elif other_apps:
-            fate = replace(
-                fate, fate=MountOutcome.SHARED, explanation=f"stays one folder with {other_apps}, so they move together"
+            decision = replace(
+                decision,
+                outcome=MountOutcome.SHARED,
+                explanation=f"stays one folder with {other_apps}, so they move together",
             )
             if old_folders.machine and (
                 moved_apps := [placed.app.name for placed in earlier_folders if not placed.app.origin]
@@ -240,13 +245,13 @@ class _Planner:
                     f"It gets the files that {moved_apps[0]} has on the Pis. "
                     f"Those on {old_folders.machine} are not copied again."
                 )
-                fate = replace(fate, warnings=(*warnings, warning))
-        if fate.fate is MountOutcome.OWN and not fate.warnings and self._is_only_read_from_host(volume):
-            fate = replace(fate, warnings=(self._warn_of_private_copy(source),))
+                decision = replace(decision, warnings=(*warnings, warning))
+        if decision.outcome is MountOutcome.OWN and not decision.warnings and self._is_only_read_from_host(volume):
+            decision = replace(decision, warnings=(self._warn_of_private_copy(source),))
         if self._choose_key(volume) not in self._plan.volumes:
             self._place_in_own_volume(volume, source)
-        self._plan.data_bytes += fate.size_bytes or 0
-        return fate
+        self._plan.data_bytes += decision.size_bytes or 0
+        return decision
 
     def _is_only_read_from_host(self, volume: Volume) -> bool:
         """Return whether the app only reads this path outside its own folder, so that something else has to fill it."""
@@ -383,8 +388,8 @@ class _Planner:
             if use.project != self._app.project and (use.is_around_projects or use.project not in self._old_folders.moving):
                 yield f"{use.container} mounts {use.path}, and will see only the old files."
 
-    def _list_other_fates(self) -> Iterator[MountFate]:
-        """Yield the fates of the mounts that are no data folders of the Compose file: files, shares, sockets and system
+    def _list_other_decisions(self) -> Iterator[MountDecision]:
+        """Yield the decisions on the mounts that are no data folders of the Compose file: files, shares, sockets and system
         paths."""
         name = self._app.name
         containers = {
@@ -405,17 +410,17 @@ class _Planner:
                         if use.is_written and is_within(source, use.path) and use.project != self._app.project
                     )
                     warnings = tuple(f"What {writer} writes there no longer arrives." for writer in writers)
-                    yield MountFate(name, source, MountOutcome.OWN, "is installed by picluster up", warnings=warnings)
+                    yield MountDecision(name, source, MountOutcome.OWN, "is installed by picluster up", warnings=warnings)
                 elif mount and mount.path in service.shares:
-                    yield MountFate(
+                    yield MountDecision(
                         name, mount.path, MountOutcome.LEFT, "is a share on a file server. Mount it on each of its Pis"
                     )
                 elif not mount and old_mount.is_volume:
-                    yield MountFate(name, f"{old_mount.target} of {part}", MountOutcome.OWN, "goes into its volume")
+                    yield MountDecision(name, f"{old_mount.target} of {part}", MountOutcome.OWN, "goes into its volume")
                 elif old_mount.source in DOCKER_SOCKETS:
-                    yield MountFate(name, old_mount.source, MountOutcome.LEFT, "is not mounted on the Pis")
+                    yield MountDecision(name, old_mount.source, MountOutcome.LEFT, "is not mounted on the Pis")
                 elif not (mount and mount.volume):
-                    yield MountFate(name, old_mount.source, MountOutcome.LEFT, "is that of whichever Pi runs the app")
+                    yield MountDecision(name, old_mount.source, MountOutcome.LEFT, "is that of whichever Pi runs the app")
 
     def _choose_key(self, volume: Volume) -> str:
         """Return the name of the volume in the keys `volumes` and `folders`: its folder if that is unique, or else its

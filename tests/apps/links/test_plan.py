@@ -1,4 +1,4 @@
-"""Each port and link of a machine gets one fate. Its files are searched by the real find and grep."""
+"""Each port and link of a machine gets one decision. Its files are searched by the real find and grep."""
 
 import re
 import sys
@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.apps.links import link_fates
+from picluster.apps.links import link_decisions
 from picluster.apps.links.plan import plan_links
 from picluster.apps.links.system import machine_search
 from picluster.apps.moves.projects import OldContainer, OldMount, OldNetwork, OldProject
@@ -25,7 +25,7 @@ BROKER = "mqtt: {image: a, networks: [proxy], ports: ['1883:1883']}"
 
 @pytest.fixture(autouse=True)
 def _search_temporary_folders(monkeypatch):
-    for module in (machine_search, link_fates):
+    for module in (machine_search, link_decisions):
         monkeypatch.setattr(module, "SYSTEM_PATH", re.compile("/"))
 
 
@@ -58,7 +58,7 @@ def make_plan(folder, projects, moving, listening=None, **earlier):
         (OLD, "notes", "stays", f"{OLD}:1883"),
     ],
 )
-def test_a_link_has_one_fate_whichever_end_moves(tmp_path, value, moving, outcome, new, is_in_file):
+def test_a_link_has_one_decision_whichever_end_moves(tmp_path, value, moving, outcome, new, is_in_file):
     (data := tmp_path / "old data").mkdir()
     (data / "settings.yaml").write_text(f"about: my mqtt notes\nmqtt_host: {value * is_in_file}\n")
     variables = {} if is_in_file else {"MQTT_HOST": value}
@@ -69,9 +69,9 @@ def test_a_link_has_one_fate_whichever_end_moves(tmp_path, value, moving, outcom
     ]
     files = {"mqtt": BROKER, "notes": f"notes: {{image: a, networks: [proxy], environment: {variables}}}"}
     plan = make_plan(tmp_path, projects, {name: files[name] for name in moving.split()})
-    [fate] = plan.links
-    assert (fate.outcome.value, fate.new) == (outcome, new)
-    assert f"(in {data / 'settings.yaml' if is_in_file else 'MQTT_HOST'})" in fate.text
+    [decision] = plan.links
+    assert (decision.outcome.value, decision.new) == (outcome, new)
+    assert f"(in {data / 'settings.yaml' if is_in_file else 'MQTT_HOST'})" in decision.text
     assert "sesame" not in plan.text + "".join(plan.describe())
     assert all((", but " in plan.qualify_verdict(app, "✓ it can.")) is (outcome != "moves") for app in moving.split())
     if outcome == "moves":
@@ -98,7 +98,9 @@ def test_a_link_into_a_range_of_ports_keeps_working_however_wide_it_is(tmp_path,
         "phone": f"phone: {{image: a, environment: ['RELAY_HOST={value}']}}",
     }
     plan = make_plan(tmp_path, projects, files)
-    assert [(fate.outcome.value, fate.new) for fate in plan.links] == [("moves", f"{OLD}:{number}") for number in numbers]
+    assert [(decision.outcome.value, decision.new) for decision in plan.links] == [
+        ("moves", f"{OLD}:{number}") for number in numbers
+    ]
     groups = form_groups(load(plan.text, str(tmp_path / "home.toml")), ["phone", "relay"])
     assert groups == ([("relay", "phone")] if numbers else [("phone",), ("relay",)])
 
@@ -140,14 +142,17 @@ def test_a_container_in_the_network_of_its_machine(tmp_path):
     plan = make_plan(
         tmp_path, projects, {"mqtt": BROKER, "house": "house: {image: a, network_mode: host}"}, {"house": [8123]}
     )
-    assert {fate.old: fate.new for fate in plan.links} == {f"{OLD}:8123": f"{OLD}:8123", "localhost:1883": f"{NEW}:1883"}
+    assert {decision.old: decision.new for decision in plan.links} == {
+        f"{OLD}:8123": f"{OLD}:8123",
+        "localhost:1883": f"{NEW}:1883",
+    }
     assert plan.advice[0].startswith(f"! {file} has 172.18.0.0/16, a network of Docker")
 
 
 def test_an_app_that_has_moved_earlier_is_reached_again(tmp_path):
     projects = [make_project("mqtt", is_running=False), make_project("notes", arguments=("-h", "mqtt"))]
     plan = make_plan(tmp_path, projects, {"notes": "notes: {image: a, networks: [proxy]}"}, mqtt=(BROKER, OLD_KEY))
-    assert [fate.text for fate in plan.links] == ["notes calls mqtt at mqtt (in its command). That keeps working"]
+    assert [decision.text for decision in plan.links] == ["notes calls mqtt at mqtt (in its command). That keeps working"]
 
 
 def test_listeners_belong_to_the_container_of_their_control_group():

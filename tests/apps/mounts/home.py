@@ -5,7 +5,7 @@ import posixpath
 
 from picluster.apps.commands.app_plan import AppFacts, plan_app
 from picluster.apps.compose.project import ComposeProject
-from picluster.apps.mounts.fates import describe_mounts
+from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.moves.projects import OldContainer, OldMount, OldProject
 from picluster.inventory.apps import apps_of, services_named
@@ -23,7 +23,7 @@ class Home:
         self.path.write_text(HOME)
         self.node = node
         self.mounts = {name: text.split() for name, text in mounts.items()}
-        self.measures, self.links, self.fates = {}, {}, {}
+        self.measures, self.links, self.decisions = {}, {}, {}
         self.stopped = set()
         for port, (name, texts) in enumerate(self.mounts.items(), 8000):
             named = {text.partition(":")[0]: {"external": True} for text in texts if text[0].isalpha()}
@@ -57,7 +57,7 @@ class Home:
             known = AppFacts(nodes=("pi2", "pi3"), **docker)
             added = plan_app(project, self.path.read_text(), self.path, {"name": name, **given}, known, asks=False)
             self.path.write_text(added.text)
-            self.fates[name] = added.folders.fates
+            self.decisions[name] = added.folders.decisions
         return self
 
     def move_in(self):
@@ -82,4 +82,6 @@ class Home:
         return list_possible_hosts(self.inventory, self.service(name))
 
     def plan(self, name):
-        return "\n".join([*describe_mounts(self.fates[name]), describe_survival(self.inventory, name, [self.service(name)])])
+        return "\n".join(
+            [*describe_mounts(self.decisions[name]), describe_survival(self.inventory, name, [self.service(name)])]
+        )

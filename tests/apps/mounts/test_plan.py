@@ -1,4 +1,4 @@
-"""Each mount gets one fate, and what was one folder under Docker is one folder afterwards."""
+"""Each mount gets one decision, and what was one folder under Docker is one folder afterwards."""
 
 import posixpath
 import random
@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from picluster.apps.mounts.fates import MountOutcome
+from picluster.apps.mounts.decisions import MountOutcome
 from picluster.apps.mounts.old_folders import PathSize
 from picluster.apps.moves.folder_matching import choose_copies, choose_export_copies
 from picluster.cli.main import main
@@ -54,9 +54,11 @@ def test_two_mounts_have_the_same_files_exactly_if_they_had_under_docker(tmp_pat
             place = sources.get(mount.target, mount.source)
             places.append((mount.source, place))
             if name in moving:
-                [fate] = {fate.fate for fate in home.fates[name] if is_within(mount.source, fate.source)}
-                assert (fate is MountOutcome.LEFT) == (place == mount.source)
-                if fate is MountOutcome.LEFT and home.node and "nas" not in place:
+                [decision] = {
+                    decision.outcome for decision in home.decisions[name] if is_within(mount.source, decision.source)
+                }
+                assert (decision is MountOutcome.LEFT) == (place == mount.source)
+                if decision is MountOutcome.LEFT and home.node and "nas" not in place:
                     assert home.nodes(name) == ["pi1"]
     for (source, place), (other_source, other_place) in product(places, places):
         assert find_inner_path(source, other_source) == find_inner_path(place, other_place)
@@ -84,7 +86,11 @@ def test_films_stay_on_their_disk(tmp_path, source, node, nodes, words):
     home.links = {"/stacks/player/films": "/mnt/usb/films"}
     home.measures = {"/mnt/usb/films": FILMS}
     home.add("player")
-    assert [fate.fate for fate in home.fates["player"]] == [MountOutcome.LEFT, MountOutcome.OWN, MountOutcome.LEFT]
+    assert [decision.outcome for decision in home.decisions["player"]] == [
+        MountOutcome.LEFT,
+        MountOutcome.OWN,
+        MountOutcome.LEFT,
+    ]
     assert home.service("player").container.shares == (home.sources("player")["/films"],) == ("/mnt/usb/films",)
     assert home.nodes("player") == nodes
     assert not [word for word in ("900 GB", *words) if word not in home.plan("player")]
@@ -120,7 +126,7 @@ def test_an_app_without_data_keeps_a_shared_address_where_its_folder_is(tmp_path
 
 def test_a_backup_of_all_projects_ties_none_to_the_machine_and_does_not_move(tmp_path):
     home = Home(tmp_path, "pi1", notes="./data:/data", saver="/stacks:/source:ro", dockge="/stacks:/stacks").add("notes")
-    assert home.fates["notes"][0].warnings == ("saver mounts /stacks, and will see only the old files.",)
+    assert home.decisions["notes"][0].warnings == ("saver mounts /stacks, and will see only the old files.",)
     assert home.nodes("notes") == ["pi2", "pi3"]
     with pytest.raises(PiclusterError, match="has whole projects such as notes"):
         home.add("saver")

@@ -98,7 +98,7 @@ MOVED = {
 STAYING = {"nas.home": ("192.168.1.20:5001", "old", None), "sensor.home": ("192.168.1.9:8081", None, None)}
 
 
-def test_each_route_gets_one_fate_and_goes_with_its_app(desk, capsys):
+def test_each_route_gets_one_decision_and_goes_with_its_app(desk, capsys):
     secrets = desk.folder / "home.secrets"
     run("add", "--from=localhost", "--dry-run")
     assert (read_sites(desk), secrets.exists()) == ({}, False)
@@ -174,7 +174,7 @@ def test_a_new_site_lets_in_only_whom_the_owner_and_the_route_do(tmp_path, owner
     plan.add_sites([(moving, {"service": "photos", "port": 81})])
     written = tomllib.loads(plan.text)["sites"][moving.key]
     assert (written["service"], written["users"], written["allow"]) == ("photos", "family", expected)
-    assert plan.fates[0].describe().endswith(f"users family, only from {''.join(expected) or 'no address'}")
+    assert plan.decisions[0].describe().endswith(f"users family, only from {''.join(expected) or 'no address'}")
 
 
 def test_the_path_of_a_removed_app_is_closed_until_the_app_returns(desk):

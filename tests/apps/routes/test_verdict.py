@@ -2,7 +2,7 @@
 
 import pytest
 
-from picluster.apps.routes.fates import close_route, qualify_verdict
+from picluster.apps.routes.decisions import close_route, qualify_verdict
 from picluster.apps.routes.route import Route
 
 
@@ -15,5 +15,5 @@ from picluster.apps.routes.route import Route
     ],
 )
 def test_a_doubt_fits_the_sentence_before_it(verdict, joint):
-    fates = [close_route(Route("notes.home"), "it has a plugin")]
-    assert qualify_verdict(f"{verdict}.", fates) == f"{verdict}{joint} notes.home stays closed."
+    decisions = [close_route(Route("notes.home"), "it has a plugin")]
+    assert qualify_verdict(f"{verdict}.", decisions) == f"{verdict}{joint} notes.home stays closed."

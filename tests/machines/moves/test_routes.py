@@ -145,8 +145,10 @@ def compare(program, home, equal_cases, folder):
     home = replace(home, folder=str(folder))
     plan = SitePlan(folder / "home.toml", f"{INVENTORY}[nodes.pi1]\n", home.read_routes(), MACHINE)
     plan.add_staying_routes(plan.routes)
-    assert sorted(fate.route.key for fate in plan.fates) == sorted(route.key for route in plan.routes)
-    assert [fate.describe() for fate in plan.fates if not fate.is_new_site and fate.route not in plan.routes] == []
+    assert sorted(decision.route.key for decision in plan.decisions) == sorted(route.key for route in plan.routes)
+    assert [
+        decision.describe() for decision in plan.decisions if not decision.is_new_site and decision.route not in plan.routes
+    ] == []
     door = Door(folder, plan.sections)
     for file, text in plan.secrets.items():
         if file.suffix == ".htpasswd":

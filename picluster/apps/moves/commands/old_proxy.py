@@ -15,7 +15,7 @@ from picluster.apps.moves.old_routes import (
     read_old_routes,
 )
 from picluster.apps.moves.projects import OldProject
-from picluster.apps.moves.proxy_fate import ProxyFate, find_sites_address, publishes_web_ports
+from picluster.apps.moves.proxy_decision import ProxyDecision, find_sites_address, publishes_web_ports
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.service_notes import ports_stamp_path
@@ -72,7 +72,7 @@ def group_apps_behind_retiring_proxies(inventory: Inventory, members: Sequence[G
     These apps have to move together, since their host names lead to that proxy.
     """
     on_pis = [member for member in members if _has_front_door(member[1], inventory)]
-    return [fate.list_apps_behind() for _, fate in _read_proxy_fates(inventory, on_pis) if fate.frees_ports]
+    return [decision.list_apps_behind() for _, decision in _read_proxy_decisions(inventory, on_pis) if decision.frees_ports]
 
 
 class OldProxy:
@@ -83,24 +83,24 @@ class OldProxy:
 
     def __init__(self, inventory: Inventory, members: Sequence[GroupMember]) -> None:
         """Read the proxies and their routes from the members' Docker hosts."""
-        self._fates = _read_proxy_fates(inventory, members)
+        self._decisions = _read_proxy_decisions(inventory, members)
         self._hosts_with_stopped_proxy: set[str] = set()
         self._hosts_with_restarted_proxy: set[str] = set()
 
     def describe_move(self) -> list[str]:
         """Return lines that announce whether each proxy will stop or keep its ports when the apps move to the Pis."""
-        return [line for _, fate in self._fates for line in fate.describe_move()]
+        return [line for _, decision in self._decisions for line in decision.describe_move()]
 
     def describe_return(self) -> list[str]:
         """Return lines that announce, before an export, where Docker gets ports 80 and 443 back from the front door."""
-        return [line for _, fate in self._fates for line in fate.describe_return()]
+        return [line for _, decision in self._decisions for line in decision.describe_return()]
 
     def describe_export(self) -> list[str]:
         """Return lines that say, after an export, where each site of the apps answers now."""
         return [
             line
-            for host, fate in self._fates
-            for line in fate.describe_export(has_returned=host.name in self._hosts_with_restarted_proxy)
+            for host, decision in self._decisions
+            for line in decision.describe_export(has_returned=host.name in self._hosts_with_restarted_proxy)
         ]
 
     def retire(self) -> list[str]:
@@ -111,25 +111,27 @@ class OldProxy:
         start.
         """
         lines = []
-        for host, fate in self._fates:
-            if not fate.frees_ports and host.name not in self._hosts_with_restarted_proxy:
+        for host, decision in self._decisions:
+            if not decision.frees_ports and host.name not in self._hosts_with_restarted_proxy:
                 continue
-            is_running = host.name in self._hosts_with_restarted_proxy or any(proxy.is_running for proxy in fate.proxies)
+            is_running = host.name in self._hosts_with_restarted_proxy or any(proxy.is_running for proxy in decision.proxies)
             self._hosts_with_restarted_proxy.discard(host.name)
             if is_running:
                 self._hosts_with_stopped_proxy.add(host.name)
             restart_policies = {
                 proxy.name: proxy.restart for project in host.read_projects() for proxy in project.containers
             }
-            for proxy in (proxy for proxy in fate.proxies if proxy.name in restart_policies):
+            for proxy in (proxy for proxy in decision.proxies if proxy.name in restart_policies):
                 host.run_script(STOP_PROXY, STAMP, proxy.name, restart_policies[proxy.name])
             try:
-                if fate.has_door:
+                if decision.has_door:
                     host.run_script(OPEN_DOOR, STAMP)
             except PiclusterError as error:
                 raise PiclusterError(f"the front door does not start {error}. See picluster logs {FRONT_DOOR}") from error
-            if fate.proxies and is_running:
-                lines.append(f"  {fate.proxy_names} on {host.node} is stopped for good, and the front door has its ports")
+            if decision.proxies and is_running:
+                lines.append(
+                    f"  {decision.proxy_names} on {host.node} is stopped for good, and the front door has its ports"
+                )
         return lines
 
     def bring_back(self) -> list[str]:
@@ -139,19 +141,21 @@ class OldProxy:
         proxy was stopped are remembered, so that `retire` can undo this. Hosts that are no nodes are skipped.
         """
         lines = []
-        for host, fate in self._fates:
-            if not host.node or not (host.name in self._hosts_with_stopped_proxy or fate.needs_ports):
+        for host, decision in self._decisions:
+            if not host.node or not (host.name in self._hosts_with_stopped_proxy or decision.needs_ports):
                 continue
-            was_stopped = host.name in self._hosts_with_stopped_proxy or not any(proxy.is_running for proxy in fate.proxies)
+            was_stopped = host.name in self._hosts_with_stopped_proxy or not any(
+                proxy.is_running for proxy in decision.proxies
+            )
             self._hosts_with_stopped_proxy.discard(host.name)
             if was_stopped:
                 self._hosts_with_restarted_proxy.add(host.name)
-            if fate.has_door:
-                host.run_script(CLOSE_DOOR, STAMP, find_sites_address(fate.inventory))
-            for proxy in fate.proxies:
+            if decision.has_door:
+                host.run_script(CLOSE_DOOR, STAMP, find_sites_address(decision.inventory))
+            for proxy in decision.proxies:
                 host.run_script(START_PROXY, STAMP, proxy.name)
-            if fate.proxies and was_stopped:
-                lines.append(f"  {fate.proxy_names} runs on {host.node} again, and the front door leaves that Pi out")
+            if decision.proxies and was_stopped:
+                lines.append(f"  {decision.proxy_names} runs on {host.node} again, and the front door leaves that Pi out")
         return lines
 
 
@@ -161,7 +165,7 @@ def _has_front_door(host: DockerHost, inventory: Inventory) -> bool:
     return any(node.name == host.node for door in doors for node in inventory.candidates(door))
 
 
-def _read_proxy_fates(inventory: Inventory, members: Sequence[GroupMember]) -> list[tuple[DockerHost, ProxyFate]]:
+def _read_proxy_decisions(inventory: Inventory, members: Sequence[GroupMember]) -> list[tuple[DockerHost, ProxyDecision]]:
     """Return each of the members' Docker hosts once, with the facts that decide whether its proxy stays."""
     hosts = {host.node or host.name: host for _, host, _ in members}
     moving_by_machine: dict[str, dict[str, str]] = {machine: {} for machine in hosts}
@@ -169,10 +173,10 @@ def _read_proxy_fates(inventory: Inventory, members: Sequence[GroupMember]) -> l
         moving_by_machine[host.node or host.name] |= {
             container.name: app.name for container in project.containers if container.part in app.parts
         }
-    return [(host, _read_proxy_fate(inventory, host, moving_by_machine[machine])) for machine, host in hosts.items()]
+    return [(host, _read_proxy_decision(inventory, host, moving_by_machine[machine])) for machine, host in hosts.items()]
 
 
-def _read_proxy_fate(inventory: Inventory, host: DockerHost, apps_by_container: dict[str, str]) -> ProxyFate:
+def _read_proxy_decision(inventory: Inventory, host: DockerHost, apps_by_container: dict[str, str]) -> ProxyDecision:
     """Read a Docker host's proxies and routes, and return them as the facts that decide whether its proxy stays.
 
     `apps_by_container` maps the names of the containers that move to their apps. These never count as proxies.
@@ -191,6 +195,6 @@ def _read_proxy_fate(inventory: Inventory, host: DockerHost, apps_by_container: 
     read_files = cache(host.read_files)
     routes = read_old_routes(projects, read_files, address) if any(map(is_label_proxy, proxies)) else []
     doubt = next(filter(None, (find_reason_to_keep_proxy(proxy, read_files, address) for proxy in proxies)), "")
-    return ProxyFate(
+    return ProxyDecision(
         inventory, host.node or host.name, address, has_door, projects, routes, apps_by_container, proxies, doubt
     )

@@ -147,13 +147,13 @@ class Survey:
     def _plan_sites(self, plans: Sequence[SitePlan]) -> SitePlan:
         """Return one plan that merges the apps' site plans, with sites for the routes whose targets stay with Docker.
 
-        The plan has one fate for each route.
+        The plan has one decision for each route.
         """
-        fates = {fate.route.key: fate for plan in plans for fate in plan.fates}
-        plan = SitePlan(self.path, self.text, self._routes, self._machine_address, fates=list(fates.values()))
+        decisions = {decision.route.key: decision for plan in plans for decision in plan.decisions}
+        plan = SitePlan(self.path, self.text, self._routes, self._machine_address, decisions=list(decisions.values()))
         if plans:
             plan = replace(plan, text=plans[-1].text, secrets=dict(plans[-1].secrets))
-        staying_routes = [route for route in self._routes if route.key not in fates]
+        staying_routes = [route for route in self._routes if route.key not in decisions]
         plan.add_staying_routes(
             [route.close("--set site does not name it") for route in staying_routes]
             if "site" in self._answers

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 from picluster.apps.commands.app_plan import PlannedApp, find_new_warnings
 from picluster.apps.commands.shared_notes import GroupedNotes
-from picluster.apps.mounts.fates import describe_mounts
+from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.moves.commands.survey import Candidate, Proposal
 from picluster.apps.recipes.commands.keep_choice import describe_keep
-from picluster.apps.routes.fates import RouteOutcome, describe_route_fates, qualify_verdict
+from picluster.apps.routes.decisions import RouteOutcome, describe_route_decisions, qualify_verdict
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.layout import format_next_steps, format_table
 from picluster.inventory.apps import services_named
@@ -57,9 +57,11 @@ def _list_paragraphs(proposal: Proposal, *, verbose: bool) -> Iterator[list[str]
     """Yield the paragraphs that follow the table. What works as before is left out, unless `verbose` is set."""
     yield from map(list, proposal.notes.values())
     yield list(
-        describe_mounts(mount for app in proposal.apps for mount in app.folders.fates if verbose or mount.needs_attention)
+        describe_mounts(
+            mount for app in proposal.apps for mount in app.folders.decisions if verbose or mount.needs_attention
+        )
     )
-    yield list(describe_route_fates([route for route in proposal.sites.fates if verbose or route.needs_attention]))
+    yield list(describe_route_decisions([route for route in proposal.sites.decisions if verbose or route.needs_attention]))
     yield list(proposal.links.describe(verbose=verbose))
 
 
@@ -68,7 +70,9 @@ def _describe_refusal(candidate: Candidate, proposal: Proposal) -> str:
     program, needs_socket, _ = candidate.why_not.partition(" needs Docker's socket")
     if not needs_socket or find_known_image(program).instead != "sites":
         return f"stays: {candidate.why_not}"
-    if any(fate.outcome is RouteOutcome.CLOSED and not fate.route.is_internal for fate in proposal.sites.fates):
+    if any(
+        decision.outcome is RouteOutcome.CLOSED and not decision.route.is_internal for decision in proposal.sites.decisions
+    ):
         return "stays: some of its routes become no sites"
     return "not needed: its routes become sites"
 
@@ -122,7 +126,7 @@ def _describe_verdict(app: PlannedApp, proposal: Proposal, *, with_loss: bool) -
     verdict = describe_survival(proposal.inventory, app.name, services, with_loss=with_loss)
     if app.name in proposal.apps_leaving_data and can_survive_node_failure(proposal.inventory, app.name, services):
         verdict = f"! {app.name} would lose the files outside its mounts, in the move and at each restart on the Pis."
-    return proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.fates))
+    return proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.decisions))
 
 
 def _has_reservation(app: PlannedApp, proposal: Proposal) -> bool:
@@ -139,8 +143,8 @@ def build_candidate_json(candidate: Candidate, proposal: Proposal) -> dict[str, 
         "app": name,
         "keys": candidate.added.keys,
         "sites": [site for part in parts for site in part.sites],
-        "routes": [fate.as_json() for fate in candidate.added.sites.fates],
-        "mounts": [fate.as_json() for fate in candidate.added.folders.fates],
+        "routes": [decision.as_json() for decision in candidate.added.sites.decisions],
+        "mounts": [decision.as_json() for decision in candidate.added.folders.decisions],
         **proposal.links.as_json(name),
         "notes": [
             line for lines in (proposal.warnings, proposal.notes) for key in (name, "") for line in lines.get(key, ())

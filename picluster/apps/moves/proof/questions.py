@@ -12,7 +12,7 @@ from picluster.apps.moves.old_routes import is_label_proxy
 from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.apps.moves.proof.comparison import Finding
 from picluster.apps.moves.proof.observation import Endpoint, Entrance, Observation, Part, PartQuestions, Questions
-from picluster.apps.moves.proxy_fate import Site, Sites, find_sites_address
+from picluster.apps.moves.proxy_decision import Site, Sites, find_sites_address
 from picluster.apps.routes.route import ContainerTarget, Route
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory

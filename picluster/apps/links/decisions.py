@@ -19,7 +19,7 @@ class LinkOutcome(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class LinkFate:
+class LinkDecision:
     """The effect of a move on one port or link."""
 
     apps: tuple[str, ...]

@@ -41,7 +41,7 @@ def find_sites_address(inventory: Inventory) -> str:
 
 
 @dataclass(frozen=True)
-class ProxyFate:
+class ProxyDecision:
     """The proxy of one machine, and the apps that leave that machine or return to it."""
 
     inventory: Inventory

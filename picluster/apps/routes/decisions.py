@@ -26,7 +26,7 @@ class RouteOutcome(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class RouteFate:
+class RouteDecision:
     """The outcome for one route, with the advice for the owner."""
 
     route: Route
@@ -88,34 +88,38 @@ class RouteFate:
         return {"route": self.route.key, "fate": self.outcome.value, "text": ". ".join([self.describe(), *files])}
 
 
-def close_route(route: Route, objection: str = "") -> RouteFate:
-    """Return the fate of a route that becomes no site. `objection` is the reason, unless the route has one already."""
-    return RouteFate(route.close(objection), RouteOutcome.CLOSED)
+def close_route(route: Route, objection: str = "") -> RouteDecision:
+    """Return the decision on a route that becomes no site. `objection` is the reason, unless the route has one already."""
+    return RouteDecision(route.close(objection), RouteOutcome.CLOSED)
 
 
-def describe_route_fates(fates: Sequence[RouteFate]) -> Iterator[str]:
+def describe_route_decisions(decisions: Sequence[RouteDecision]) -> Iterator[str]:
     """Yield the paragraph "Routes:" of a plan: a line for each route, and warnings for users who need new passwords."""
-    if fates:
+    if decisions:
         yield "Routes:"
-    for fate in sorted(fates, key=lambda fate: fate.route.key):
-        yield f"{'!' if fate.outcome in (RouteOutcome.CLOSED, RouteOutcome.STRANDED) else ' '} {fate.describe()}"
-        for user, file in fate.password_files:
+    for decision in sorted(decisions, key=lambda decision: decision.route.key):
+        yield f"{'!' if decision.outcome in (RouteOutcome.CLOSED, RouteOutcome.STRANDED) else ' '} {decision.describe()}"
+        for user, file in decision.password_files:
             yield f"!   HAProxy cannot check the hash of {user}, who gets the new password in {file}"
             yield "    To keep the old password, write it into that file before picluster up"
-        for user in fate.locked_users:
-            command = format_password_command(user, fate.route.key)
+        for user in decision.locked_users:
+            command = format_password_command(user, decision.route.key)
             yield f"!   HAProxy cannot use the hash of {user}, who is locked out. After picluster up, run: {command}"
 
 
-def qualify_verdict(verdict: str, fates: Sequence[RouteFate]) -> str:
+def qualify_verdict(verdict: str, decisions: Sequence[RouteDecision]) -> str:
     """Return an app's failover verdict, extended by those of its routes that will not answer as before."""
-    doubts = [f"{fate.route.key} stays closed" for fate in fates if fate.outcome is RouteOutcome.CLOSED]
-    doubts += [f"{fate.route.key} leads to the old machine" for fate in fates if fate.outcome is RouteOutcome.STRANDED]
-    doubts += [f"{fate.route.key} needs a new password" for fate in fates if fate.locked_users]
+    doubts = [f"{decision.route.key} stays closed" for decision in decisions if decision.outcome is RouteOutcome.CLOSED]
     doubts += [
-        f"{user} logs in at {fate.route.key} with the password in {file}"
-        for fate in fates
-        for user, file in fate.password_files
+        f"{decision.route.key} leads to the old machine"
+        for decision in decisions
+        if decision.outcome is RouteOutcome.STRANDED
+    ]
+    doubts += [f"{decision.route.key} needs a new password" for decision in decisions if decision.locked_users]
+    doubts += [
+        f"{user} logs in at {decision.route.key} with the password in {file}"
+        for decision in decisions
+        for user, file in decision.password_files
     ]
     return append_doubt(verdict, " and ".join(doubts)) if doubts else verdict
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from picluster.apps.links.fates import LinkFate, LinkOutcome
+from picluster.apps.links.decisions import LinkDecision, LinkOutcome
 from picluster.apps.links.old_machine import PlacedContainer
 from picluster.core.model.containers import Port
 
@@ -35,7 +35,7 @@ def find_new_port_number(container: PlacedContainer, port: Port) -> int:
     return 0 if is_loopback(port) else min(numbers, default=0)
 
 
-def list_port_fates(container: PlacedContainer, old_address: str, sites_address: str) -> Iterator[LinkFate]:
+def list_port_decisions(container: PlacedContainer, old_address: str, sites_address: str) -> Iterator[LinkDecision]:
     """Yield for each port or port range of the container whether it moves, stays, opens to the house or closes.
 
     `sites_address` is the address of the front door, or empty if there are no sites. `old_address` is that of the Docker
@@ -53,11 +53,11 @@ def list_port_fates(container: PlacedContainer, old_address: str, sites_address:
         new_endpoint = _format_ports(container.new_address, number, count, port.protocol)
         if container.is_proxy and sites_address and str(port) in WEB_PORTS:
             new_endpoint = f"{sites_address}:{port}"
-            yield LinkFate(
+            yield LinkDecision(
                 apps, old_endpoint, new_endpoint, LinkOutcome.MOVES, f"{old_endpoint} becomes {new_endpoint}, for the sites"
             )
         elif not container.service:
-            yield LinkFate(
+            yield LinkDecision(
                 apps,
                 old_endpoint,
                 old_endpoint,
@@ -66,7 +66,7 @@ def list_port_fates(container: PlacedContainer, old_address: str, sites_address:
             )
         elif number and is_loopback(port):
             text = f"{old_endpoint} becomes {new_endpoint}, for the site of {container.name}, and so is open to the house"
-            yield LinkFate(
+            yield LinkDecision(
                 apps,
                 old_endpoint,
                 new_endpoint,
@@ -74,7 +74,7 @@ def list_port_fates(container: PlacedContainer, old_address: str, sites_address:
                 f"{text}. To keep it closed, delete it from ports in the Compose file",
             )
         elif number:
-            yield LinkFate(
+            yield LinkDecision(
                 apps,
                 old_endpoint,
                 new_endpoint,
@@ -82,7 +82,7 @@ def list_port_fates(container: PlacedContainer, old_address: str, sites_address:
                 f"{old_endpoint} becomes {new_endpoint}, for {container.name}",
             )
         elif is_loopback(port) or _stays_private(container, port):
-            yield LinkFate(
+            yield LinkDecision(
                 apps,
                 old_endpoint,
                 old_endpoint,
@@ -91,7 +91,7 @@ def list_port_fates(container: PlacedContainer, old_address: str, sites_address:
             )
         else:
             text = f"{old_endpoint} is closed, since {container.name} does not publish it on the Pis"
-            yield LinkFate(apps, old_endpoint, "", LinkOutcome.BREAKS, text, f"{old_endpoint} is closed")
+            yield LinkDecision(apps, old_endpoint, "", LinkOutcome.BREAKS, text, f"{old_endpoint} is closed")
 
 
 def _stays_private(container: PlacedContainer, port: Port) -> bool:
@@ -105,7 +105,7 @@ def _stays_private(container: PlacedContainer, port: Port) -> bool:
 
 
 def _join_ranges(container: PlacedContainer) -> list[tuple[Port, int]]:
-    """Return the first port and the length of each run of ports that have the same fate."""
+    """Return the first port and the length of each run of ports that have the same decision."""
     ranges: list[tuple[Port, int]] = []
     ports = {(port.protocol, is_loopback(port), port.number): port for port in container.ports if port.number}
     for (protocol, is_local, number), port in sorted(ports.items()):

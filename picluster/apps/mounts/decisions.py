@@ -1,4 +1,4 @@
-"""The fate of one mount, and how a plan states it."""
+"""The decision on one mount, and how a plan states it."""
 
 from __future__ import annotations
 
@@ -22,41 +22,41 @@ class MountOutcome(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class MountFate:
+class MountDecision:
     """The outcome for one mount of an app, with the explanation and the warnings for the plan."""
 
     app: str
     source: str
-    fate: MountOutcome
+    outcome: MountOutcome
     explanation: str
     size_bytes: int | None = None
     warnings: tuple[str, ...] = ()
 
     @property
     def needs_attention(self) -> bool:
-        return self.fate is not MountOutcome.OWN or bool(self.warnings)
+        return self.outcome is not MountOutcome.OWN or bool(self.warnings)
 
     def as_json(self) -> dict[str, object]:
-        """Return the mount's source, fate, explanation, size and warnings as fields for `--json`."""
+        """Return the mount's source, outcome, explanation, size and warnings as fields for `--json`."""
         return {
             "source": self.source,
-            "fate": self.fate.value,
+            "fate": self.outcome.value,
             "explanation": self.explanation,
             "bytes": self.size_bytes,
             "warnings": list(self.warnings),
         }
 
 
-def describe_mounts(fates: Iterable[MountFate]) -> Iterator[str]:
+def describe_mounts(decisions: Iterable[MountDecision]) -> Iterator[str]:
     """Yield the paragraph "Mounts:" of a plan, with a line for each mount and warning; nothing if there are no mounts."""
-    mounts = list(fates)
+    mounts = list(decisions)
     if not mounts:
         return
     yield "Mounts:"
     rows = []
     for mount in mounts:
         amount = f" ({format_size(mount.size_bytes)})" if mount.size_bytes else ""
-        rows.append((mount.app, mount.fate.value, f"{mount.source}{amount} {mount.explanation}"))
+        rows.append((mount.app, mount.outcome.value, f"{mount.source}{amount} {mount.explanation}"))
     for line, mount in zip(format_table(rows, indent="  "), mounts, strict=True):
         yield line
         yield from (f"    ! {warning}" for warning in mount.warnings)

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from picluster.apps.compose.mounts import SYSTEM_PATH
-from picluster.apps.links.fates import LinkFate, LinkOutcome
+from picluster.apps.links.decisions import LinkDecision, LinkOutcome
 from picluster.apps.links.mentions import find_mentions, guess_ports, list_port_owner_words
 from picluster.apps.links.old_machine import OldMachine, PlacedContainer
-from picluster.apps.links.port_fates import find_new_port_number, is_loopback
+from picluster.apps.links.port_decisions import find_new_port_number, is_loopback
 from picluster.apps.moves.projects import OldContainer
 from picluster.core.model.containers import Port, is_within
 from picluster.services.links.calls import Link
@@ -115,7 +115,7 @@ def is_link_preserved(old_link: OldLink, new_links: Sequence[Link]) -> bool:
     return any(link.host == old_link.host and old_link.number in (0, link.port) for link in same_ends)
 
 
-def decide_link_fate(link: OldLink, new_links: Sequence[Link], machine: OldMachine) -> LinkFate:
+def decide_link_decision(link: OldLink, new_links: Sequence[Link], machine: OldMachine) -> LinkDecision:
     """Decide whether a link keeps working after the move, depends on the old machine, or breaks, and word that for the
     plan."""
     caller = link.caller
@@ -125,10 +125,10 @@ def decide_link_fate(link: OldLink, new_links: Sequence[Link], machine: OldMachi
     call = f"{caller.name} {verb} {callee.name} at {link.target} (in {join_first_few(link.places)})"
     if is_link_preserved(link, new_links):
         explanation = f", since the Pis translate it to {callee.new_address}:{link.number}" if link.machine_port else ""
-        return LinkFate(apps, link.target, link.target, LinkOutcome.MOVES, f"{call}. That keeps working{explanation}")
+        return LinkDecision(apps, link.target, link.target, LinkOutcome.MOVES, f"{call}. That keeps working{explanation}")
     if not callee.service and link.host == machine.address:
         text = f"{call}. That works only while {machine.name} runs"
-        return LinkFate(
+        return LinkDecision(
             apps,
             link.target,
             link.target,
@@ -141,7 +141,7 @@ def decide_link_fate(link: OldLink, new_links: Sequence[Link], machine: OldMachi
         text = f"{call}. That breaks, since {staying_container} stays with Docker. {advice}, or move both"
     else:
         text = f"{call}. That breaks, since {link.host} does not lead there on the Pis. {advice}"
-    return LinkFate(
+    return LinkDecision(
         apps, link.target, new_target, LinkOutcome.BREAKS, text, f"{caller.name} no longer reaches {link.target}"
     )
 
