@@ -151,16 +151,20 @@ def add_recipe(
     return 0
 
 
-def _choose_recipe_keep(recipe: ServiceRecipe, answers: Mapping[str, str], inventory: Inventory, path: Path) -> str:
+def _choose_recipe_keep(
+    recipe: ServiceRecipe, answers: Mapping[str, str], inventory: Inventory, inventory_path: Path
+) -> str:
     """Return the `keep` that suits the disks of the chosen nodes, which are asked over SSH.
 
     If the recipe has no placeholder for it, the result is empty and no node is asked. The nodes are those named in the
-    `answers` to the recipe's questions, or else all members. `path` is the inventory's file.
+    `answers` to the recipe's questions, or else all members.
     """
     if f"{{{USUAL_KEEP}}}" not in recipe.inventory:
         return ""
     node_names = " ".join(answers.get(question.name, "") for question in recipe.questions if question.kind == NODES)
-    return choose_keep(node_names.replace(",", " ").split() or list_member_names(inventory), find_ssd_nodes(inventory, path))
+    return choose_keep(
+        node_names.replace(",", " ").split() or list_member_names(inventory), find_ssd_nodes(inventory, inventory_path)
+    )
 
 
 def _is_compose_path(name: str, inventory: Path) -> bool:

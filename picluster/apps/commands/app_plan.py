@@ -268,14 +268,14 @@ def _list_seed_notes(services: Sequence[Service], inventory: Path, compose: str)
     ]
 
 
-def _fetch_exposed_ports(imported: ConvertedProject, facts: AppFacts, path: Path, part: str) -> Sequence[int]:
+def _fetch_exposed_ports(imported: ConvertedProject, facts: AppFacts, inventory_path: Path, part: str) -> Sequence[int]:
     """Return the ports that the image of the Compose service `part` exposes, as Docker or else the registry tells; none if
-    the registry fails. `path` is the inventory, whose secrets have the registry's login."""
+    the registry fails. The inventory's secrets have the registry's login."""
     if part in facts.exposed:
         return facts.exposed[part]
     reference = Reference.read(expand_image_reference(imported.services[imported.names.index(part)].image))
     with suppress(PiclusterError):  # then the owner is asked
-        registry = ImageRegistry(layer_directory(), logins=Logins(locate_secrets(path)))
+        registry = ImageRegistry(layer_directory(), logins=Logins(locate_secrets(inventory_path)))
         return read_exposed_ports(registry.fetch_configuration(reference, reference.digest or reference.tag))
     return ()
 
@@ -388,12 +388,12 @@ def _propose_address_and_nodes(
 
 
 def _choose_address_and_nodes(
-    inventory: Inventory, path: Path, preset_answers: Mapping[str, str], imported: ConvertedProject, *, asks: bool
+    inventory: Inventory, inventory_path: Path, preset_answers: Mapping[str, str], imported: ConvertedProject, *, asks: bool
 ) -> dict[str, object]:
     """Return the app's keys `address` and `nodes`. Those that are not preset are asked for if `asks`, or get defaults.
 
-    An app at an existing address that is limited to certain nodes gets these, unless `nodes` is preset. `path` is the
-    inventory's file. Of `preset_answers`, only `address` and `nodes` are used.
+    An app at an existing address that is limited to certain nodes gets these, unless `nodes` is preset. Of `preset_answers`,
+    only `address` and `nodes` are used.
     """
     sticks = [device for service in imported.services for device in service.devices if device.startswith(STICKS)]
     which_nodes = (
@@ -408,7 +408,7 @@ def _choose_address_and_nodes(
         """Return the preset answer to the question, or else the typed or default one."""
         preset = {name: answer for name, answer in preset_answers.items() if name == question.name}
         recipe = ServiceRecipe("app", "", "", "", (question,), {}, {})
-        return collect_answers(recipe, inventory, locate_secrets(path), preset, asks=asks)[question.name]
+        return collect_answers(recipe, inventory, locate_secrets(inventory_path), preset, asks=asks)[question.name]
 
     address = (
         preset_answers["address"]

@@ -18,21 +18,21 @@ from picluster.inventory.files import read_file
 from picluster.provision.secrets import locate_secrets
 
 
-def store_password(path: Path, name: str, *, typed: bool) -> Path:
+def store_password(inventory_path: Path, name: str, *, typed: bool) -> Path:
     """Store a new password for a recipe's service, also in all secrets that were made from it, and return its file.
 
-    `path` is the inventory. If `typed` is true, the owner is asked for the password. Otherwise it is generated. The old
-    secrets are replaced without a backup. Raises PiclusterError if the recipe has no password.
+    If `typed` is true, the owner is asked for the password. Otherwise it is generated. The old secrets are replaced without
+    a backup. Raises PiclusterError if the recipe has no password.
     """
-    [recipe] = find_added_recipes(path, name)
-    secrets = locate_secrets(path)
+    [recipe] = find_added_recipes(inventory_path, name)
+    secrets = locate_secrets(inventory_path)
     question = next((question for question in recipe.questions if question.kind == PASSWORD), None)
     if question is None:
         raise PiclusterError(f"the recipe {name} has no password")
     file = secrets / question.secret
     password = choose_new_password(question, file, terminal=typed)
     texts = {file: f"{password}\n"}
-    for added_recipe in find_added_recipes(path, None):
+    for added_recipe in find_added_recipes(inventory_path, None):
         texts |= _replace_password_in_secrets(added_recipe, question.secret, password, secrets)
     create_secrets_and_files(secrets, {} if file.exists() else {file: texts[file]}, {})
     for secret, text in texts.items():

@@ -104,22 +104,22 @@ def run(options: ImportOptions) -> int:
 
 
 def _collect_import_answers(
-    project: ComposeProject, inventory: Inventory, path: Path, preset_answers: dict[str, str], *, asks: bool
+    project: ComposeProject, inventory: Inventory, inventory_path: Path, preset_answers: dict[str, str], *, asks: bool
 ) -> Mapping[str, str]:
     """Return the name, address and node for an import, asking the owner where needed.
 
     A file that was imported before keeps its address and its node. `preset_answers`, the values of `--set`, override even
-    these. Open questions are asked only with `asks`. `path` is the inventory's file.
+    these. Open questions are asked only with `asks`.
     """
     name = propose_stack_name(project.merged_document, project.folder.name)
-    has_data = bool(project.convert_to_services(ConversionTarget(name, ""), path).volumes)
+    has_data = bool(project.convert_to_services(ConversionTarget(name, ""), inventory_path).volumes)
     earlier_answers: dict[str, str] = {}
     floating = inventory.configuration.find_address(preset_answers.get("name", name))
-    if floating is not None and _find_earlier_import_at_address(project, inventory, path, floating.name):
+    if floating is not None and _find_earlier_import_at_address(project, inventory, inventory_path, floating.name):
         earlier_answers = {"name": floating.name, "address": str(floating.address)}
         earlier_answers |= {"node": (floating.homes or floating.candidate_names)[0]} if has_data else {}
     recipe = ServiceRecipe("import", "", "", "", tuple(list_import_questions(name, with_data=has_data)), {}, {})
-    return collect_answers(recipe, inventory, locate_secrets(path), earlier_answers | preset_answers, asks=asks)
+    return collect_answers(recipe, inventory, locate_secrets(inventory_path), earlier_answers | preset_answers, asks=asks)
 
 
 def _find_earlier_import_at_address(project: ComposeProject, inventory: Inventory, path: Path, name: str) -> list[Service]:

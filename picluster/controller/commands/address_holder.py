@@ -30,11 +30,11 @@ def find_address(path: Path, inventory: Inventory, name: str) -> str:
 
 @contextmanager
 def connect_to_holder(
-    path: Path, inventory: Inventory, name: str
+    inventory_path: Path, inventory: Inventory, name: str
 ) -> Iterator[Callable[[Mapping[str, str]], dict[str, Any]]]:
     """Log in to the nodes, and yield a function that sends a request to the agent that holds the floating address `name`.
-    `path` is the inventory's file. Raises PiclusterError if the address has no holder."""
-    with open_session(path, inventory, choose_watcher(inventory.nodes)) as session:
+    Raises PiclusterError if the address has no holder."""
+    with open_session(inventory_path, inventory, choose_watcher(inventory.nodes)) as session:
         cluster = Cluster(session.pool, inventory)
         holder = cluster.fetch_health().holders[name]
         if holder is None:

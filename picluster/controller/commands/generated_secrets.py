@@ -36,14 +36,17 @@ def load_volume_key(secrets: Secrets, inventory: Inventory) -> bytes:
     return secrets.ensure_volume_key(make_key, create_file)
 
 
-def load_backup_secrets(inventory: Inventory, path: Path, secrets: Secrets) -> BackupMaterial:
+def load_backup_secrets(inventory: Inventory, inventory_path: Path, secrets: Secrets) -> BackupMaterial:
     """Return the passwords and keys for backups, which are created if they are missing; empty if the inventory has no
-    `[backup]`. `path` is the inventory's file."""
+    `[backup]`."""
     if inventory.backup is None:
         return BackupMaterial()
     from picluster.backup.system.password import encrypt_with_password, generate_backup_password  # noqa: PLC0415  as above
     from picluster.provision.ssh.keys import make_key_pair  # noqa: PLC0415  as above
 
     return prepare_backup_material(
-        inventory, path, secrets, SecretMakers(generate_backup_password, make_key_pair, create_file, encrypt_with_password)
+        inventory,
+        inventory_path,
+        secrets,
+        SecretMakers(generate_backup_password, make_key_pair, create_file, encrypt_with_password),
     )

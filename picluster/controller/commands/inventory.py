@@ -71,12 +71,12 @@ def run(options: InventoryListOptions) -> int:
     return 0
 
 
-def resolve_ssh_settings(path: Path, inventory: Inventory, nodes: list[Node]) -> dict[str, AnsibleSshSettings]:
+def resolve_ssh_settings(inventory_path: Path, inventory: Inventory, nodes: list[Node]) -> dict[str, AnsibleSshSettings]:
     """Return the SSH settings by node, as `picluster ssh` uses them: with the users, ports and jump hosts of ~/.ssh/config.
 
-    `path` is the inventory's file. The known hosts in its secrets are prepared for OpenSSH, which may change that file.
+    The known hosts in the inventory's secrets are prepared for OpenSSH, which may change that file.
     """
-    secrets = open_secrets(path)
+    secrets = open_secrets(inventory_path)
     trust = NodeConnector(inventory, secrets, Prompts(QuietWatcher(nodes))).trust
     configuration = UserSshConfig.load()
     ssh_by_node = {}

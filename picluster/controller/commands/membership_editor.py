@@ -153,22 +153,24 @@ class MembershipEditor:
 
 
 @contextmanager
-def open_membership_editor(path: Path, newcomer: str = "") -> Iterator[MembershipEditor]:
+def open_membership_editor(inventory_path: Path, newcomer: str = "") -> Iterator[MembershipEditor]:
     """Yield an editor of the cluster's members, with one SSH session for all steps, so that a password is asked for once.
     The progress display also shows `newcomer`, which need not be in the inventory yet.
 
-    `path` is the inventory's file, which the editor's steps rewrite.
+    The editor's steps rewrite the inventory.
     """
-    inventory = read_for_nodes(path)[0]
+    inventory = read_for_nodes(inventory_path)[0]
     is_known = inventory.node(newcomer) is not None
     watched_nodes = inventory.nodes if is_known or not newcomer else (*inventory.nodes, Node(newcomer))
 
     def write_inventory(text: str) -> None:
-        replace_file(path, read_document(path).encode(text))
+        replace_file(inventory_path, read_document(inventory_path).encode(text))
 
-    with open_session(path, inventory, choose_watcher(watched_nodes)) as session:
+    with open_session(inventory_path, inventory, choose_watcher(watched_nodes)) as session:
         dispatch = ConfigPusher(session.pool, identify_controller())
         key = session.secrets.read_cluster_key()
         yield MembershipEditor(
-            session, Membership(read_document(path).text, str(path), key, dispatch, write_inventory), dispatch
+            session,
+            Membership(read_document(inventory_path).text, str(inventory_path), key, dispatch, write_inventory),
+            dispatch,
         )

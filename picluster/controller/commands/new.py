@@ -158,19 +158,19 @@ def choose_inventory_path(name: str, directory: Path | None) -> Path:
     return Path(directory) / f"{name.removesuffix('.toml')}.toml"
 
 
-def complete_existing_cluster(path: Path, *, dry_run: bool, as_json: bool) -> int:
+def complete_existing_cluster(inventory_path: Path, *, dry_run: bool, as_json: bool) -> int:
     """Create and report the secrets that an existing inventory lacks, and return the exit code. The inventory is not
     changed.
 
-    `path` is the inventory's file. A dry run only prints a message.
+    A dry run only prints a message.
     """
-    inventory = read_inventory(path)
+    inventory = read_inventory(inventory_path)
     if dry_run:
-        show_message(f"{path} exists, and would not be changed; missing keys would be made")
+        show_message(f"{inventory_path} exists, and would not be changed; missing keys would be made")
         return 0
-    new_secrets = create_missing_secrets(path, inventory.node_names)
-    show_message(f"{path} exists, and was not changed")
-    print_summary(path, new_secrets, inventory, as_json=as_json)
+    new_secrets = create_missing_secrets(inventory_path, inventory.node_names)
+    show_message(f"{inventory_path} exists, and was not changed")
+    print_summary(inventory_path, new_secrets, inventory, as_json=as_json)
     return 0
 
 

@@ -101,14 +101,17 @@ def _find_inventory(named_path: Path | None) -> Path:
         raise PiclusterError(f"no inventory is here. {advice}") from error
 
 
-def recover_cluster(path: Path, settings: RecoverySettings) -> int:
+def recover_cluster(inventory_path: Path, settings: RecoverySettings) -> int:
     """Log in to the nodes, run the recovery, print its result, and return the exit code.
 
-    `path` is the inventory's file. The owner confirms the plan first; a declined plan or its dry run gives 0. The code is 1
-    if no node answers or problems remain.
+    The owner confirms the plan first; a declined plan or its dry run gives 0. The code is 1 if no node answers or problems
+    remain.
     """
-    inventory = read_for_nodes(path)[0]
-    with lock_cluster(path, "recover"), open_session(path, inventory, choose_watcher(inventory.nodes)) as session:
+    inventory = read_for_nodes(inventory_path)[0]
+    with (
+        lock_cluster(inventory_path, "recover"),
+        open_session(inventory_path, inventory, choose_watcher(inventory.nodes)) as session,
+    ):
         recovery = Recovery(session, settings)
         outcome = recover(recovery)
         if not outcome.found.nodes:

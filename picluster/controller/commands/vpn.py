@@ -84,17 +84,17 @@ def find_server_configuration(path: Path, inventory: Inventory) -> Path:
     return locate_secrets(path) / name
 
 
-def find_device_template(path: Path, inventory: Inventory) -> Path:
+def find_device_template(inventory_path: Path, inventory: Inventory) -> Path:
     """Return the path of the template for the configurations of new devices. Raises PiclusterError if the VPN names none.
 
-    `path` is the inventory's file, to whose folder the template's name is relative.
+    The template's name is relative to the inventory's folder.
     """
     service = find_vpn_service(inventory)
     name = dict(service.files).get(TEMPLATE) if service else None
     if name is None:
         line = f'files = {{ "{TEMPLATE}" = "wireguard/device.conf" }}'
-        raise PiclusterError(f"the VPN in {path} has no settings for new devices. Add to its service: {line}")
-    return path.parent / name
+        raise PiclusterError(f"the VPN in {inventory_path} has no settings for new devices. Add to its service: {line}")
+    return inventory_path.parent / name
 
 
 def run_add(options: AddOptions) -> int:

@@ -10,14 +10,16 @@ from picluster.controller.plan.report import Report
 from picluster.core.texts.amounts import join_with_and
 
 
-def suggest_next_commands(report: Report, path: PurePath | None, limit: Sequence[str] = (), verb: str = "up") -> list[str]:
+def suggest_next_commands(
+    report: Report, inventory_path: PurePath | None, limit: Sequence[str] = (), verb: str = "up"
+) -> list[str]:
     """Return the steps after this report. A command that has just failed is no advice by itself.
 
-    `path` is the inventory, or None if commands find it by themselves. `limit` and `verb` are those of this run.
+    `inventory_path` is the inventory, or None if commands find it by themselves. `limit` and `verb` are those of this run.
     """
     inventory = ""
-    if path is not None:
-        inventory = f' "{path}"' if re.search(r"[\s'&;()]", str(path)) else f" {path}"
+    if inventory_path is not None:
+        inventory = f' "{inventory_path}"' if re.search(r"[\s'&;()]", str(inventory_path)) else f" {inventory_path}"
     inventory_option = f" -i{inventory}" if inventory else ""
     failed = [node.node for node in report.failed]
     commands = []

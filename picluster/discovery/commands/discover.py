@@ -162,15 +162,15 @@ def save_offered_settings(path: Path, offers_to_save: Sequence[Offer], *, is_agr
 # ── watch ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def watch(screen: ChangeLog | LiveList, scan_s: float, path: Path | None, inventory: Inventory | None) -> int:
+def watch(screen: ChangeLog | LiveList, scan_s: float, inventory_path: Path | None, inventory: Inventory | None) -> int:
     """Scan the network and show the changes on the screen until Ctrl-C. Return the exit code 0. `scan_s` is how long each
-    scan listens, and `path` is the inventory's file."""
+    scan listens."""
     tracker = MachineTracker()
     try:
         for scan in scan_forever(scan_s):
-            scan_result = evaluate_scan(scan, inventory, path)
+            scan_result = evaluate_scan(scan, inventory, inventory_path)
             changes = tracker.add_scan(scan_result.found)
-            tracked_result = evaluate_machines(tracker.present, inventory, path)
+            tracked_result = evaluate_machines(tracker.present, inventory, inventory_path)
             screen.show(replace(tracked_result, others=scan_result.others, hindrances=scan_result.hindrances), changes)
     except KeyboardInterrupt:
         return 0

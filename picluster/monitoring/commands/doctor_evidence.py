@@ -36,26 +36,25 @@ from picluster.provision.secrets import locate_secrets, open_secrets
 
 
 def gather_cluster_evidence(
-    path: Path, node_names: Sequence[str], scan_network: Callable[[], Network], *, quiet: bool
+    inventory_path: Path, node_names: Sequence[str], scan_network: Callable[[], Network], *, quiet: bool
 ) -> Evidence:
-    """Examine the named nodes (all if none is named) over SSH, the network and the secrets, and return the evidence. `path`
-    is the inventory, and `quiet` hides the progress. If the secrets are unusable, no login is tried, and these nodes count
-    as unreached.
+    """Examine the named nodes (all if none is named) over SSH, the network and the secrets, and return the evidence. `quiet`
+    hides the progress. If the secrets are unusable, no login is tried, and these nodes count as unreached.
 
     `scan_network` scans this machine's network. Raises PiclusterError if the inventory has mistakes, or no such node.
     """
-    inventory, content = read_for_nodes(path)
+    inventory, content = read_for_nodes(inventory_path)
     nodes = select_nodes(inventory, node_names)
-    secrets_state = inspect_secrets(path)
+    secrets_state = inspect_secrets(inventory_path)
     with ThreadPoolExecutor(1) as threads:
         scan = threads.submit(scan_network)
         # Secrets that others may read are not used, so no login is possible then.
-        outcomes = {} if secrets_state.problem else examine_nodes(path, inventory, nodes, scan.result, quiet=quiet)
+        outcomes = {} if secrets_state.problem else examine_nodes(inventory_path, inventory, nodes, scan.result, quiet=quiet)
     return Evidence(
         patients=[outcome.value for outcome in outcomes.values() if outcome.value is not None],
         inventory=inventory,
         digest=hashlib.sha256(content).hexdigest(),
-        place=str(path),
+        place=str(inventory_path),
         unreached={
             node.name: Unreached(secrets_state.problem) if secrets_state.problem else explain_unreached(outcomes[node.name])
             for node in nodes
@@ -63,15 +62,16 @@ def gather_cluster_evidence(
         },
         network=scan.result(),
         keeping=secrets_state,
-        gathered=tuple(part.gather(path, inventory, secrets_state) for part in load_feature_parts("evidence", Gatherer)),
+        gathered=tuple(
+            part.gather(inventory_path, inventory, secrets_state) for part in load_feature_parts("evidence", Gatherer)
+        ),
     )
 
 
 def examine_nodes(
-    path: Path, inventory: Inventory, nodes: Sequence[Node], wait_for_scan: Callable[[], Network], *, quiet: bool
+    inventory_path: Path, inventory: Inventory, nodes: Sequence[Node], wait_for_scan: Callable[[], Network], *, quiet: bool
 ) -> Mapping[str, Outcome[ExaminedNode]]:
-    """Examine the nodes in parallel over SSH, and return the outcomes by node name. `path` is the inventory's file, and
-    `quiet` hides the progress.
+    """Examine the nodes in parallel over SSH, and return the outcomes by node name. `quiet` hides the progress.
 
     `wait_for_scan` waits for the network scan that runs meanwhile. If the scan finds nodes at addresses that the inventory
     lacks, all nodes are examined again, to ask for those addresses by ARP too.
@@ -91,7 +91,7 @@ def examine_nodes(
             raise ProvisionError(f"its answer cannot be read: {error}") from error
         return replace(examined, gathered=tuple(part.look_at_node(inventory, examined, shell) for part in gatherers))
 
-    with open_session(path, inventory, choose_watcher(nodes, quiet=quiet)) as session:
+    with open_session(inventory_path, inventory, choose_watcher(nodes, quiet=quiet)) as session:
         outcomes = session.pool.run_on_each(nodes, examine_node, FACTS_TIMEOUT_S, "examining")
         first_targets = targets
         targets = list_probe_targets(inventory, wait_for_scan())

@@ -62,12 +62,12 @@ class ReadDaemonLog(CommandRequest[list[str]]):
         return list(extract_crash_lines(reply.lines))
 
 
-def write_report(path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis], *, yes: bool) -> None:
+def write_report(inventory_path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis], *, yes: bool) -> None:
     """Fetch the reached nodes' events and logs over SSH, show the bug report, and ask whether to save it in the current
-    directory. `yes` saves it without asking. `path` is the inventory."""
+    directory. `yes` saves it without asking."""
     assert evidence.inventory is not None, "it was read from the path"
     report = build_report_text(
-        path, evidence, diagnoses, _fetch_history_sections(path, evidence.inventory, evidence.patients)
+        inventory_path, evidence, diagnoses, _fetch_history_sections(inventory_path, evidence.inventory, evidence.patients)
     )
     file = Path(time.strftime("picluster-report-%Y-%m-%d-%H%M%S.txt"))
     show_lines(report, verbatim=True)
@@ -78,21 +78,21 @@ def write_report(path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis],
 
 
 def build_report_text(
-    path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis], history_sections: Mapping[str, Sequence[str]]
+    inventory_path: Path, evidence: Evidence, diagnoses: Sequence[Diagnosis], history_sections: Mapping[str, Sequence[str]]
 ) -> str:
-    """Return the text of the bug report, with secrets removed. `path` is the inventory, whose secret files are read to
-    recognize them; if it has mistakes, sentences that could contain a secret are left out. `history_sections` are further
-    sections, by heading."""
+    """Return the text of the bug report, with secrets removed. The inventory's secret files are read to recognize them; if
+    it has mistakes, sentences that could contain a secret are left out. `history_sections` are further sections, by
+    heading."""
     inventory = evidence.inventory
     assert inventory is not None, "it was read from the path"
     files = (
         file
-        for file in locate_secrets(path).rglob("*")
+        for file in locate_secrets(inventory_path).rglob("*")
         if file.is_file() and file.name not in FILES_WITHOUT_BACKUP and file.suffix != ".pub"
     )
     secret_files = [decode(file.read_bytes(), str(file), lenient=True).text for file in files]
     redact_text: Callable[[str], str] = partial(redact_if_secret, inventory=inventory, secret_files=secret_files)
-    redact_text = redact_text if _is_valid_inventory(path) else _omit_sentence
+    redact_text = redact_text if _is_valid_inventory(inventory_path) else _omit_sentence
     all_conditions = (
         condition for examined in evidence.patients if examined.snapshot for condition in list_conditions(examined.snapshot)
     )
@@ -137,9 +137,11 @@ def _describe_services(inventory: Inventory) -> Iterator[str]:
         yield f"{service.name}: {program}, {service.run.value}{volumes}"
 
 
-def _fetch_history_sections(path: Path, inventory: Inventory, reached: Sequence[ExaminedNode]) -> dict[str, list[str]]:
+def _fetch_history_sections(
+    inventory_path: Path, inventory: Inventory, reached: Sequence[ExaminedNode]
+) -> dict[str, list[str]]:
     """Fetch over SSH each reached node's latest events and the starts and crashes of its daemons, as report lines by section
-    heading. `path` is the inventory. A node that fails gets one line with the kind of error."""
+    heading. A node that fails gets one line with the kind of error."""
 
     def read_node_sections(node: Node, shell: Shell) -> dict[str, list[str]]:
         """Return the report's events section and log section for one node, by heading."""
@@ -153,7 +155,7 @@ def _fetch_history_sections(path: Path, inventory: Inventory, reached: Sequence[
         return {}
     nodes = select_nodes(inventory, [examined.node for examined in reached])
     sections = {}
-    with open_session(path, inventory, QuietWatcher(nodes)) as session:
+    with open_session(inventory_path, inventory, QuietWatcher(nodes)) as session:
         for name, outcome in session.pool.run_on_each(nodes, read_node_sections, READ_HISTORY_S).items():
             sections.update(outcome.value or {f"Log of {name}": [f"not read: {type(outcome.failure).__name__}"]})
     return sections

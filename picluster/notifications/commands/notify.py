@@ -245,13 +245,13 @@ def run_versions(options: VersionsOptions) -> int:
     return code
 
 
-def update_nodes(path: Path, *, yes: bool) -> int:
+def update_nodes(inventory_path: Path, *, yes: bool) -> int:
     """Bring the notification settings to the nodes, as `picluster up --only packages,agent` does, and return the exit code.
-    `path` is the inventory's file, and `yes` skips the confirmation."""
+    `yes` skips the confirmation."""
     from picluster.controller.commands.cluster_setup import set_up_cluster  # noqa: PLC0415  loads all of provisioning
     from picluster.controller.commands.up_run import UpSettings  # noqa: PLC0415  as above
 
-    return set_up_cluster(path, UpSettings(yes=yes, only=("packages", "agent")))
+    return set_up_cluster(inventory_path, UpSettings(yes=yes, only=("packages", "agent")))
 
 
 def check_notifiers(path: Path, inventory: Inventory, settings: Settings, *, test: bool, as_json: bool) -> int:

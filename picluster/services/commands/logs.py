@@ -97,22 +97,21 @@ def run_service_logs(options: ServiceLogsOptions) -> int:
     return show_service_logs(path, inventory, options.name, options)
 
 
-def show_service_logs(path: Path, inventory: Inventory, name: str, selection: LogOptions) -> int:
+def show_service_logs(inventory_path: Path, inventory: Inventory, name: str, selection: LogOptions) -> int:
     """Print the log of an app or service from all nodes, and return the exit code.
 
-    `path` is the inventory's file. If it is a node's own copy, only that node's lines are printed. Raises PiclusterError for
-    an unknown name.
+    If the inventory is a node's own copy, only that node's lines are printed. Raises PiclusterError for an unknown name.
     """
-    services = require_services(inventory, name, path)
+    services = require_services(inventory, name, inventory_path)
     query = _build_query([service.unit for service in services], selection)
-    if path == NODE_INVENTORY:
+    if inventory_path == NODE_INVENTORY:
         return _print_local_logs(query)
     apps = apps_of(inventory)
     for service in services:
         if service.app in apps and apps[service.app].log_allowances_mb.get(service.name) == 0:
             show_message(f"{service.name} keeps no log, since its Compose file has the logging driver none")
     watcher = MergingWatcher(inventory.nodes)
-    with open_session(path, inventory, watcher) as session:
+    with open_session(inventory_path, inventory, watcher) as session:
         return print_merged_logs(Cluster(session.pool, inventory), watcher, query)
 
 

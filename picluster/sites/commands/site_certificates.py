@@ -37,37 +37,36 @@ def open_site_certificates(path: Path, inventory: Inventory) -> SiteCertificates
     return SiteCertificates(open_secrets(path).directory, inventory.cluster)
 
 
-def collect_certificates(path: Path, inventory: Inventory) -> CertificateSnapshot:
-    """Read the certificates in the cluster's secrets, and fetch the public ones from the front door. `path` is the inventory
-    file.
+def collect_certificates(inventory_path: Path, inventory: Inventory) -> CertificateSnapshot:
+    """Read the certificates in the cluster's secrets, and fetch the public ones from the front door.
 
     Raises PiclusterError.
     """
     from picluster.sites.system.served_certificates import fetch_served_certificates  # noqa: PLC0415  as above
 
-    stored_sites = _list_sites_with_stored_certificate(path, inventory)
-    store = open_site_certificates(path, inventory).read_snapshot(stored_sites)
+    stored_sites = _list_sites_with_stored_certificate(inventory_path, inventory)
+    store = open_site_certificates(inventory_path, inventory).read_snapshot(stored_sites)
     public_sites = [site for site in list_https_sites(inventory) if site not in stored_sites]
     door_address = next((service.answers_at for service in inventory.services if service.answers_at), "")
     return replace(store, served=fetch_served_certificates(door_address, public_sites))
 
 
-def prepare_certificates(path: Path, inventory: Inventory, say: Callable[[str], None]) -> None:
-    """Put into the cluster's secrets what the nodes need for HTTPS and for logins. `path` is the inventory file.
+def prepare_certificates(inventory_path: Path, inventory: Inventory, say: Callable[[str], None]) -> None:
+    """Put into the cluster's secrets what the nodes need for HTTPS and for logins.
 
     This writes the lists of users, and creates or renews site certificates, their authorities, the relay's key and the key
     of the certificate daemons as needed. Warnings go to `say`. Raises PiclusterError, as when a public domain lacks the
     token of its DNS provider.
     """
-    prepare_userlists(path, inventory, say)
-    prepare_relay_key(path, inventory)
-    if stored_sites := _list_sites_with_stored_certificate(path, inventory):
-        open_site_certificates(path, inventory).refresh(stored_sites, say)
+    prepare_userlists(inventory_path, inventory, say)
+    prepare_relay_key(inventory_path, inventory)
+    if stored_sites := _list_sites_with_stored_certificate(inventory_path, inventory):
+        open_site_certificates(inventory_path, inventory).refresh(stored_sites, say)
     domains = _get_public_domains(inventory)
-    key_file = locate_secrets(path) / PEER_KEY_SECRET
+    key_file = locate_secrets(inventory_path) / PEER_KEY_SECRET
     try:
         for domain in domains:
-            _check_credentials(locate_secrets(path) / name_credentials_file(domain.name), domain)
+            _check_credentials(locate_secrets(inventory_path) / name_credentials_file(domain.name), domain)
         if domains and not key_file.exists():
             from picluster.volumes.system.certificate import make_certificate  # noqa: PLC0415  as above
 

@@ -32,26 +32,26 @@ def choose_export_folder(host: DockerHost, app: AppSource, project: OldProject |
 
 
 def prepare_docker(
-    path: Path, inventory: Inventory, app: AppSource, host: DockerHost, project_name: str, suffix: str
+    inventory_path: Path, inventory: Inventory, app: AppSource, host: DockerHost, project_name: str, suffix: str
 ) -> None:
     """Bring the images that the Pis run to the host, and tag them so that Compose creates the app with them.
 
     The app's data may not open with other versions. The stopped containers that the app replaces are kept under names that
-    end with `suffix`. Raises PiclusterError. `project_name` is the app's Compose project on the host, and `path` is the
-    inventory. Images without a known digest are skipped.
+    end with `suffix`. Raises PiclusterError. `project_name` is the app's Compose project on the host. Images without a known
+    digest are skipped.
     """
     if project := host.read_project(project_name):
         _keep_old_containers(host, project.select_parts(app.parts), suffix)
-    compose = load_project_beside(str(path), app.compose)
+    compose = load_project_beside(str(inventory_path), app.compose)
     sections = Section(
         ConversionNotes(compose.merged_document, compose.variables), compose.merged_document.content
     ).read_sections("services")
     images = {service.name: service.container.image for service in inventory.services if service.container}
-    pinned_digests = open_container_images(path, show_activity).notes
+    pinned_digests = open_container_images(inventory_path, show_activity).notes
     for part, service_name in app.parts.items():
         tagged_image, _, digest = images[service_name].partition("@")
         if digest := digest or pinned_digests.get(tagged_image, ""):
-            image = _pull_or_send_image(host, path.with_suffix(".images"), tagged_image, digest)
+            image = _pull_or_send_image(host, inventory_path.with_suffix(".images"), tagged_image, digest)
             image_in_file = sections[part].read_text("image")
             # The second name is that of docker-compose 1.
             for name in (

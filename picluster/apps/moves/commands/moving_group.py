@@ -120,13 +120,12 @@ class MovingGroup(ExitStack):
         ]
 
 
-def list_lost_settings(path: Path, apps: Sequence[str]) -> list[str]:
+def list_lost_settings(inventory_path: Path, apps: Sequence[str]) -> list[str]:
     """Return a warning for each container with settings that only the inventory has.
 
-    An export loses these, since it gives Docker only the Compose files. `path` is the inventory, and `apps` names the apps
-    to check.
+    An export loses these, since it gives Docker only the Compose files. `apps` names the apps to check.
     """
-    sections = tomllib.loads(read_document(path).text)["apps"]
+    sections = tomllib.loads(read_document(inventory_path).text)["apps"]
     return [
         f"Docker will not get the {join_with_and(lost_keys)} of [apps.{app}.services.{part}]. "
         "Write that into the Compose file"
