@@ -6,7 +6,7 @@ value of the wrong type is an error that names it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields
 
 from picluster.provision.answer_reader import AnswerReader
@@ -193,11 +193,6 @@ class Facts:
     """Modules that the running kernel neither has built in nor can load."""
     disks: tuple[DiskFact, ...] = ()
     listeners: tuple[ListenerFact, ...] = ()
-
-
-def find_missing_blobs(facts: Facts, digests: Sequence[str]) -> tuple[str, ...]:
-    """Return the digests of those blobs that the node does not have."""
-    return tuple(digest for digest in digests if digest not in facts.blobs)
 
 
 def merge_queries(questions: Iterable[FactsQuery]) -> FactsQuery:

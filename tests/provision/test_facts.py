@@ -15,7 +15,6 @@ from picluster.provision.facts import (
     Facts,
     FactsQuery,
     FileFact,
-    find_missing_blobs,
     is_query_covering,
     merge_queries,
     read_facts,
@@ -105,7 +104,3 @@ def test_questions_are_merged_without_repeating_anything() -> None:
     assert is_query_covering(whole, FactsQuery(files=("/c",), secrets=("/a", "/d")))
     assert not is_query_covering(whole, FactsQuery(files=("/d",)))
     assert not is_query_covering(whole, FactsQuery(units=("y",)))
-
-
-def test_missing_blobs_in_the_order_of_the_question() -> None:
-    assert find_missing_blobs(Facts(blobs=frozenset({"b"})), ("c", "b", "a")) == ("c", "a")

@@ -131,12 +131,6 @@ def write_software(layer: Path, port: int, addresses: Mapping[str, str], systems
     write_settings(layer, LOGIN_UNITS)
 
 
-def copy_picluster(target: Path) -> None:
-    """Copy this picluster with its compiled files, except those that another process may be writing now: these are temporary
-    files that are renamed soon. `target` becomes the package's directory, and must not exist yet."""
-    shutil.copytree(Path(picluster.__file__).parent, target, ignore=shutil.ignore_patterns("*.pyc.*"))
-
-
 def write_settings(layer: Path, masked: Collection[str] = ()) -> None:
     """Write the settings that any Pi of a lab needs. Units in `masked` never start, nor do those in `UNWANTED_UNITS` and
     NetworkManager, unless `enable_network_manager` is called. They are written below `layer`, a directory that stands for

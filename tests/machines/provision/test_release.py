@@ -5,9 +5,9 @@ import signal
 from functools import partial
 
 from picluster.agent.system.control import ask
-from picluster.lab.booted import disk
 from picluster.lab.booted.machines import MachineWorld
 from tests.machines.support.stage import machines
+from tests.support.package_copy import copy_picluster
 from tests.support.releases import unpack_release
 
 RELEASED = "afcb0a0"
@@ -29,7 +29,7 @@ def upgrade(stage, name):
     """What `picluster upgrade` does to one node, as far as its agent is concerned."""
     library = stage.pi(name).host_path_of(LIBRARY)
     shutil.rmtree(library)
-    disk.copy_picluster(library)
+    copy_picluster(library)
     stage.pi(name).run("systemctl", "restart", "picluster")
     stage.wait_for(name)
 

@@ -37,7 +37,6 @@ from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import ControlError
 from picluster.lab.booted.control_groups import list_group_pids
-from picluster.lab.booted.disk import copy_picluster
 from picluster.lab.booted.fresh_pis import FreshWorld
 from picluster.lab.booted.hardware import DEFAULT_HARDWARE, Hardware
 from picluster.lab.booted.machine import Machine
@@ -52,6 +51,7 @@ from tests.machines.support.stage import refused
 from tests.machines.support.terminal import COLUMNS, Answer, Said, typed
 from tests.own_network import outside
 from tests.scenarios.stage import Setting, reported
+from tests.support.package_copy import copy_picluster
 
 WEB = "10.77.0.100"
 PROMPT = r"Password of pi\b.*: $"

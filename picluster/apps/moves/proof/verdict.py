@@ -29,16 +29,6 @@ class Verdict:
     closed_routes: Mapping[str, Collection[str]] = field(default_factory=dict)
     """These routes of each app are no difference, since the owner has chosen that. The report still names them."""
 
-    @property
-    def is_proven(self) -> bool:
-        """Whether everything could be compared, and nothing differs."""
-        return not self.differences and not self.doubts
-
-    def differences_of(self, app: str) -> tuple[str, ...]:
-        """Return the differences that concern this app, or no particular app."""
-        other_apps_differences = {finding.difference for finding in self.findings if finding.app not in ("", app)}
-        return tuple(difference for difference in self.differences if difference not in other_apps_differences)
-
     def describe(self, app: str) -> str:
         """Return the app's evidence for the report, such as `away for 12 s; 2 mounts and 1 route are as before`.
 

@@ -210,8 +210,6 @@ def test_the_report_has_only_what_was_observed():
     verdict = Verdict(differences, (), tuple(findings), {"news": find_longest_gap_s([14.0, 1.0, 2.0, 15.0])})
     assert verdict.describe("news") == "away for 12 s; 1 mount, 1 name and 1 link are as before"
     assert verdict.describe("other") == "with nothing to compare but that it runs"
-    assert (verdict.differences_of("news"), verdict.differences_of("other")) == (differences, ("nas.home is gone",))
-    assert (verdict.is_proven, Verdict(doubts=("dark",)).is_proven, Verdict().is_proven) == (False, False, True)
 
 
 def test_traefik_gets_more_time_while_a_container_is_not_healthy_yet():

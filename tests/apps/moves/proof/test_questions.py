@@ -100,7 +100,8 @@ def test_an_export_asks_the_other_way_round_and_names_a_site_without_a_route(tmp
 
 def test_a_closed_route_is_no_difference_but_is_named(tmp_path):
     verdict = Verdict(closed_routes=plan_move(tmp_path).list_closed_routes())
-    assert verdict.is_proven
+    assert not verdict.differences
+    assert not verdict.doubts
     assert verdict.describe("news").endswith(", but closed.home and news.home/admin stay closed")
     assert plan_move(tmp_path, to_docker=True).list_closed_routes() == {}
 
