@@ -101,7 +101,7 @@ scenarios: $(VENV)/dev
 
 machines: $(VENV)/dev
 	@$(PROGRAMS) --if-root all
-	@$(BIN)/python -m pytest tests/machines -n $(LABS) --dist loadgroup -m 'machine and not emulated and not rare and not alone' $(ARGS)
+	@$(BIN)/python -m pytest tests/machines benchmarks/tests/machines -n $(LABS) --dist loadgroup -m 'machine and not emulated and not rare and not alone' $(ARGS)
 
 release-check:
 	@$(PYTHON) -B -m tests.tiers.release $(ARGS)

@@ -219,6 +219,13 @@ def test_no_modules_import_each_other_in_a_circle() -> None:
     TopologicalSorter(needs).prepare()
 
 
+def test_the_tests_import_no_benchmark() -> None:
+    """Benchmarks build on the support code of the tests, and have their own tests in benchmarks/tests/."""
+    importing = re.compile(r"^ *(from|import) benchmarks\b", re.MULTILINE)
+    files = (HOUSE.parent / "tests").rglob("*.py")
+    assert [file for file in files if importing.search(file.read_text(encoding="utf-8"))] == []
+
+
 def check_docstring_and_lengths(path: Path, nodes: list[ast.AST]) -> None:
     assert not path.stat().st_size or ast.get_docstring(nodes[0]) or path.name == "__init__.py", "it has no docstring"
     for node in nodes:

@@ -39,7 +39,7 @@ from picluster.lab.demo import report as demo_report
 from picluster.lab.demo.script import Director
 from picluster.lab.namespaces import NamespaceWorld
 from picluster.lab.processes import start_program
-from tests.conftest import ROWS
+from tests.hooks import ROWS
 from tests.lab.stand_ins import filters_refused
 from tests.patience import PATIENCE_S
 from tests.scenarios.core_pauses import CorePauses

@@ -2,7 +2,7 @@
 
 from hashlib import sha256
 
-from tests.tiers.stories import FIXED, MACHINES, file_of, folders_of
+from tests.tiers.stories import FIXED, ON_MACHINES, file_of, folders_of
 
 BUDGET_S = 25 * 60
 RESERVE_S = 150
@@ -18,7 +18,7 @@ UNRECORDED_S = 240
 
 def cost_s(stories, durations):
     """What they add to the run."""
-    return sum(durations.get(story, UNRECORDED_S) / (LABS if story.startswith(MACHINES) else STACKS) for story in stories)
+    return sum(durations.get(story, UNRECORDED_S) / (LABS if story.startswith(ON_MACHINES) else STACKS) for story in stories)
 
 
 def room_s(durations):

@@ -17,7 +17,7 @@ from tests.support.real_time import ANY_SPEED
 from tests.tiers import ROOT, budget, records
 from tests.tiers.journal import Journal
 from tests.tiers.stages import git, make, run_stage
-from tests.tiers.stories import FIXED, MACHINES, file_of
+from tests.tiers.stories import FIXED, ON_MACHINES, file_of
 
 FEW_FAILURES = "--maxfail=3"
 PREPARE = """
@@ -68,7 +68,7 @@ class Landing:
         self._stage("check", ["make", "--jobs=2", "--output-sync", "check", "simulate", "SEEDS=100"])
         self._unit_tests()
         stories, chosen = self.plan()
-        machines = [story for story in chosen if story.startswith(MACHINES)]
+        machines = [story for story in chosen if story.startswith(ON_MACHINES)]
         scenarios = [story for story in chosen if story not in machines]
         self._stories("scenarios", scenarios)
         machines = budget.choose(machines, self.durations, self._room_left_s(scenarios))

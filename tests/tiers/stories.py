@@ -1,6 +1,8 @@
 """Which stories run at every landing, and which code each of the others is about."""
 
 MACHINES = "tests/machines/"
+ON_MACHINES = (MACHINES, "benchmarks/tests/machines/")
+"""The folders whose stories boot Pis."""
 FIXED = (
     "tests/scenarios/",
     f"{MACHINES}apps/test_life_of_an_app.py",
@@ -84,7 +86,6 @@ COVERED = {
     "provision/test_inventory": "inventory/commands provision/trust",
     "provision/test_life": "controller failover",
     "provision/test_network_manager": "failover/system agent/system",
-    "provision/test_provisioning_bench": "provision/nodes",
     "provision/test_release": "failover/wire",
     "provision/test_remote": "provision/remote",
     "provision/test_up": "controller/plan provision dashboard lights",
@@ -120,7 +121,7 @@ COVERED = {
     "services/test_volumes": "volumes",
 }
 """Folders below picluster/, by the file below tests/machines/. Other stories cover the package that their folder mirrors."""
-ELSEWHERE = {"service_recipes": "inventory/services/", "benchmarks": "benchmarks/", "portable": "picluster/core/portable/"}
+ELSEWHERE = {"service_recipes": "inventory/services/", "portable": "picluster/core/portable/"}
 
 
 def file_of(story):
@@ -129,6 +130,8 @@ def file_of(story):
 
 def folders_of(story):
     """The folders of the repository that it is about."""
+    if story.startswith("benchmarks/"):
+        return ["picluster/provision/nodes/" if story.startswith(ON_MACHINES) else "benchmarks/"]
     name = file_of(story).removeprefix(MACHINES).removesuffix(".py")
     folders = COVERED.get(name, story.split("/")[1]).split()
     return [ELSEWHERE.get(folder, f"picluster/{folder}/") for folder in folders]

@@ -8,7 +8,7 @@ import pytest
 from tests.tiers import ROOT, budget
 from tests.tiers.landing import left_out_lines
 from tests.tiers.records import read_durations
-from tests.tiers.stories import COVERED, FIXED, MACHINES, file_of, folders_of
+from tests.tiers.stories import COVERED, FIXED, MACHINES, ON_MACHINES, file_of, folders_of
 from tests.zoo.apps import APPS
 
 DURATIONS = read_durations()
@@ -49,9 +49,11 @@ def test_every_file_of_machine_tests_says_what_it_covers():
 
 
 def test_no_machine_test_lies_where_neither_tier_looks_for_it():
-    files = [file.relative_to(ROOT).as_posix() for file in ROOT.glob("tests/**/test_*.py")]
+    files = [
+        file.relative_to(ROOT).as_posix() for top in ("tests", "benchmarks") for file in ROOT.glob(f"{top}/**/test_*.py")
+    ]
     marks = re.compile(r"mark\.(machine|rare|emulated)\b|^@(machines|fresh|founded|services)\(", re.MULTILINE)
-    elsewhere = [file for file in files if not file.startswith((MACHINES, "tests/tiers/"))]
+    elsewhere = [file for file in files if not file.startswith((*ON_MACHINES, "tests/tiers/"))]
     assert [file for file in elsewhere if marks.search((ROOT / file).read_text(encoding="utf-8"))] == []
 
 

@@ -13,8 +13,6 @@ from hypothesis import HealthCheck, settings
 
 from tests import own_network, surroundings
 
-pytest_plugins = ["tests.needs", "tests.support.shared_compilation", "tests.tiers.plugin"]
-
 ROWS = "scenario"
 HEADING = f"{'what happens':<66} {'held':<7} {'then':<27} {'outage':>9} {'lost':>7}  two at once"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from benchmarks.table import table
-from tests.benchmarks.made_up import Found, made_up
+from benchmarks.tests.made_up import Found, made_up
 
 CUTS: Found = {
     ("picluster-wired", "cut"): {"outage_ms": (120.0, 130.0, 125.0), "double_ms": (0.0, 0.0, 0.0)},

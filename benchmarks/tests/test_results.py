@@ -10,8 +10,8 @@ import pytest
 
 from benchmarks.figures import Summary
 from benchmarks.results import load
+from benchmarks.tests.made_up import Found, made_up
 from picluster.errors import LabError
-from tests.benchmarks.made_up import Found, made_up
 
 CUTS: Found = {
     ("picluster-wired", "cut"): {"outage_ms": (100.0, 130.0, 125.0), "double_ms": (0.0, 0.0, 0.0)},

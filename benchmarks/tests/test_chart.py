@@ -5,7 +5,7 @@ from __future__ import annotations
 from xml.etree import ElementTree
 
 from benchmarks.chart import chart
-from tests.benchmarks.made_up import Found, made_up
+from benchmarks.tests.made_up import Found, made_up
 
 SVG = "{http://www.w3.org/2000/svg}"
 FIGURES: Found = {

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from benchmarks.goals import GOALS
+from benchmarks.tests.made_up import Found, made_up
 from benchmarks.verdicts import Goal, verdict
-from tests.benchmarks.made_up import Found, made_up
 
 
 def goal(system: str, scenario: str, figure: str, *, of_peer: bool = False) -> Goal:

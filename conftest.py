@@ -1,0 +1,3 @@
+"""The plugins for both tests/ and benchmarks/tests/."""
+
+pytest_plugins = ["tests.hooks", "tests.needs", "tests.support.shared_compilation", "tests.tiers.plugin"]
