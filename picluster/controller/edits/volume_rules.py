@@ -36,7 +36,7 @@ from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
-from picluster.provision.plan import Refusal
+from picluster.provision.plan import EMPTY_VOLUME_NOTICE, Refusal
 from picluster.volumes.install.volume_sizes import explain_resize_refusal
 from picluster.volumes.install.volume_space import COPIES
 
@@ -155,8 +155,8 @@ def _judge_new_volume(situation: EditSituation, volume: Volume) -> Iterator[Find
     first = volume.nodes[0]
     if first in situation.seen and situation.seen[first].inventory and not situation.latest_record(volume.name).turn:
         has_data = situation.seen[first].has_data(volume.path)
-        content = f"with what {first} has in {volume.path}" if has_data else "empty"
-        yield Notice(f"the new volume {volume.name} starts {content}")
+        with_data = f"the new volume {volume.name} starts with what {first} has in {volume.path}"
+        yield Notice(with_data if has_data else EMPTY_VOLUME_NOTICE.format(volume.name))
         yield from refuse_oversized_data(situation, volume, first, situation.seen[first].filled.get(volume.path, 0))
 
 
