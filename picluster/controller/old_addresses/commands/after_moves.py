@@ -23,7 +23,7 @@ def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Repo
             continue
         began_s = session.pool.working_s()
         try:
-            last = Handover(session, up_run).take_from_node(node)
+            last = Handover(session, up_run).take_from_node(node, {*report.moved, *(row.app for row in report.tried)})
         except PiclusterError as error:
             way_out = f"To do without, delete new_address in [nodes.{node.name}]"
             report = replace(report, troubles=(*report.troubles, f"{node.address} does not float: {error}\n{way_out}"))
@@ -33,6 +33,9 @@ def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Repo
             nodes=report.nodes if report.changed else last.nodes,
             took_s=report.took_s + session.pool.working_s() - began_s,
             standing=last.standing,
+            takeovers=last.takeovers,
+            tried=last.tried,
+            untried=last.untried,
             floated=(*report.floated, *last.updates),
             tasks=(
                 *report.tasks,

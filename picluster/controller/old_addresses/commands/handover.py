@@ -3,6 +3,7 @@
     Pi: old       →  Pi: new and old, on trial  →  Pi: new and old  →  the agents hold old  →  Pi: new
 
 The way back has the same states without the trial. In each of them somebody answers at the old address, and `up` goes on
+from collections.abc import Collection
 from there.
 """
 
@@ -62,8 +63,11 @@ class Handover:
         """Return warnings about the change to the node's `new_address`. Raises PiclusterError if it cannot work."""
         return self._ask(node, "check", str(node.address), str(node.new_address))
 
-    def take_from_node(self, node: Node) -> Report:
-        """Give the node its `new_address`, and let its present one float."""
+    def take_from_node(self, node: Node, new_apps: Collection[str] = ()) -> Report:
+        """Give the node its `new_address`, and let its present one float.
+
+        Copies begin anew then, so the successors of the `new_apps` are waited for again.
+        """
         old = str(node.address)
         warnings = self.check(node)
         ports = self._list_answering_ports(old, node)
@@ -78,7 +82,7 @@ class Handover:
             lambda text, inventory: add_floating(text, inventory, old, node, leads_to_sites=leads_to_sites)
         )
         self._push([other for other in inventory.nodes if other.name != node.name])
-        report = self._apply()
+        report = self._apply(new_apps)
         success = f"✓ {old} floats, so no device needs a new setting. {node.name} has {node.new_address} now"
         return self._conclude(replace(report, warnings=(*report.warnings, *warnings)), old, ports, success)
 
@@ -201,8 +205,8 @@ class Handover:
         outcomes = ConfigPusher(self._session.pool, identify_controller()).push_files(files, nodes, "inventory")
         return [name for name, outcome in outcomes.items() if outcome.value and outcome.value.set_up]
 
-    def _apply(self) -> Report:
-        return self._up_run.apply_after_moves(())
+    def _apply(self, new_apps: Collection[str] = ()) -> Report:
+        return self._up_run.apply_after_moves(new_apps)
 
     def _list_answering_ports(self, address: str, node: Node) -> list[int]:
         passed = (ports for ports in list_passed_ports(read_inventory(self._session.path)) if ports.old_address == address)
