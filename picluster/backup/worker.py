@@ -28,12 +28,12 @@ def report_backups(
     """
     while not agent.ended:
         with suppress(ControlError):
-            for request in _build_reports(services, path, time.time(), places):
+            for request in build_reports(services, path, time.time(), places):
                 agent.ask(request)
         agent.rest(PERIOD_S)
 
 
-def _build_reports(services: Sequence[str], path: Path, now_s: float, places: Sequence[str] = ()) -> Iterator[BackupMade]:
+def build_reports(services: Sequence[str], path: Path, now_s: float, places: Sequence[str] = ()) -> Iterator[BackupMade]:
     """Read the records file, and yield a report for the agent with the age of each service's last backup and failure.
 
     A record that is dated in the future is left out: the clock is wrong now, or was wrong then. A damaged or vanished

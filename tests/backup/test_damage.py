@@ -11,7 +11,7 @@ from picluster.backup.damage import SHARES, RepositoryRepair
 from picluster.backup.repository import Repository
 from picluster.backup.system.node_files import Records
 from picluster.backup.versions import PlaceRecord, Record
-from picluster.backup.worker import _build_reports
+from picluster.backup.worker import build_reports
 from tests.backup.test_job import Desk
 from tests.support.restic_keys import make_repository
 
@@ -110,7 +110,7 @@ def test_a_repository_that_has_vanished_is_begun_anew_only_on_request(desk):
 
 def test_damage_and_a_failure_at_the_second_place_are_reported_to_the_agent(tmp_path):
     def failure_age(*places):
-        return next(_build_reports(["home"], tmp_path / "backups.json", 100.0, places)).failure_age_s
+        return next(build_reports(["home"], tmp_path / "backups.json", 100.0, places)).failure_age_s
 
     records = Records(tmp_path / "backups.json")
     records.write_place("/mnt/old", PlaceRecord(damage="it is damaged"))

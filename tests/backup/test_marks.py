@@ -136,7 +136,7 @@ def test_a_backup_waits_for_a_restore(desk):
         (desk.data / "note").write_text("all of it")
     night.join()
     assert results[0].bytes == len("all of it")
-    assert told == ["waiting for another backup or restore of home"]
+    assert told == ["waiting for another backup or restore of home …"]
 
 
 @with_restic

@@ -107,6 +107,7 @@ def back_up_here(service_names: Sequence[str], *, also: bool, new_repository: bo
     repository is damaged, else 0. Empty `service_names` mean all services. Every repository is used, or with `also` only the
     second. With `new_repository`, a missing repository is created first, even if an earlier one has vanished.
     """
+    from picluster.backup.commands.node_agent import report_backups_now  # noqa: PLC0415  as above
     from picluster.backup.commands.on_node import print_notice, print_progress, print_result  # noqa: PLC0415  as above
 
     places = open_chosen_repositories(also=also)
@@ -135,6 +136,7 @@ def back_up_here(service_names: Sequence[str], *, also: bool, new_repository: bo
                 node.job.list_all_versions()
     for node in working_places if nightly else ():
         has_failed |= not run_nightly_maintenance(node)
+    report_backups_now([result["service"] for result in json_results], places[0].backup.places)
     damage = list_recorded_damage(places[0])
     left_out = places[0].find_paths_not_backed_up(service_names)
     lines = [*map(describe_backup_result, json_results)] or ["no service with data runs here"]

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import time
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.commands.agent_access import RUN_DIR
 from picluster.agent.system.control import ask
 from picluster.backup.system.tcp_probes import is_host_answering
+from picluster.backup.worker import build_reports
+from picluster.core.model.backup import SHARED_BACKUP_RECORDS_PATH
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -25,6 +29,13 @@ class LocalAgent(Agents):
 
     def __init__(self) -> None:
         super().__init__(lambda _node, request: ask(RUN_DIR, request))
+
+
+def report_backups_now(services: Sequence[str], places: Sequence[str]) -> None:
+    """Let `status` show a backup as soon as it has its ✓. If the agent is away, the companion tells it later."""
+    with suppress(ControlError):
+        for request in build_reports(services, Path(SHARED_BACKUP_RECORDS_PATH), time.time(), places):
+            ask(RUN_DIR, request)
 
 
 def ask_agent_for_address(name: str) -> str:

@@ -207,7 +207,7 @@ def build_restore_question(service: Service, version: Version, node: str, into: 
     return (
         f"Replace the data of {service.app_name} on {node} by {whose} of {describe_version(version)}?"
         f"{describe_paths(service, version, into)} It stops meanwhile. "
-        "Its present data becomes a version of its own, as far as it can be read."
+        "Its present data is backed up first, as far as it can be read."
     )
 
 
