@@ -14,7 +14,7 @@ from picluster.core.conditions.fitness import ServiceFitness, judge_fitness
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof, judge_takeover_rehearsal
 from picluster.core.model.services import RunMode
-from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeView, ServiceView
+from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, ServiceView
 from picluster.core.placement import DEFAULT_APP_MEMORY_MB, NodeLoad, rank_nodes
 
 BALANCE_COMMAND = "picluster move --balance"
@@ -80,9 +80,12 @@ def plan_moves(snapshot: ClusterSnapshot, staying: Collection[str] = ()) -> list
 
 
 def describe_imbalance(snapshot: ClusterSnapshot) -> str:
-    """Say which node runs too many apps and which too few. Return "" unless a move would help."""
+    """Say which node runs too many apps and which too few. Return "" unless a move would help.
+
+    While a node is away, the cure is to bring it back.
+    """
     moves = plan_moves(snapshot)
-    if not moves:
+    if not moves or any(node.state in (NodeState.SILENT, NodeState.LEFT) for node in snapshot.nodes):
         return ""
     counts = count_apps(snapshot)
     move = moves[0]

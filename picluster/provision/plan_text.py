@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.layout import format_table
-from picluster.provision.plan import PLURALS, RESTART_NOTICE, Change, Detail, Plan, TargetKind
+from picluster.provision.plan import PLURALS, RESTART_NOTICE, Change, Detail, Plan
 
 MAX_LABEL_WIDTH = 48
 """The most columns for the label of a change. A longer label moves its reason to the right."""
@@ -47,14 +47,12 @@ def describe_plan(plan: Plan, *, diff: bool = False, verbose: bool = False) -> l
 
 
 def _list_subjects(changes: Sequence[Change]) -> Iterator[str]:
-    """Yield what is changed in each part, or only the part's name if that is much, or is files and units."""
+    """Yield what is changed in each part, or only the part's name if that is much, or has files."""
     for part in dict.fromkeys(change.part for change in changes):
         own = [change for change in changes if change.part == part]
-        named = [change for change in own if change.version] or [
-            change for change in own if change.target.kind not in (TargetKind.FILE, TargetKind.UNIT)
-        ]
-        subjects = dict.fromkeys(change.what for change in named)
-        yield from subjects if 0 < len(subjects) <= MOST_SUBJECTS else [part]
+        subjects = dict.fromkeys(change.what for change in [change for change in own if change.version] or own)
+        is_brief = len(subjects) <= MOST_SUBJECTS and not any(subject.startswith("/") for subject in subjects)
+        yield from subjects if is_brief else [part]
 
 
 def _describe_consequences(plan: Plan) -> list[str]:

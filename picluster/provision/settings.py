@@ -258,7 +258,7 @@ class GroupMembership:
         know the user."""
         missing = [group for group in self.groups if group not in facts.groups.get(self.user, self.groups)]
         if missing:
-            meaning = f"user {self.user} no longer needs sudo for logs, events and move"
+            meaning = f"user {self.user} no longer needs sudo for commands such as `picluster logs`"
             add_to_groups = steps.Run("systemd-sysusers", self.described_in)
             yield Change(
                 self.part, f"user {self.user}", f"is not in {' and '.join(missing)}", (add_to_groups,), meaning=meaning

@@ -33,12 +33,12 @@ def suggest_next_commands(
         needs_all = report.not_moved or report.is_unfinished or report.troubles or report.unmet or verb != "up"
         is_limited = not needs_all and (limit or len(failed) < len(report.nodes))
         option = f" --limit {','.join(failed)}" if is_limited else ""
-        cause = f"what is said about {join_with_and(failed)}" if failed else "the cause"
-        commands.append(f"Correct {cause} above, then run: picluster {verb}{inventory}{option}")
+        condition = f"{join_with_and(failed)} {'are' if failed[1:] else 'is'} in order" if failed else "you have fixed that"
+        commands.append(f"When {condition}, run again: picluster {verb}{inventory}{option}")
     elif report.not_moved:
         commands.append(f"To move the rest: picluster up{inventory}")
     if report.troubles and failed:
-        commands.append(f"If problems remain: picluster doctor{inventory_option}")
+        commands.append(f"To see what else is affected: picluster doctor{inventory_option}")
     if any(node.awaits_reboot for node in report.nodes):
         commands.append(f"To reboot one Pi at a time: picluster up{inventory} --reboot")
     if report.exit_code == 0 and report.changed and not report.not_moved:

@@ -44,7 +44,7 @@ def _describe_successors(report: Report) -> list[str]:
 
 def _describe_holders(holders: Mapping[str, str]) -> list[str]:
     if len(holders) <= MOST_HOLDER_LINES:
-        return [f"{address} is held by {holder}" for address, holder in holders.items()]
+        return [f"the address {address} is held by {holder}" for address, holder in holders.items()]
     nodes = sorted({*holders.values()})
     return [f"{node} holds {', '.join(address for address in holders if holders[address] == node)}" for node in nodes]
 

@@ -38,6 +38,9 @@ class RepetitionFilter:
         self._logged[kind] = (text, self._now_s())
         return True
 
+    def forget_all_but(self, text: str) -> None:
+        self._logged = {kind: entry for kind, entry in self._logged.items() if entry[0] == text}
+
 
 class ProgressLine:
     """Writes to standard error. A closed stream is ignored, since the work has to go on when its reader has gone."""
@@ -53,6 +56,7 @@ class ProgressLine:
             self.text = " ".join(text.split())
             self._write(ERASE_LINE + WITHOUT_WRAPPING.format(self.text))
         elif self._repetitions.admit(text):
+            self._repetitions.forget_all_but(text)  # a step may be due again after another
             self._write(f"{text}\n")
 
     def erase(self) -> None:

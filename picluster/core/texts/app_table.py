@@ -17,7 +17,7 @@ from picluster.core.texts.layout import format_table
 from picluster.core.texts.services import is_well
 
 PLAIN_REMARKS = (Code.WORK_DONE, Code.USES_DEVICE)
-NO_SUCCESSOR = "it stops"
+NO_SUCCESSOR = "no failover"
 PROOFS = {Proof.TRIED: "tried", Proof.PENDING: "not tried yet", Proof.NOT_TRIED: "not tried"}
 
 

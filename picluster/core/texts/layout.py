@@ -13,7 +13,11 @@ GAP = "  "
 RANKS = {"!": 1, "✗": 2}
 MARGIN = re.compile(r" *(?:(?:[✓✗!·?→]|\d+\.) +)?")
 """What stands before the first word: the indentation, and a sign or the number of a step."""
-COMMAND = re.compile(r"(?:^|(?<=: )|(?<=  )|(?<=\b[Rr]un )|(?<=\b[Ss]ee ))(?:picluster|sudo|docker|ssh\S*|chmod|apt) ")
+COMMAND = re.compile(
+    r"(?:^|(?<=: )|(?<=  )|(?<=\b[Rr]un )|(?<=\b[Ss]ee ))(?:picluster|sudo|docker|ssh\S*|chmod|apt) "
+    r"(?!(?:on|no|is|has|can|cannot|does|asks|wants|needs|builds|waits) |\S+: )"
+)
+"""The beginning of a command. A sentence about the program is none, nor is the prefix of an error."""
 END_OF_COMMAND = re.compile(r"(?<=\w\.) (?=[A-Z])|(?<=\w,) (?=or |and |then\b)|  |$")
 WORD = re.compile(r"`[^`]*`\S*|\S*\d (?:m?s|min|h|[kMG]B)\b\S*|\S+")
 """Text in backticks stays together, and so does a number with its unit."""

@@ -36,7 +36,7 @@ class Checks:
 GROUPS = ("nodes", "boards", "time", "network", "floating addresses", "services", "cluster")
 CHECKS: Sequence[Check] = (
     # ── nodes ───────────────────────────────────────────────────────────────────────────────────────────────────────────
-    Check("reached", "nodes", "a node without a login can neither be checked nor fixed", cluster_checks.check_nodes_reached),
+    Check("reached", "nodes", "picluster can neither examine nor change it", cluster_checks.check_nodes_reached),
     Check(
         "host key",
         "nodes",

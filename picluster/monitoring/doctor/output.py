@@ -1,6 +1,6 @@
 """Findings as lines for people and as JSON.
 
-    ! secrets copied
+    ! secrets not copied
         …
     ✗ firewall  pi2
         its agent receives nothing from pi1 and pi3, whose agents run
@@ -21,13 +21,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.vitals import Verdict
-from picluster.monitoring.doctor.checks import Diagnosis
+from picluster.monitoring.doctor.checks import Check, Diagnosis
 from picluster.monitoring.doctor.evidence import NODES
 from picluster.monitoring.doctor.findings import Finding
 
 HINT = "→"
 SIGNS = {Verdict.BAD: "✗", Verdict.WARNING: "!", Verdict.UNKNOWN: "?", Verdict.GOOD: "✓"}
 """The symbol of each verdict, the worst first."""
+OPPOSITES = {"reached": "not reached", "secrets copied": "secrets not copied"}
+"""The headings of problems whose checks are named after the good state."""
 MOST_ALIKE = 2
 """If more apps have the same finding, it is shown once."""
 AMOUNT = re.compile(r"<?\b\d[\d.]* (?:s|min|h|d|%|[kMG]B)(?!\w)")
@@ -60,7 +62,7 @@ def format_diagnoses(
                 if verdict is Verdict.GOOD and not (everything or finding.mend):
                     continue
                 is_hint = verdict is Verdict.GOOD and bool(finding.mend)
-                yield paint(verdict, f"{HINT if is_hint else sign} {diagnosis.check.name}") + (
+                yield paint(verdict, f"{HINT if is_hint else sign} {_name_finding(diagnosis.check, verdict)}") + (
                     f"  {', '.join(nodes)}" if nodes else ""
                 )
                 reason = "" if is_hint and not everything else diagnosis.check.why
@@ -91,6 +93,11 @@ def as_json(diagnoses: Sequence[Diagnosis]) -> dict[str, object]:
             for finding in diagnosis.findings
         ],
     }
+
+
+def _name_finding(check: Check, verdict: Verdict) -> str:
+    is_problem = verdict in (Verdict.BAD, Verdict.WARNING)
+    return OPPOSITES.get(check.name, check.name) if is_problem else check.name
 
 
 def _group_equal_findings(findings: Sequence[Finding]) -> Iterator[tuple[Finding, list[str]]]:

@@ -64,11 +64,15 @@ class LogWatcher(InterruptReporter):
         self._now_s = now_s
         self._repetitions = RepetitionFilter(now_s)
         self._logged_s = now_s()
+        self._last_text_by_node: dict[str, str] = {}
 
     def handle_progress(self, progress: Progress) -> None:
         super().handle_progress(progress)
         text = self._format_progress(progress)
-        if text and self._repetitions.admit(f"{progress.node}: {text}"):
+        if not text or self._last_text_by_node.get(progress.node) == progress.text:
+            return
+        self._last_text_by_node[progress.node] = progress.text
+        if self._verbose or self._repetitions.admit(f"{progress.node}: {text}"):
             self._logged_s = self._now_s()
             show_message(f"{progress.node}: {text}")
 

@@ -11,6 +11,7 @@ from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import predict_service_succession
+from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_place, describe_successor, describe_takeover
 from picluster.core.vitals import Verdict
 from picluster.monitoring.doctor.evidence import Evidence
@@ -83,12 +84,15 @@ def check_successors(evidence: Evidence) -> Iterator[Finding]:
     cures = {
         condition.subject: condition.advice for condition in list_conditions_of_kind(snapshot, ConditionKind.NO_SUCCESSOR)
     }
+    absences = list_conditions_of_kind(snapshot, ConditionKind.NODE_SILENT, ConditionKind.NODE_LEFT)
+    absent = join_with_and(absence.subject for absence in absences)
+    usual_cure = f"First get {absent} running again" if absent else "Fix that, or let a further Pi run it"
     for service in snapshot.services:
         name = service.app_name
         takeover = predict_service_succession(snapshot, service)
         if takeover.hindrance:
             text = f"{name} would run nowhere if {service.runs_on[0]} failed: {takeover.hindrance}"
-            findings[name] = warning(text, cures.get(name) or "Fix that, or add a candidate")
+            findings[name] = warning(text, cures.get(name) or usual_cure)
         elif takeover.verdict:
             text = f"{name}: {describe_takeover(takeover)}"
             is_tried = takeover.verdict.proof is Proof.TRIED

@@ -74,7 +74,7 @@ def describe_overview(snapshot: ClusterSnapshot) -> Iterator[str]:
         rows += [
             build_app_row(snapshot, name, view, predict_service_succession(snapshot, view)) for name, view in apps.items()
         ]
-        remarks += [f"! {join_with_and(apps)}", *(f"    {line}" for line in lines)]
+        remarks += [f"! {join_with_and(apps)} are running", *(f"    {line}" for line in lines)]
         if copies := [name for name, view in apps.items() if has_one_copy(view)]:
             remarks.append(
                 f"    there is one copy of the data of {'each' if copies == list(apps) else join_with_and(copies)}"

@@ -108,10 +108,11 @@ def run(options: UpdateOptions) -> int:
     summarized = current if len(current) > MOST_CURRENT_LINES and not options.service else []
     if summarized and not options.json:
         show_lines(f"✓ {len(summarized)} of {len(findings) + len(failures)} containers are up to date")
+    asks = options.to is None and has_keyboard() and not (options.yes or options.json or options.dry_run)
     for finding in findings:
         if not options.json and finding not in summarized:
-            show_lines(*_describe_finding(finding))
-        finding.chosen = _choose_tag(finding, options.to, yes=options.yes, dry_run=options.dry_run, as_json=options.json)
+            show_lines(*_describe_finding(finding, asks=asks))
+        finding.chosen = _choose_tag(finding, options.to, asks=asks, yes=options.yes, dry_run=options.dry_run)
     digests = {
         finding.image: finding.latest
         for finding in findings
@@ -221,7 +222,7 @@ def _fetch_image_version(registry: ImageRegistry, image: str, digest: str) -> st
     return ""
 
 
-def _describe_finding(finding: ImageUpdates) -> Iterator[str]:
+def _describe_finding(finding: ImageUpdates, *, asks: bool) -> Iterator[str]:
     """Yield the lines that say whether a service's image is up to date, and which command takes each newer tag."""
     name = finding.service.name
     newer = finding.newer
@@ -238,7 +239,7 @@ def _describe_finding(finding: ImageUpdates) -> Iterator[str]:
         state = "is up to date" if finding.latest else "is fixed to one version"
         yield f"{prefix} {'is unchanged' if finding.problem else state}"
     if newer.same_major:
-        yield f"{prefix} → {newer.same_major}     {update_command} {newer.same_major}"
+        yield f"{prefix} → {newer.same_major}" + ("" if asks else f"     {update_command} {newer.same_major}")
     if newer.next_major:
         advice = DATABASE_WARNING if is_database(finding.image) else "Read the notes of that major version first"
         yield f"{prefix} → {newer.next_major}. {advice}. Then: {update_command} {newer.next_major}"
@@ -246,20 +247,17 @@ def _describe_finding(finding: ImageUpdates) -> Iterator[str]:
         yield f"! {name}: newer tags are not known, since {finding.problem}"
 
 
-def _choose_tag(finding: ImageUpdates, target_tag: str | None, *, yes: bool, dry_run: bool, as_json: bool) -> str:
+def _choose_tag(finding: ImageUpdates, target_tag: str | None, *, asks: bool, yes: bool, dry_run: bool) -> str:
     """Return the tag to write for the image. An empty string keeps the present tag.
 
-    Without `target_tag`, the owner is offered the newest tag of the same major version; with `yes`, `dry_run`, `as_json` or
-    no keyboard, the present tag stays. `NEWEST` takes that newest tag without a question. Only a tag that the owner has
-    typed leads to another major version, and for a database that needs a confirmation, except in a dry run.
+    Only a tag that the owner has typed leads to another major version, and for a database that needs a confirmation.
     """
     name = finding.service.name
     newest = finding.newer.same_major
     if target_tag == NEWEST:
         return newest
     if target_tag is None:
-        should_ask = newest and has_keyboard() and not (yes or as_json or dry_run)
-        return newest if should_ask and confirm(f"Take {newest} for {name}?", yes=yes) else ""
+        return newest if newest and asks and confirm(f"Take {newest} for {name}?", yes=yes) else ""
     is_risky = is_database(finding.image) and is_other_major(finding.image, finding.tag, target_tag)
     question = f"{name} is a database. {DATABASE_WARNING}. Take {target_tag}?"
     return target_tag if not is_risky or dry_run or confirm(question, yes=yes) else ""

@@ -17,9 +17,10 @@ from picluster.apps.moves.commands.survey_report import (
     describe_changes,
     describe_proposal,
 )
-from picluster.core.console.dialogue import ask_at_terminal, show_lines, show_message, show_progress
+from picluster.core.console.dialogue import ask_at_terminal, show_lines, show_message, show_next_steps, show_progress
 from picluster.core.system.files import replace_file
 from picluster.inventory import load
+from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.files import read_document
 
 
@@ -61,10 +62,11 @@ def add_apps(
         # The report reads the fetched files, which a dry run deletes at the end.
         if as_json:
             _print_json(offer, final_proposal)
-        elif lines := list(
-            _describe_choice(offer, final_proposal, is_move=bool(docker_host), dry_run=dry_run, verbose=verbose)
-        ):
+        elif lines := list(_describe_choice(offer, final_proposal, dry_run=dry_run, verbose=verbose)):
             show_lines(*lines)
+    if final_proposal.apps and not (dry_run or as_json):
+        purpose = "To move them in, with their data" if docker_host else "To bring them to the Pis"
+        show_next_steps(f"{purpose}: {format_up_command(path)}")
     return 0 if offered_names else 1
 
 
@@ -75,16 +77,14 @@ def _print_json(offer: Proposal, final_proposal: Proposal) -> None:
     show_lines(json.dumps(list(fields.values()), indent=2), verbatim=True)
 
 
-def _describe_choice(
-    offer: Proposal, final_proposal: Proposal, *, is_move: bool, dry_run: bool, verbose: bool
-) -> Iterator[str]:
+def _describe_choice(offer: Proposal, final_proposal: Proposal, *, dry_run: bool, verbose: bool) -> Iterator[str]:
     offered_names = {app.name for app in offer.apps}
     for app in final_proposal.candidates:
         if app.why_not and app.name in offered_names:
             yield f"{app.name} stays: {app.why_not}"
     if final_proposal.apps:
         yield from describe_changes(final_proposal, offer, verbose=verbose)
-        yield from describe_added_apps(final_proposal, is_move=is_move, dry_run=dry_run, verbose=verbose)
+        yield from describe_added_apps(final_proposal, dry_run=dry_run, verbose=verbose)
 
 
 @contextmanager

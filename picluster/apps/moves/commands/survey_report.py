@@ -11,9 +11,8 @@ from picluster.apps.moves.commands.survey import Candidate, Proposal
 from picluster.apps.recipes.commands.keep_choice import describe_keep
 from picluster.apps.routes.decisions import RouteOutcome, describe_route_decisions, qualify_verdict
 from picluster.core.model.readable_sizes import format_size
-from picluster.core.texts.layout import format_next_steps, format_table
+from picluster.core.texts.layout import format_table
 from picluster.inventory.apps import services_named
-from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.survival import APP_SURVIVES, can_survive_node_failure, describe_survival, find_loss_s
 
@@ -92,13 +91,14 @@ def _describe_app(app: PlannedApp, proposal: Proposal) -> str:
     return f"{places}{''.join(nodes)}   {'; '.join(dict.fromkeys(facts))}".rstrip()
 
 
-def describe_added_apps(proposal: Proposal, *, is_move: bool, dry_run: bool, verbose: bool = False) -> Iterator[str]:
-    """Yield the report after the question: the notes on the apps, verdicts with a reservation, and the next step."""
+def describe_added_apps(proposal: Proposal, *, dry_run: bool, verbose: bool = False) -> Iterator[str]:
+    """Yield the report after the question: the notes on the apps, and the verdicts with a reservation."""
     apps = proposal.apps
     notes = GroupedNotes(apps, verbose=verbose)
     for app in apps:
         yield from _quote_sections(app.sections) if verbose else ()
-        yield from notes.describe_own_notes(app.name)
+        own_notes = list(notes.describe_own_notes(app.name))
+        yield from [f"For {app.name}:", *own_notes] if own_notes and not verbose else own_notes
     yield from _quote_sections(proposal.sites.sections) if verbose else ()
     yield from notes.describe_shared_notes()
     names = ", ".join(app.name for app in apps) if verbose or len(apps) <= MOST_NAMES else f"{len(apps)} more apps"
@@ -112,9 +112,6 @@ def describe_added_apps(proposal: Proposal, *, is_move: bool, dry_run: bool, ver
     for app in apps:
         if verbose or _has_reservation(app, proposal) or (losses_s and not is_loss_stated):
             yield _describe_verdict(app, proposal, with_loss=not is_loss_stated)
-    if not dry_run:
-        purpose = "To move them in, with their data" if is_move else "To bring them to the Pis"
-        yield from format_next_steps([f"{purpose}: {format_up_command(proposal.sites.path)}"])
 
 
 def _quote_sections(sections: str) -> list[str]:
