@@ -94,6 +94,7 @@ COVERED = {
     "provision/test_upgrades": "provision/software services/updates volumes backup",
     "reach/test_who_reaches_what": "services/systemd services/links apps/compose sites",
     "reach/test_witness": "services/witness sites",
+    "screens/test_ten_apps": "core/console core/texts controller/plan monitoring/doctor",
     "services/test_arm_kernel": "volumes/system failover/system",
     "services/test_backup": "backup",
     "services/test_compose": "apps/compose services/containers services/sections",

@@ -64,7 +64,7 @@ class Story:
         said = self.owner.asks(f"services add ./{self.name} {answers} --yes", 0)
         assert f"✓ {self.name} can fail over" in said
         self.inventory.write_text(f'{self.inventory.read_text()}\n[backup]\nto = "pi3"\n')
-        assert self.verdict in " ".join(self.owner.asks("up --yes", 0).split())
+        assert f"✓ {self.name} pi1 pi2, tried" in " ".join(self.owner.asks("up --yes", 0).split())
 
     @property
     def verdict(self):

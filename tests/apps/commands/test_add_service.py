@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from picluster.apps.recipes.commands import answers as recipe_answers
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
 
@@ -17,7 +16,7 @@ HOME = '# Mine.\n[cluster]\nname = "home"\n[network]\nsubnet = "192.168.1.0/24"\
 def home(tmp_path, monkeypatch):
     """Nobody is asked on the network of the machine that runs the tests."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(recipe_answers, "find_uplink", lambda: None)
+    monkeypatch.setattr("picluster.discovery.system.free_address.find_uplink", lambda: None)
     path = tmp_path / "home.toml"
     path.write_text(HOME)
     return path
@@ -25,7 +24,7 @@ def home(tmp_path, monkeypatch):
 
 def test_without_a_name_the_recipes_are_listed(capsys):
     assert main(["services", "add"]) == 0
-    assert "\ndns            DNS for the whole house" in capsys.readouterr().out
+    assert "\ndns             DNS for the whole house" in capsys.readouterr().out
 
 
 def test_dns_is_one_line(home, capsys):
@@ -36,7 +35,7 @@ def test_dns_is_one_line(home, capsys):
     assert home.read_text().startswith(HOME)
     settings = (home.parent / "dns/dnsmasq.conf").read_text()
     assert "server=9.9.9.9\nserver=1.1.1.1\n" in settings
-    assert "In your router, set 192.168.1.253 as the only DNS server" in capsys.readouterr().out
+    assert "In your router, set 192.168.1.253 as the only DNS server" in capsys.readouterr().err
     assert main(["services", "add", "dns", "--yes"]) == 2
     assert "home.toml has dns already" in capsys.readouterr().err
 
@@ -100,7 +99,7 @@ def test_people_have_recipes_of_their_own(home, capsys):
         "inventory = '''\n[services.hello]\nunit = \"hello.service\"\nrun = \"everywhere\"\n'''\n"
     )
     assert main(["services", "add"]) == 0
-    assert "hello          A greeting" in capsys.readouterr().out
+    assert "hello           A greeting" in capsys.readouterr().out
     assert main(["services", "add", "hello", "--yes"]) == 0
     assert [one.name for one in read_inventory(home).services] == ["hello"]
     home.write_text(HOME)

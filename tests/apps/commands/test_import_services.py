@@ -7,7 +7,6 @@ import sys
 
 import pytest
 
-from picluster.apps.recipes.commands import answers as recipe_answers
 from picluster.cli.main import main
 from picluster.inventory.files import read_inventory
 
@@ -32,7 +31,7 @@ def home(tmp_path, monkeypatch):
     there = tmp_path / "inventories"
     there.mkdir()
     monkeypatch.chdir(there)
-    monkeypatch.setattr(recipe_answers, "find_uplink", lambda: None)
+    monkeypatch.setattr("picluster.discovery.system.free_address.find_uplink", lambda: None)
     path = there / "home.toml"
     path.write_text(HOME)
     blog = tmp_path / "blog"
@@ -55,7 +54,7 @@ def test_a_folder_is_imported_with_its_files_and_passwords(home, capsys):
     secret = home.parent / "home.secrets/blog-web.env"
     assert secret.read_text() == "WORDPRESS_DB_PASSWORD=sesame\n"
     assert stat.S_IMODE(secret.stat().st_mode) == 0o600
-    said = capsys.readouterr().out
+    said = "".join(capsys.readouterr())
     assert "sesame" not in said + home.read_text()
     assert "! ../blog/compose.yml:7: services.web.build: picluster builds no images" in said
     assert "./html  → /srv/blog-html" in said
@@ -83,7 +82,7 @@ def test_a_second_file_gets_other_names_and_addresses(home, capsys):
 
 def test_a_dry_run_writes_nothing_and_shows_no_password(home, capsys):
     assert main(["services", "import", "../blog", "--dry-run"]) == 0
-    said = capsys.readouterr().out
+    said = "".join(capsys.readouterr())
     assert "[services.blog-web]" in said
     assert "sesame" not in said
     assert [path.name for path in home.parent.iterdir()] == ["home.toml"]

@@ -14,7 +14,7 @@ def imported(tmp_path, capsys, source):
     home.write_text(INVENTORY)
     (tmp_path / "compose.yml").write_text(f"services:\n  app:\n    image: app\n    volumes: ['{source}:/host:ro']\n")
     assert main(["services", "import", str(tmp_path), "-i", str(home), "--yes", "--set", "address=192.168.1.99"]) == 0
-    return home.read_text(), capsys.readouterr().out
+    return home.read_text(), "".join(capsys.readouterr())
 
 
 @pytest.mark.parametrize("source", ["/etc", "//etc/", "/etc/ssh", "/var", "/home/pi", "/root/.ssh", "/bin", "/var/lib/dpkg"])

@@ -24,7 +24,7 @@ def test_another_encoding_is_refused(tmp_path, capsys):
 
 def test_the_project_has_its_name_from_there_and_a_dollar_in_a_password_is_noted(tmp_path, capsys):
     assert import_with(tmp_path, b"COMPOSE_PROJECT_NAME=papers\nPASSWORD=pa$sesame\n") == 0
-    said = capsys.readouterr().out
+    said = "".join(capsys.readouterr())
     assert "/papers_data/_data" in said
     assert "single quotes" in said
     assert "sesame" not in said

@@ -15,15 +15,24 @@ def add_stacks(tmp_path, monkeypatch, capsys):
     monkeypatch.setattr("picluster.discovery.system.free_address.find_uplink", lambda: None)
     (tmp_path / "home.toml").write_text(HOME)
 
-    def add(**keys_by_app):
+    def add(options=("--verbose",), **keys_by_app):
         for name, keys in keys_by_app.items():
             folder = tmp_path / "stacks" / name
             folder.mkdir(parents=True)
             (folder / "compose.yml").write_text(f"services:\n  {name}: {{image: {name}, ports: ['80:80'], {keys}}}\n")
-        assert main(["services", "add", "stacks", "--yes"]) == 0
+        assert main(["services", "add", "stacks", "--yes", *options]) == 0
         return capsys.readouterr().out
 
     return add
+
+
+def test_ten_apps_get_a_line_each_and_only_a_reservation_gets_more(add_stacks):
+    apps = {f"app{number}": "volumes: ['./data:/data']" for number in range(9)}
+    output = add_stacks((), **apps, films="volumes: ['./data:/data', '/mnt/nas/media:/media']")
+    assert [output.count(app) for app in apps] == [output.count(f"✓ {app} ") for app in apps] == [1] * 9
+    assert "\n! films " in output
+    assert "For films:" in output
+    assert output.endswith("if each of its Pis has /mnt/nas/media.\n")
 
 
 def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):

@@ -118,7 +118,7 @@ def test_an_app_behind_the_owners_proxy_gets_its_address(desk, capsys):
     file = "services: {%s, networks: [all]}}\nnetworks: {all: {external: true}}"
     desk.write({"stacks/app/compose.yml": file % "wiki: {image: a", "stacks/old/notes.txt": ""})
     desk.write({"stacks/proxy/compose.yml": file % "caddy: {image: caddy, ports: ['80:80']"})
-    assert main(["services", "add", "./stacks", "--yes"]) == 0
+    assert main(["services", "add", "./stacks", "--yes", "--verbose"]) == 0
     assert capsys.readouterr().out.splitlines()[-1].startswith("✓ app can fail over")
     assert desk.services()["app-wiki"].address == desk.services()["proxy-caddy"].address
 

@@ -84,7 +84,7 @@ class OldMachine(DockerHost):
         proposal = survey.propose(survey.project_names)
         lines = [
             *describe_proposal(proposal, INVENTORY, verbose=True),
-            *describe_added_apps(proposal, is_move=True, dry_run=False, verbose=True),
+            *describe_added_apps(proposal, dry_run=False, verbose=True),
         ]
         survey.write_files(proposal)
         self.path.write_text(proposal.text)
@@ -143,7 +143,12 @@ def test_dockers_value_is_taken_where_the_owner_can_edit_it(old, keys, place):
 @pytest.mark.parametrize("as_json", [False, True])
 def test_a_dry_run_reports_the_app_and_leaves_no_file(old, monkeypatch, capsys, as_json):
     monkeypatch.setattr(add_apps, "log_in_to_docker_host", lambda *_: nullcontext(old))
-    assert add_apps.add_apps(old.path, "old", "notes", {"address": "apps"}, asks=False, dry_run=True, as_json=as_json) == 0
+    assert (
+        add_apps.add_apps(
+            old.path, "old", "notes", {"address": "apps"}, asks=False, dry_run=True, verbose=True, as_json=as_json
+        )
+        == 0
+    )
     assert "notes/compose.yml" in capsys.readouterr().out
     assert (old.path.read_text(), old.path.with_name("notes").exists()) == (INVENTORY, False)
 
@@ -320,10 +325,10 @@ def test_linked_containers_of_docker_run_become_one_app(old):
         ("mariadb", 0, "arm", ["cannot run"]),
     ],
 )
-def test_what_the_processor_cannot_use_is_named_first(old, image, version, architecture, expected):
+def test_what_the_processor_cannot_use_is_named_right_below_the_table(old, image, version, architecture, expected):
     old.architecture = architecture
     old.run("web", f"PG_MAJOR={version}", image=image)
-    first = old.add().partition("would become")[0]
+    first = old.add().partition("\n\n")[0]
     assert [words for words in ("cannot run", "use a dump", "reindexdb") if words in first] == expected
 
 

@@ -64,7 +64,7 @@ def test_all_of_them_fit_into_one_home(home, capsys):
     names = [name for name in load_bundled_recipes() if name not in ("pihole", "dhcp")]
     for name in sorted(names, key=lambda name: name != "mosquitto"):
         add(name)
-        shown = capsys.readouterr().out
+        shown = capsys.readouterr().err
         address = read_inventory(home).configuration.find_address(name).address
         assert str(address) in shown.partition("Next:")[2]
     inventory = read_inventory(home)

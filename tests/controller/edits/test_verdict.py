@@ -272,7 +272,7 @@ def test_commands_that_only_send_the_inventory_leave_such_edits_to_up():
 def test_a_command_that_has_failed_on_all_its_nodes_is_not_proposed_as_it_is():
     failed, done = NodeReport("pi1", State.FAILED), NodeReport("pi2", State.CHANGED)
     [hint] = suggest_next_commands(Report((failed, done), 1.0), Path("home.toml"))
-    assert hint == "  next: correct the cause above, then: picluster up home.toml --limit pi1"
+    assert hint == "When pi1 is in order, run again: picluster up home.toml --limit pi1"
     [hint] = suggest_next_commands(Report((failed, done), 1.0), Path("home.toml"), verb="upgrade")
     assert hint.endswith("picluster upgrade home.toml")
     [hint] = suggest_next_commands(Report((failed,), 1.0), Path("home.toml"), ("pi1",))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from picluster.agent.clients.health import ClusterHealth
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.report_text import format_report
+from picluster.core.texts.app_table import AppRow
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.nodes.progress_table import ProgressTable
 
@@ -14,22 +15,39 @@ CHANGED = NodeReport("pi2", State.CHANGED, 11.24, changes=14, awaits_reboot=True
 FAILED = NodeReport("pi10", State.FAILED, 3.0, changes=2, text="package nftables (step 3 of 20): E: none\n  apt said more")
 
 TOLD = """\
-· pi1   nothing to do     0.4 s
-✓ pi2   14 changes       11.2 s  waits for a reboot
-✗ pi10  failed            3.0 s  package nftables (step 3 of 20): E: none
+· pi1   nothing to do   0.4 s
+✓ pi2   14 changes     11.2 s  waits for a reboot
+the address web is held by pi1
+✗ pi10  failed: package nftables (step 3 of 20): E: none
       apt said more
-web is held by pi1
-1 of 3 nodes failed in 12.0 s"""
+1 of 3 nodes failed; the run took 12.0 s"""
 
 
 def test_the_table_is_read_at_a_glance() -> None:
     assert "\n".join(format_report(Report((NOTHING, CHANGED, FAILED), 12.0, WELL))) == TOLD
 
 
+def test_ten_pis_with_ten_new_apps_take_a_line_for_each_app_and_hide_no_remark():
+    nodes = (*(NodeReport(f"pi{number}", State.CHANGED, 9.0, 40) for number in range(3, 12)), CHANGED)
+    rows = tuple(AppRow(f"app{number}", "pi1", "pi2, tried", "", "") for number in range(10))
+    report = Report(nodes, 60.0, WELL, tried=rows, takeovers=("✓ app0: it answered after 2 s",))
+    plain, waiting, _, *apps, _ = format_report(report)
+    assert "pi10, pi11  360 changes" in plain
+    assert waiting.endswith("waits for a reboot")
+    assert [line.split()[1] for line in apps] == [row.app for row in rows]
+    assert report.takeovers[0] in format_report(report, verbose=True)
+
+
+def test_a_moved_app_is_called_tried_only_if_it_was():
+    tried = (AppRow("wiki", "pi1", "pi2, tried", "", ""),)
+    report = Report((), 9.0, moved=("wiki", "shop"), tried=tried, untried=("! shop: not tried",))
+    assert format_report(report)[:2] == ["✓ another Pi can take over wiki, and has tried that", "! shop: not tried"]
+
+
 def test_what_is_not_well_is_told() -> None:
     troubles = ("web is held by nobody",)
     told = format_report(Report((CHANGED,), 12.0, ClusterHealth({}, {"web": None}, 2, 3), troubles))
-    assert told[1:] == ["✗ web is held by nobody", "done, but not all is well in 12.0 s"]
+    assert told[1:] == ["✗ web is held by nobody", "done in 12.0 s, but not all is well"]
 
 
 def test_words_for_one_and_for_rebooted() -> None:

@@ -36,6 +36,11 @@ def test_a_command_can_be_copied_at_any_width(sentence, command):
     assert all(command in wrap_text(sentence.format(command), columns) for columns in range(10, 80))
 
 
+@pytest.mark.parametrize("beginning", ["picluster up: pi1", "sudo on pi1", "note: picluster waits"])
+def test_a_sentence_about_a_program_is_wrapped(beginning):
+    assert max(map(len, wrap_text(beginning + " and so on" * 9, 40).splitlines())) <= 40
+
+
 def test_further_lines_are_indented_and_a_log_is_left_alone():
     text = "✗ wiki has not started in 30 s\n    | its log has a long line\nIs that all right? [y/N] "
     assert wrap_text(text, 20).split("\n") == [

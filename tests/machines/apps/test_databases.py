@@ -146,7 +146,7 @@ def test_mariadb_goes_from_pages_of_4_kib_to_16(stage):
         source = f"long __sysconf(int); long sysconf(int name) {{ return name == {PAGE_SIZE} ? {size} : __sysconf(name); }}"
         subprocess.run(["gcc", "-shared", "-nostdlib", "-xc", "-o", library, "-"], input=source, text=True, check=True)
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
-        assert "✓ shop: pi2 takes over: tried" in " ".join(owner.asks("up --yes", 0).split())
+        assert "✓ shop pi1 pi2, tried" in " ".join(owner.asks("up --yes", 0).split())
         owner.asks("exec shop -- mariadb shop -e 'create table orders select * from seq_1_to_1000'", 0)
         assert "24576" in owner.asks("exec shop -- busybox stat -c %s /var/lib/mysql/tc.log", 0)
         time.sleep(8)  # twice its keep

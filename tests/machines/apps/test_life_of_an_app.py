@@ -100,7 +100,7 @@ def test_an_app_is_added_with_its_data_loses_its_pi_is_edited_and_removed(stage)
     (folder / ".env").write_text(f"DB_PASSWORD={PASSWORD}\nMESSAGE=first\n")
     answers = (f"address={ADDRESS}", "nodes=pi1 pi2", "size=600 MB", "keep=10 s")
     said = stage.picluster("services", "add", "./news", *(f"--set={answer}" for answer in answers)).text
-    assert "news can fail over, and loses about the last 10 s" in said.splitlines()[-1]
+    assert "news can fail over, and loses about the last 10 s" in said.partition("Next:")[0].splitlines()[-1]
     with inventory.open("a") as text:
         text.write("[apps.news.services.miniflux]\nwatch_s = 2\n")
 

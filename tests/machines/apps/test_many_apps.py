@@ -15,9 +15,9 @@ def test_thirty_apps_lose_their_pi_and_all_answer_with_their_data(stage):
     apps = ManyApps(stage, 30)
     with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
         said = apps.install({"app29": "priority = 50"})
-        assert said.count("pi2 takes over: tried") == 30, said
+        assert said.count("pi2, tried") == 30, said
         apps.settle()
         times_s = apps.after_a_power_cut()
         print(times_s)
         assert "app29" in sorted(times_s, key=times_s.get)[:10]
-        assert stage.picluster("ps", code=None).text.count("no failover") == 1
+        assert stage.picluster("ps", code=None).text.count("no failover:") == 1

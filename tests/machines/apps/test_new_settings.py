@@ -60,7 +60,7 @@ def test_a_variable_is_kept_or_undone_also_after_ctrl_c_and_a_power_cut(stage):
             assert "exited with code 3" in stage.picluster("up", "--yes", code=1, most_s=200.0).text
             assert read_turns(stage, app)[-1] == "first"
             write_turn(stage, app, "second")
-            with stage.begun("up", "--yes") as process:
+            with stage.begun("up", "--yes", "--verbose") as process:
                 code = stage.ended(process, 200.0)
                 output = process.stdout.read()
             assert code == 0, output

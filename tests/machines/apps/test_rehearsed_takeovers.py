@@ -91,7 +91,7 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
     first.run("sh", "-ec", f"{NAS_IS_ON}; mount /mnt/nas; touch /usr/lib/processor/atomics")
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
         said = " ".join(owner.asks("up --yes", 1).split())
-        assert "✓ cinema: pi2 takes over: tried" in said
+        assert "✓ cinema pi1 pi2, tried" in said
         assert "! photos: no failover: pi2: the share /mnt/nas/photos is not mounted" in said
         assert 'pi2 could not start it in a rehearsal: unifi-db ends with "Illegal instruction"' in said
         assert "The processor of pi2 cannot run that image" in said

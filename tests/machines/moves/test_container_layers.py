@@ -63,7 +63,7 @@ def add(home):
     path = home.docker.home / "desk/home.toml"
     survey = DockerSurvey(path, HOME, {"address": "192.168.1.60"}, home.host, "news")
     proposal = survey.propose(survey.project_names)
-    lines = [*describe_proposal(proposal, HOME), *describe_added_apps(proposal, is_move=True, dry_run=True, verbose=True)]
+    lines = [*describe_proposal(proposal, HOME), *describe_added_apps(proposal, dry_run=True, verbose=True)]
     survey.delete_unused_files()
     assert build_candidate_json(proposal.candidates[0], proposal)["survives"] is lines[-1].startswith("✓")
     return list_places(line for line in lines if "leaves behind" in line), lines[-1][0]

@@ -173,7 +173,7 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         (lab := Lab(stage, docker)).grow()
         registry.publish(replace(images.WORDPRESS, settings={"Entrypoint": ["false"]}))  # `latest` moves on
 
-        said = " ".join(owner.asks("services add --from me@oldpi", 0, [(r"\[all\]: $", "")]).split())
+        said = " ".join(owner.asks("services add --from me@oldpi --verbose", 0, [(r"\[all\]: $", "")]).split())
         assert "proxy stays: some of its routes become no sites" in said
         assert "blog.home becomes a site for wordpress/wordpress" in said
         assert "git.home becomes no site, since the middleware authelia may be a login" in said

@@ -108,7 +108,7 @@ def live_with_docker(stage, house):
 
 
 def move_in(stage, house):
-    plan = type_command(stage, f"services add --from {OLD_PI}")
+    plan = type_command(stage, f"services add --from {OLD_PI} --verbose")
     fates = ("notes.home", "prom.home", "sensor.home", "nas.home", "MQTT_HOST", f"{OLD_ADDRESS}:1883 becomes")
     assert [words for words in fates if words not in plan] == []
     report = type_command(stage, "up")

@@ -84,7 +84,7 @@ def test_windows_and_macos_set_up_and_drill_a_cluster(stage):
     write_service(stage, "\n")
     (stage.desk / "greeter/greet").chmod(0o755)
     (stage.desk / "home.secrets/greeting").write_text("hi\n")
-    plan = mac.picluster("up", "home", "--yes")
+    plan = mac.picluster("up", "home", "--yes", "--verbose")
     assert "nothing to do" in plan
     assert not re.search(r"^  agent |/etc/|/usr/", plan, re.MULTILINE), f"both systems install the same: {plan}"
     stage.pi("pi2").run("rm", "/usr/local/bin/picluster")

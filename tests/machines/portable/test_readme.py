@@ -78,7 +78,7 @@ def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
         type_line(stage, *lines["services"], answers=[ENTER] * 2)
         logins = [(YES, "all"), (PROMPT, PASSWORD), (rf"without a password.*{YES}", "y"), (rf"Apply.*{YES}", "y")]
         plan = type_line(stage, *lines["up"], answers=logins).partition("Apply this")[0]
-        plan = plan.rpartition("pi1, pi2, pi3: the same")[2]
+        plan = plan.rpartition("changes on 3 of 3 nodes")[2]
         assert "/etc/" not in plan
         assert f"{folder.name} starts with 2 containers at 10.77.0." in plan
         assert "sudo no longer asks" in plan.partition("You will notice:")[2]

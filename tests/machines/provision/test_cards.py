@@ -92,7 +92,7 @@ def test_cards_are_taken_in_as_they_appear_and_a_strange_one_is_not(stage: Flash
         assert up.stdout is not None
         said = up.stdout.read()
     assert code == 0, said
-    assert re.search("^web is held by pi[123]$", said, re.MULTILINE), said
+    assert re.search("^the address web is held by pi[123]$", said, re.MULTILINE), said
     keys = {stage.host_key(name) for name in stage.names}
     stage.until(lambda: shown_at(stage, WEB) & keys, "one of them answers for the floating address")
     stage.until(lambda: are_members(stage), "all are found as members", LOOKS_S)

@@ -39,7 +39,7 @@ def test_the_connection_is_cut_again_and_again_and_each_run_goes_on_from_there(s
     prepared(stage)
     runs = 0
     while True:
-        with stage.begun("up", "--yes") as process:
+        with stage.begun("up", "--yes", "--verbose") as process:
             if stage.says(process, r"pi1: (?!1/)\d+/\d+ "):
                 stage.cut_sessions("pi1")
             code = stage.ended(process)
@@ -55,7 +55,7 @@ def test_the_connection_is_cut_again_and_again_and_each_run_goes_on_from_there(s
 def test_the_controller_is_killed_again_and_again(stage: FreshStage) -> None:
     prepared(stage)
     for step in (1, 5, 9, 14):
-        with stage.begun("up", "--yes") as process:
+        with stage.begun("up", "--yes", "--verbose") as process:
             stage.says(process, rf"pi\d: {step}/\d+ ")
             process.kill()
     stage.picluster("up", "--yes")
@@ -65,7 +65,7 @@ def test_the_controller_is_killed_again_and_again(stage: FreshStage) -> None:
 @fresh(3, powered=False)
 def test_the_cable_is_pulled_and_the_others_are_done(stage: FreshStage) -> None:
     prepared(stage)
-    with stage.begun("up", "--yes") as process:
+    with stage.begun("up", "--yes", "--verbose") as process:
         assert stage.says(process, r"pi2: 3/\d+ ")
         with stage.unplugged("pi2"):
             code = stage.ended(process, BOUNDED_S)

@@ -35,7 +35,7 @@ def test_each_pi_is_set_up_as_it_appears(stage: FreshStage) -> None:
         assert up.stdout is not None
         said = up.stdout.read()
         assert stage.ended(up) == 0, said
-    assert re.search("^web is held by pi[12]$", said, re.MULTILINE), said
+    assert re.search("^the address web is held by pi[12]$", said, re.MULTILINE), said
     assert len(re.findall("^✓ pi[123] ", said, re.MULTILINE)) == 3, said
     told = json.loads(stage.picluster("up", "--wait", "1m", "--yes", "--json").text)
     assert [(one["node"], one["state"]) for one in told["report"]["nodes"]] == [
@@ -53,5 +53,5 @@ def test_who_does_not_come_in_time_has_failed_and_the_others_have_not(stage: Fre
     assert "pi2, pi3: it has not appeared yet" in said
     assert "2 of 3 nodes failed" in said
     assert re.search(r"✓ pi1 +\d+ changes", said)
-    assert "then: picluster up home.toml\n" in said, "the cluster has no majority, so the advice covers all nodes"
+    assert "run again: picluster up\n" in said, "the cluster has no majority, so the advice covers all nodes"
     assert stage.pi("pi1").run("systemctl", "is-active", "picluster") == "active"

@@ -9,7 +9,7 @@ from tests.machines.moves.test_one_pi_becomes_three import QUESTIONS
 
 COLUMNS = 80
 LINES = 24
-ABOUT_THE_LAB = re.compile(r"^(! (load|watchdog) | ▲ pi\d (load|\w+ pressure): ).*\n(   .*\n)*", re.MULTILINE)
+ABOUT_THE_LAB = re.compile(r"^(! (load|watchdog) |( ▲ pi\d| +) (load|\w+ pressure): ).*\n(   .*\n)*", re.MULTILINE)
 """Virtual Pis have no watchdog, and share the load of this machine. These warnings are true, and may take room."""
 
 
@@ -36,6 +36,7 @@ class Owner:
         )
         rows = fold(said.screen)
         self._record("\n".join([f"$ picluster {line}", *rows, ""]))
+        rows = ABOUT_THE_LAB.sub("", "\n".join([*rows, ""])).splitlines()
         if code not in (None, said.code):
             self.misses.append(f"{self.chapter}: {line} ends with {said.code}")
         last_screen = " ".join(" ".join(rows[1 - LINES :]).split())
@@ -44,8 +45,7 @@ class Owner:
 
     def sees_all_of(self, line, *, code=0, shows=()):
         """The next prompt needs a line too."""
-        rows = self.types(line, code=code, shows=shows)
-        count = len(ABOUT_THE_LAB.sub("", "\n".join([*rows, ""])).splitlines())
+        count = len(self.types(line, code=code, shows=shows))
         if count >= LINES:
             self.misses.append(f"{self.chapter}: {line} takes {count} lines")
 

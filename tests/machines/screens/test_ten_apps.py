@@ -80,6 +80,7 @@ def add_the_apps(owner, registry):
     owner.sees_all_of("up", shows=ticks)
     stage.settled(*(f"{app}-web" for app in APPS), most_s=300.0)
     owner.sees_all_of("backup", shows=ticks)
+    assert "No backup" not in stage.picluster("status", code=None).text
     owner.sees_all_of("ps", shows=ticks)
     owner.sees_all_of("ps photos", shows=["takes over"])
     owner.sees_all_of("status", shows=[*APPS, *stage.names])
@@ -108,8 +109,9 @@ def live_without_a_pi(owner, registry):
     stage.until(lambda: stage.picluster("status", code=None).code == 1, "the others miss pi1", 60.0)
     stage.until(lambda: stage.picluster("ps", code=None).code == 0, "all apps run again", 180.0)
     owner.chapter = "pulled-cable"
-    for verb in ("ps", "status", "doctor", "up"):
-        owner.types(verb, code=None, shows=["pi1", "power"])
+    for verb in ("ps", "status", "doctor"):
+        assert "--balance" not in " ".join(owner.types(verb, code=None, shows=["pi1", "power"]))
+    owner.types("up", code=1, shows=["✗ pi1", "switched on"])
     owner.chapter = "restore-with-a-pi-off"
     owner.types(f"restore {moved[0]}", shows=[f"✓ {moved[0]}"])
     owner.chapter = "update-with-a-pi-off"
@@ -130,7 +132,7 @@ def test_from_a_fresh_stack_to_a_pulled_cable(stage):
         add_the_apps(owner, registry)
         change_an_app(owner, registry)
         live_without_a_pi(owner, registry)
-    assert owner.misses == []
+    assert not owner.misses, "\n".join(owner.misses)
 
 
 @fresh(3, powered=False, world_type=WorldWithDhcp, most_s=1_800.0)
@@ -153,4 +155,4 @@ def test_a_move_from_docker(stage):
         owner.chapter = "move"
         owner.types("up", shows=[*ticks, "router"])
         owner.sees_all_of("ps", shows=ticks)
-    assert owner.misses == []
+    assert not owner.misses, "\n".join(owner.misses)

@@ -90,7 +90,7 @@ def test_services_come_stay_under_their_lease_and_go(stage: FreshStage) -> None:
     assert stage.picluster("up", "--yes").text.count("nothing to do") >= 3
 
     put(stage, "pages/conf", "second\n")
-    said = stage.picluster("up", "--yes", "--only", "services").text
+    said = stage.picluster("up", "--yes", "--only", "services", "--verbose").text
     assert "has not read the changed files" in said
     stage.until(lambda: all("second" in stage.pi(name).run("cat", "/run/pages") for name in stage.names), "all have read it")
 

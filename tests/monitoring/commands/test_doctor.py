@@ -52,5 +52,5 @@ def test_an_inventory_without_secrets_ends_in_findings_and_not_in_an_error(tmp_p
     done = doctor(cwd=os.fspath(tmp_path))
     assert done.returncode == 2
     assert "✗ secrets closed" in done.stdout
-    assert "✗ reached  pi1" in done.stdout
+    assert "✗ not reached  pi1" in done.stdout
     assert "picluster new home" in done.stdout

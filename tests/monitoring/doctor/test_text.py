@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from functools import partial
 
+from picluster.core.texts.layout import wrap_text
 from picluster.core.vitals import Verdict
 from picluster.monitoring.doctor.checks import Diagnosis, all_checks, run_checks
 from picluster.monitoring.doctor.evidence import Evidence, PowerSaving, Unreached
@@ -61,7 +63,7 @@ def test_the_bad_comes_last_and_decides_on_the_exit_code() -> None:
     assert exit_code(run_checks(NO_COPY)) == 1
     worse = replace(NO_COPY, unreached={"pi9": Unreached("no answer")})
     heads = [line for line in told(worse) if line[0] in "✗!?"]
-    assert heads == ["! secrets copied", "✗ reached  pi9"]
+    assert heads == ["! secrets not copied", "✗ not reached  pi9"]
     assert told(worse)[-1] == f"{len(all_checks())} checks, 1 bad and 1 worth a look"
     assert exit_code(run_checks(worse)) == 2
 
@@ -88,5 +90,6 @@ def test_programs_are_told_everything_node_by_node() -> None:
 def test_a_long_finding_is_wrapped_between_words_and_paths_stay_whole():
     path, name = "/" + "long" * 30, "a-name-with-hyphens"
     seen = f"could not be checked: {'x' * 75}"
-    shown = told(replace(HEALTHY, unreached={"pi9": Unreached(f"{'x' * 75} {name} {path}")}))
-    assert shown[1:4] == [f"    {seen}", f"    {name}", f"    {path}"]
+    diagnoses = run_checks(replace(HEALTHY, unreached={"pi9": Unreached(f"{'x' * 75} {name} {path}")}))
+    shown = "\n".join(format_diagnoses(diagnoses, lambda _, words: words, wrap=partial(wrap_text, columns=110))).splitlines()
+    assert shown[1:4] == [f"    {seen}", f"      {name}", f"      {path}"]

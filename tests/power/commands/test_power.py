@@ -72,7 +72,7 @@ def test_all_that_can_be_switched_tell_how_they_are(home: Path) -> None:
     done = power(home, "all", "status")
     assert (done.returncode, done.stderr) == (0, "")
     first, second = done.stdout.splitlines()
-    assert first.startswith("✓ pi1  on  by the command sh -c echo off")
+    assert first.startswith("✓ pi1  on   by the command sh -c echo off")
     assert second.startswith("✓ pi2  off  by ")
     told = json.loads(power(home, "all", "status", "--json").stdout)
     assert {name: one["on"] for name, one in told.items()} == {"pi1": True, "pi2": False}

@@ -128,8 +128,8 @@ def test_what_commands_said_and_how_they_ended_is_json() -> None:
 def test_results_are_a_line_for_each_node_and_an_exit_code_for_all() -> None:
     good, bad = Outcome[None]("pi1", 31.0), Outcome[None]("pi10", 6.0, failure=AccessError("no answer"))
     assert describe_outcomes({"pi1": good, "pi10": bad}, "is back") == [
-        "✓ pi1     31.0 s  is back",
-        "✗ pi10     6.0 s  no answer",
+        "✓ pi1   31.0 s  is back",
+        "✗ pi10   6.0 s  no answer",
     ]
     assert (exit_code_of_outcomes([good]), exit_code_of_outcomes([good, bad]), exit_code_of_outcomes([bad])) == (0, 1, 2)
 
@@ -137,8 +137,18 @@ def test_results_are_a_line_for_each_node_and_an_exit_code_for_all() -> None:
 # ── watchers ────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
+def test_a_log_gets_a_few_lines_for_a_hundred_steps(capsys):
+    second = 0
+    watcher = LogWatcher(nodes_of("pi1"), now_s=lambda: second)
+    for second in range(100):
+        watcher.handle_progress(Progress("pi1", ProgressKind.STAGE, "applying"))
+        watcher.handle_progress(Progress("pi1", ProgressKind.STEP, f"file{second}", second, 100))
+    steps = [f"pi1: {number + 1}/100 file{number}" for number in (30, 60, 90)]
+    assert capsys.readouterr().err.splitlines() == ["pi1: applying", *steps]
+
+
 def test_lines_for_logs_say_each_thing_once(capsys: pytest.CaptureFixture[str]) -> None:
-    lines = LogWatcher(nodes_of("pi1"))
+    lines = LogWatcher(nodes_of("pi1"), verbose=True)
     for progress in (
         Progress("pi1", ProgressKind.STAGE, "connecting"),
         Progress("pi1", ProgressKind.STAGE, "connecting"),
@@ -221,10 +231,9 @@ def test_a_node_that_is_not_there_is_a_result_and_no_traceback(nowhere: Path) ->
 def test_up_tells_once_why_a_node_cannot_be_changed(nowhere: Path) -> None:
     done = in_directory(nowhere, "up", "home.toml", "--yes")
     assert done.returncode == 2
-    planned, result = (line for line in done.stdout.splitlines() if "pi1" in line and "next:" not in line)
-    assert planned.startswith("pi1: cannot be changed: ")
-    assert "failed" in result
-    assert result.endswith("see above")
+    result, _, advice = done.stdout.splitlines()
+    assert result.startswith("✗ pi1  failed: 127.0.0.1")
+    assert advice.endswith("picluster up")
 
 
 def test_up_tells_once_of_a_country_and_a_time_zone_that_do_not_exist(nowhere: Path) -> None:
