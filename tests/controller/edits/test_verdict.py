@@ -276,7 +276,7 @@ def test_a_command_that_has_failed_on_all_its_nodes_is_not_proposed_as_it_is():
     [hint] = suggest_next_commands(Report((failed, done), 1.0), Path("home.toml"), verb="upgrade")
     assert hint.endswith("picluster upgrade home.toml")
     [hint] = suggest_next_commands(Report((failed,), 1.0), Path("home.toml"), ("pi1",))
-    assert hint.startswith("  next: correct the cause above")
+    assert hint.startswith("When pi1 is in order")
 
 
 def test_a_size_that_an_earlier_version_could_not_apply_is_explained(house_with):
