@@ -60,10 +60,15 @@ Emit = Callable[[str], None]
 def build_picluster_wheel(cache: Path | None = None) -> Blob:
     """Build picluster's wheel from this installation.
 
-    Its version contains a digest of the content, as in 0.1.0+src0a1b2c3d4e5f. With `cache`, the same content is compressed
-    only once.
+    Its version contains a digest of the content, as in 0.1.0+src0a1b2c3d4e5f. With `cache`, the files are read again
+    only after one of them has changed.
     """
-    files = _read_own_files()
+    paths = _list_own_files()
+    return _pack_own_files(paths) if cache is None else _pack_with_cache(paths, cache / "picluster")
+
+
+def _pack_own_files(paths: Mapping[str, str]) -> Blob:
+    files = {name: Path(path).read_bytes() for name, path in paths.items()}
     version = f"{picluster.__version__}+src{_hash_files(files)[:12]}"
     folder = f"{NAME.replace('-', '_')}-{version}.dist-info"
     requirements = [f"{library.name}>={library.at_least}" for library in LIBRARIES]
@@ -71,11 +76,11 @@ def build_picluster_wheel(cache: Path | None = None) -> Blob:
     files[f"{folder}/METADATA"] = wheel_archive.build_metadata_file(NAME, version, python, requirements)
     files[f"{folder}/WHEEL"] = wheel_archive.build_wheel_file((PLAIN_TAG,))
     files[f"{folder}/entry_points.txt"] = PROGRAMS
-    return wheel_archive.pack(files) if cache is None else _pack_with_cache(files, cache / "picluster", version)
+    return wheel_archive.pack(files)
 
 
-def _read_own_files() -> Files:
-    """Return the content of each file of this picluster installation that nodes need, by its path in the wheel."""
+def _list_own_files() -> dict[str, str]:
+    """Return the path of each file of this picluster installation that nodes need, by its path in the wheel."""
     package = Path(picluster.__file__).parent
     paths = {str(path) for pattern in DATA for path in package.glob(pattern) if path.is_file()}
     for folder, subfolders, names in os.walk(package):
@@ -85,25 +90,27 @@ def _read_own_files() -> Files:
     for path in paths:
         name = path.removeprefix(f"{package}{os.sep}").replace(os.sep, "/")
         if name.partition("/")[0] not in CONTROLLER_ONLY_PACKAGES:
-            files[f"{package.name}/{name}"] = Path(path).read_bytes()
+            files[f"{package.name}/{name}"] = path
     return dict(sorted(files.items()))
 
 
-def _pack_with_cache(files: Files, cache: Path, version: str) -> Blob:
-    """Return picluster's wheel of this version from the cache, or else pack the files and cache the result.
-
-    The cache holds one file, which is named after its version and its digest. It only saves time, so its errors are ignored.
-    """
-    name = f"{NAME.replace('-', '_')}-{version}-{PLAIN_TAG}.whl"
+def _pack_with_cache(paths: Mapping[str, str], cache: Path) -> Blob:
+    """The cache holds one file, which is named after the state of the sources, its digest and its version. It only saves
+    time, so its errors are ignored."""
+    states = [
+        (status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns) for status in map(os.stat, paths.values())
+    ]
+    sources = hashlib.sha256(repr((picluster.__version__, paths, states)).encode()).hexdigest()[:16]
     with suppress(OSError):
         for path in cache.glob("[!.]*"):
-            wheel = Blob(path.read_bytes(), name)
-            if path.name == f"{version}-{wheel.digest}":
+            version = path.name.rpartition("-")[2]
+            wheel = Blob(path.read_bytes(), f"{NAME.replace('-', '_')}-{version}-{PLAIN_TAG}.whl")
+            if path.name == f"{sources}-{wheel.digest}-{version}":
                 return wheel
             path.unlink()
-    wheel = wheel_archive.pack(files)
+    wheel = _pack_own_files(paths)
     with suppress(ProvisionError):
-        _cache_wheel(cache, Blob(wheel.data, f"{version}-{wheel.digest}"))
+        _cache_wheel(cache, Blob(wheel.data, f"{sources}-{wheel.digest}-{wheel.name.split('-')[1]}"))
     return wheel
 
 

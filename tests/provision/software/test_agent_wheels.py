@@ -98,6 +98,18 @@ def test_the_cached_wheel_is_the_same_and_a_damaged_one_is_replaced(tmp_path: Pa
     assert file.read_bytes() == wheel.data
 
 
+def test_the_cache_notices_an_edit_that_keeps_size_and_date(tmp_path, monkeypatch):
+    source = tmp_path / "picluster/__init__.py"
+    source.parent.mkdir()
+    monkeypatch.setattr("picluster.__file__", str(source))
+    names = []
+    for text in ("first", "other"):
+        (tmp_path / text).write_text(text)
+        os.utime((tmp_path / text).replace(source), (1, 1))
+        names.append(build_picluster_wheel(tmp_path / "cache").name)
+    assert names[0] != names[1] == build_picluster_wheel().name
+
+
 def test_picluster_becomes_the_same_wheel_each_time() -> None:
     first, second = build_picluster_wheel(), build_picluster_wheel()
     assert (first.name, first.digest) == (second.name, second.digest)
