@@ -3,8 +3,8 @@
     make bench-app-edit ARGS="--like pi4"
 
 A client on another machine measures the time from the command's start until the container answers with the new value. The
-aims are twice Compose's time plus 1 s, and 2 s for an `up` with nothing to do. The exit code is 0 if both are met, 1 if not,
-and 2 if nothing could be measured.
+aims are 1.5 times Compose's time plus 1 s; for an `up` with nothing to do 1 s, or 2 s with `--like`; and for `ps` twice the
+time of `docker compose ps`. The exit code is 0 if all are met, 1 if not, and 2 if nothing could be measured.
 """
 
 import argparse
@@ -14,6 +14,7 @@ import re
 import statistics
 import sys
 import time
+import timeit
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -37,7 +38,6 @@ from tests.scenarios.stage import Setting
 ROW = ROWS["10"]
 APP = ROW.apps[0]
 RUNS = 5
-IDLE_AIM_S = 2.0
 
 
 class EditTimes(NamedTuple):
@@ -95,12 +95,17 @@ def measure_edits(stage: ClusterStage) -> int:
     answer_s = statistics.median(times.answer_s for times in own_times)
     command_s = statistics.median(times.command_s for times in own_times)
     idle_s = statistics.median(idle_times_s)
-    aim_s = 2 * docker_s + 1
+    aim_s = 1.5 * docker_s + 1
+    idle_aim_s = 2.0 if stage.world.hardware.like else 1.0
     print(f"the container answers after {answer_s:.2f} s, under Compose after {docker_s:.2f} s; aim {aim_s:.2f} s")
     print(f"the whole up, with its watch, takes {command_s:.1f} s")
-    print(f"an up with nothing to do takes {idle_s:.2f} s; aim {IDLE_AIM_S:g} s")
+    print(f"an up with nothing to do takes {idle_s:.2f} s; aim {idle_aim_s:g} s")
+    run_compose_ps = partial(docker_pi.run, "docker", "compose", f"--project-directory=/srv/{APP}", "ps")
+    listings = [(stage.picluster("ps").took_s, timeit.timeit(run_compose_ps, number=1)) for _ in range(RUNS)]
+    ps_s, compose_ps_s = map(statistics.median, zip(*listings, strict=True))
+    print(f"ps takes {ps_s:.2f} s, that of Compose {compose_ps_s:.2f} s; aim {2 * compose_ps_s:.2f} s")
     print(f"load average of this machine: {os.getloadavg()[0]:.1f}", flush=True)
-    return MET if answer_s <= aim_s and idle_s <= IDLE_AIM_S else MISSED
+    return MET if answer_s <= aim_s and idle_s <= idle_aim_s and ps_s <= 2 * compose_ps_s else MISSED
 
 
 def install_and_measure(world: WorldWithDocker) -> int:
