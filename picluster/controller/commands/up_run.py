@@ -116,6 +116,15 @@ class UpRound:
     """None if nothing was done: after a declined question or with --dry-run."""
 
 
+@dataclass(frozen=True, slots=True)
+class _PlannedRound:
+    inventory: Inventory
+    content: bytes
+    """The inventory's text for the nodes."""
+    up: ClusterProvisioner
+    survey: Survey
+
+
 @dataclass(frozen=True, kw_only=True)
 class UpSettings:
     """Says what a run sets up, and how."""
@@ -200,40 +209,50 @@ class UpRun:
         if self._names:
             self._settings = replace(self._settings, installed=self._fetch_installed_except_named(), keeps_versions=True)
         for _ in range(MAX_PLANNING_ATTEMPTS):
-            inventory, content = self._read_inventory()
-            up = self._create_provisioner(inventory, content)
-            notes_before = dict(self._images.notes)
-            survey = up.survey(select_nodes(inventory, limit), self._settings.only)
-            has_new_images = (inventory.backup or apps_of(inventory)) and self._images.notes != notes_before
-            if has_new_images and not self._settings.dry_run:
-                # Apps get what the images declare that the survey has just chosen, and the archive for backups names them.
-                self._images.keep(self._images.notes)
-                inventory, content = self._read_inventory()
-                up = self._create_provisioner(inventory, content)
-                survey = up.survey(select_nodes(inventory, limit), self._settings.only)
+            planned = self._plan_with_chosen_images(limit)
+            survey = planned.survey
             self._session.watcher.clear_display()
             self.architectures = {name: facts.architecture for name, facts in survey.facts.items()}
-            if self._offers and offer_passwordless_sudo(
-                self._session.path, inventory, self._session.sudo_asked, self._settings
-            ):
+            if self._offer_passwordless_sudo(planned.inventory):
                 continue
             if not self._settings.json:
-                self._show_plan(inventory, survey)
+                self._show_plan(planned.inventory, survey)
             self._show_warnings()
             if self._settings.dry_run:
                 return UpRound(survey.plan)
-            if self._erasure.ask(inventory, survey.facts):
+            if self._erasure.ask(planned.inventory, survey.facts):
                 continue
             if not self._confirm_plan(survey):
                 show_message("nothing was done")
                 return UpRound(survey.plan)
-            if self._read_inventory() == (inventory, content):
-                if not self._images.fetch(survey.plan):
-                    up = self._create_provisioner(inventory, content)
-                    survey = up.survey(select_nodes(inventory, limit), self._settings.only)
-                return UpRound(survey.plan, self._apply_and_record(up, survey, inventory, content))
+            if self._read_inventory() == (planned.inventory, planned.content):
+                return self._fetch_images_and_apply(planned, limit)
             show_message(f"{self._session.path} has been edited since it was read; planning again")
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
+
+    def _plan(self, inventory: Inventory, content: bytes, limit: Sequence[str]) -> _PlannedRound:
+        up = self._create_provisioner(inventory, content)
+        return _PlannedRound(inventory, content, up, up.survey(select_nodes(inventory, limit), self._settings.only))
+
+    def _plan_with_chosen_images(self, limit: Sequence[str]) -> _PlannedRound:
+        """Plan twice if that chooses images: apps get what these declare, and the archive for backups names them."""
+        notes_before = dict(self._images.notes)
+        planned = self._plan(*self._read_inventory(), limit)
+        has_new_images = (planned.inventory.backup or apps_of(planned.inventory)) and self._images.notes != notes_before
+        if not has_new_images or self._settings.dry_run:
+            return planned
+        self._images.keep(self._images.notes)
+        return self._plan(*self._read_inventory(), limit)
+
+    def _offer_passwordless_sudo(self, inventory: Inventory) -> bool:
+        session = self._session
+        return self._offers and offer_passwordless_sudo(session.path, inventory, session.sudo_asked, self._settings)
+
+    def _fetch_images_and_apply(self, planned: _PlannedRound, limit: Sequence[str]) -> UpRound:
+        if not self._images.fetch(planned.survey.plan):
+            planned = self._plan(planned.inventory, planned.content, limit)
+        report = self._apply_and_record(planned.up, planned.survey, planned.inventory, planned.content)
+        return UpRound(planned.survey.plan, report)
 
     def _show_plan(self, inventory: Inventory, survey: Survey) -> None:
         """A plan without changes or notices is left to the report, which says the same."""
