@@ -12,6 +12,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from picluster.cli.help_text import format_sections
 from picluster.core.console.command import Command
 from picluster.core.console.options import Completion, Options, word
 from picluster.core.portable.bundled import find_bundled_path
@@ -105,11 +106,9 @@ def list_section_pages(folder: str) -> list[Path]:
 
 def format_contents() -> str:
     """Return the table of contents: the name and title of every page, under the heading of its folder."""
-    width = max(map(len, find_manual_pages()))
-    return "\n\n".join(
-        "\n".join([heading, *(f"  {path.stem.lower():<{width}}  {read_title(path)}" for path in list_section_pages(folder))])
-        for folder, heading in SECTIONS.items()
-    )
+    sections = {heading: list_section_pages(folder) for folder, heading in SECTIONS.items()}
+    titles = {heading: {path.stem.lower(): read_title(path) for path in paths} for heading, paths in sections.items()}
+    return "\n\n".join(format_sections(titles))
 
 
 def read_title(path: Path) -> str:

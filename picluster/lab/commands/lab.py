@@ -21,6 +21,7 @@ from typing import Any, NoReturn
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.options import JsonOption, Options, flag, option, remainder, repeated, word
 from picluster.core.console.sudo import restart_as_root
+from picluster.core.texts.layout import format_table
 from picluster.errors import LabError
 from picluster.lab.booted import lab_client
 from picluster.lab.booted.hardware import PROFILES, Hardware, read_releases
@@ -253,7 +254,7 @@ def print_answer(answer: Mapping[str, Any], *, in_json: bool) -> None:
 
 def describe_status(status: Mapping[str, Any]) -> str:
     """Return the lab's status as text: a line for each Pi, the holder of the address, and the ports that are off."""
-    lines = [f"{pi['name']:<6}{pi['power']:<8}{pi['state']:<12}{'  '.join(pi['addresses'])}" for pi in status["pis"]]
+    lines = format_table((pi["name"], pi["power"], pi["state"], "  ".join(pi["addresses"])) for pi in status["pis"])
     if all(pi["state"] == "fresh" for pi in status["pis"]):
         lines.append("picluster runs on no Pi, so there is no floating address")
     else:
