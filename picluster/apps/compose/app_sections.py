@@ -92,7 +92,7 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
     """Return a copy of the parsed inventory in which each section `[apps.NAME]` is replaced by sections for its address, its
     volume and the services of its Compose file, together with the apps' records and warnings.
 
-    `root` reads `content`, the parsed inventory. Raises InventoryError.
+    Raises InventoryError.
     """
     addresses = _ContainerAddresses(_find_fixed_addresses(content))
     drafts = []
@@ -151,7 +151,7 @@ def _read_app(
     """Read a section `[apps.NAME]` and convert its Compose file. If that fails, record the mistakes and return None.
 
     `keys` is the section's raw content, and `table` its reader, which collects the mistakes. `content` is the whole parsed
-    inventory. `addresses` is called to give each container its IP address.
+    inventory.
     """
     path = table.read_string("compose", f'"{name}/compose.yml"', required=True)
     address = table.read_string("address", '"192.168.1.60"', required=True)
@@ -192,10 +192,7 @@ def _read_app(
 
 def _apply_leave_out(table: Table, keys: Mapping[str, Any], project: ComposeProject) -> ComposeProject:
     """Return the project without the services that the key `leave_out` names, and warn of wrong names in `table`. If no
-    service would be left, that is recorded as a mistake, and the project is returned whole.
-
-    `keys` is the raw content of the app's section, which `table` reads.
-    """
+    service would be left, that is recorded as a mistake, and the project is returned whole."""
     names = table.read_strings("leave_out", '["watchtower"]', may_be_empty=True) if "leave_out" in keys else ()
     for name in (name for name in names if name not in project.parts):
         table.warn("leave_out", f"the Compose file has no service {quote_value(name)}", suggest_option(name, project.parts))
@@ -217,10 +214,7 @@ def _normalize_absolute_path(path: str) -> str:
 
 
 def _check_app_keys(table: Table, keys: Mapping[str, Any]) -> None:
-    """Record mistakes in the app's keys `from`, `without`, `keep` and `address`.
-
-    They are checked before they go into other sections, in which one mistake would cause others.
-    """
+    """Check these keys before they go into other sections, in which one mistake would cause others."""
     if (origin := table.read_string("from", '"me@oldpi:immich"')) is not None and not ORIGIN.fullmatch(origin):
         table.add(
             "from", f"{quote_value(origin)} names no machine with Docker", 'Write one with its project, "me@oldpi:immich"'
@@ -413,7 +407,7 @@ def _find_door_ports(draft: _Draft, part: str, service: ServiceDraft, sites: Seq
     """Return the container's unpublished ports that sites lead to, which have to be opened for the front door.
 
     A site names a container; or the app, if that has only one container, or one with the app's name. `part` is the
-    container's name in the Compose file. `sites` has the name and port that each site leads to.
+    container's name in the Compose file.
     """
     services = draft.imported.services
     site_ports = [port for name, port in sites if name == f"{draft.name}/{part}" or name == service.name != draft.name]
@@ -427,7 +421,7 @@ def _read_service_overrides(draft: _Draft) -> Mapping[str, Mapping[str, Any]]:
     """Return the sections `[apps.NAME.services.PART]` by part, and record a mistake for each unknown part.
 
     They have keys that a Compose file cannot express, which are checked with the service. Unknown parts are returned too. If
-    `services` has anything but sections, that is a mistake and the result is empty. Mistakes go into `draft.table`.
+    `services` has anything but sections, that is a mistake and the result is empty.
     """
     changes = draft.keys.get("services", {})
     names = draft.imported.names
@@ -455,8 +449,6 @@ def _map_mistake_locations(path: KeyPath, draft: _Draft) -> dict[KeyPath, KeyPat
 def _build_app_source(
     draft: _Draft, sections: Sections, specs: tuple[ServiceSpec, ...], data_folders: tuple[DataFolder, ...]
 ) -> AppSource:
-    """Return the record that the inventory keeps of an app: its services, data, files, secrets, timers and worst
-    warning."""
     imported = draft.imported
     project = draft.project
     return AppSource(

@@ -37,19 +37,13 @@ class _Loader(yaml.SafeLoader):
     _hides_question_marks = False
 
     def peek(self, index: int = 0) -> str:
-        """Return an upcoming character, but a letter in place of a question mark while a plain value is scanned.
-
-        `index` is how many characters to look ahead.
-        """
+        """Return an upcoming character, but a letter in place of a question mark while a plain value is scanned."""
         character: str = super().peek(index)
         return "x" if character == "?" and self._hides_question_marks else character
 
     def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
         """Build the next YAML node, allowing an anchor to be set again. An alias means the latest (YAML 1.2, section
-        3.2.2.2).
-
-        `index` is the node's key or position in `parent`, and is only passed on to PyYAML.
-        """
+        3.2.2.2)."""
         event = self.peek_event()  # type: ignore[no-untyped-call]
         if not isinstance(event, yaml.AliasEvent):
             self.anchors.pop(event.anchor, None)
@@ -57,10 +51,7 @@ class _Loader(yaml.SafeLoader):
 
     def scan_anchor(self, token_class: Any) -> Any:
         """Scan an anchor or alias, whose name may have more than the letters, digits, hyphens and underscores that PyYAML
-        allows.
-
-        `token_class` is PyYAML's class for an anchor or an alias token, of which an instance is returned.
-        """
+        allows."""
         name = ANCHOR_NAME.match(self.buffer, self.pointer + 1)
         if name is None:
             return super().scan_anchor(token_class)  # type: ignore[no-untyped-call]
@@ -198,10 +189,6 @@ def parse_document(text: str, source: str, *, is_part: bool = False) -> Document
 
 
 def _make_no_services_error(source: str, content: Mapping[object, object]) -> InventoryError:
-    """Return the error for a file that has no services below the key `services`.
-
-    `source` is the file's name for the message. If `content` has services at its top level, the error says how to move them.
-    """
     if any(isinstance(value, dict) and ("image" in value or "build" in value) for value in content.values()):
         fix = 'Write a line "services:" above them, and two more spaces before each of theirs'
         return _make_error(source, None, "its services stand at the top, as in the first compose files", fix)
@@ -233,8 +220,4 @@ def _refuse_duplicate_keys(root: yaml.Node | None) -> None:
 
 
 def _make_error(source: str, line: int | None, problem: str, fix: str) -> InventoryError:
-    """Return an InventoryError with one mistake at this line of the file `source`.
-
-    `problem` says what is wrong, and `fix` what the owner should do.
-    """
     return InventoryError([Mistake(source, line, "", problem, fix)])

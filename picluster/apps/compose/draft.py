@@ -199,7 +199,6 @@ class ServiceDraft:
 
     @property
     def network(self) -> Network:
-        """The network settings of the container."""
         return self.container.network
 
     @network.setter
@@ -332,8 +331,7 @@ class Stack:
         """Record a mounted file, and return its path from the inventory's folder. A copy is planned if it is outside that
         folder.
 
-        The text goes into `file_texts`, or for a copy into `copies`, with a program's mode in `executables`. An unreadable
-        file gets no copy, but the copy's path is still returned.
+        An unreadable file gets no copy, but the copy's path is still returned.
         """
         relative_path = posixpath.normpath(posixpath.join(self.target.folder, path))
         is_elsewhere = relative_path.startswith(("../", "/")) or path.startswith(("/", "~"))
@@ -381,5 +379,4 @@ def join_name_parts(name: str, suffix: str) -> str:
 
 
 def _slugify(text: str) -> str:
-    """Return the text in lower case, with a hyphen for each run of characters other than letters and digits."""
     return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")

@@ -129,9 +129,9 @@ def _read_env_file(
 def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variables: Mapping[str, str | None]) -> None:
     """Put ordinary variables into the draft's environment and passwords into a secret file, and report unusable ones.
 
-    The file is only planned, in `stack.secret_files`, and becomes the container's environment file. `draft.passwords` is
-    replaced. Fixed container addresses in the environment and the file are changed to the new ones. Podman's file cannot
-    hold a secret of several lines, so that is only in `draft.passwords`.
+    The file is only planned, in `stack.secret_files`, and becomes the container's environment file. Fixed container
+    addresses in the environment and the file are changed to the new ones. Podman's file cannot hold a secret of several
+    lines, so that is only in `draft.passwords`.
     """
     secrets: dict[str, str] = {}
     long_secrets: dict[str, str] = {}
@@ -171,10 +171,6 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
 
 
 def replace_fixed_addresses(text: str, new_addresses: Mapping[str, str]) -> str:
-    """Return the text with each fixed container address of the Compose file replaced by the container's new address.
-
-    `new_addresses` maps each old IP address to the new one.
-    """
     for old, new in new_addresses.items():
         text = re.sub(rf"(?<![\d.]){re.escape(old)}(?![\d.]*\d)", new, text)
     return text

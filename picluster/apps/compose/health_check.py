@@ -121,10 +121,7 @@ def _note_readiness_differences(section: Section, test: str, draft: ServiceDraft
 
 def _hide_check_password(command: list[str], check_section: Section, draft: ServiceDraft, stack: Stack) -> tuple[str, ...]:
     """Return the command of a health check. If it has a password, it goes into a secret script, and the result runs that. A
-    command that is empty or has control characters is recorded as a mistake, and returned as it is.
-
-    The script is added to `stack.secret_files` and `draft.secrets`.
-    """
+    command that is empty or has control characters is recorded as a mistake, and returned as it is."""
     if not command or not all(map(is_argument, command)):
         check_section.notes.add_mistake(
             check_section.path_of("test"), "it is empty, or has control characters", "Write a script, and mount that"

@@ -266,7 +266,6 @@ def _compute_merge_key(entry: object, *, by_target: bool) -> object:
 
 
 def _convert_to_list(value: object) -> list[Any]:
-    """Return a list unchanged, None as an empty list, and any other value as a list of one."""
     if value is None:
         return []
     return value if isinstance(value, list) else [value]
@@ -289,14 +288,12 @@ def _rebase_service_paths(service: Any, folder: str) -> Any:
     """Return the service with `folder` put before the relative paths of its `volumes` and `env_file`."""
 
     def rebase_mount(entry: Any) -> Any:
-        """Return an entry of `volumes` with the folder put before its source, if that is a relative path."""
         if isinstance(entry, str) and entry.startswith("."):
             source, colon, rest = entry.partition(":")
             return f"{_rebase_path(folder, source)}{colon}{rest}"
         return _rebase_key(entry, "source", folder) if isinstance(entry, dict) and entry.get("type") == "bind" else entry
 
     def rebase_env_file(entry: Any) -> Any:
-        """Return an entry of `env_file` with the folder put before its path, if that is relative."""
         return _rebase_path(folder, entry) if isinstance(entry, str) else _rebase_key(entry, "path", folder)
 
     if not isinstance(service, dict):
@@ -311,10 +308,7 @@ def _rebase_service_paths(service: Any, folder: str) -> Any:
 
 
 def _rebase_key(entry: Any, key: str, folder: str) -> Any:
-    """Return the mapping with `folder` put before the relative path at `key`. Any other value is returned unchanged.
-
-    `entry` is the mapping, and is copied rather than changed.
-    """
+    """Return the mapping with `folder` put before the relative path at `key`. Any other value is returned unchanged."""
     return (
         entry | {key: _rebase_path(folder, entry[key])}
         if isinstance(entry, dict) and isinstance(entry.get(key), str)
@@ -331,8 +325,4 @@ def _rebase_path(folder: str, path: str) -> str:
 
 
 def _make_error(document: Document, path: KeyPath, problem: str, fix: str) -> InventoryError:
-    """Return an InventoryError with one mistake at this key of the document.
-
-    `problem` says what is wrong, and `fix` what the owner should do.
-    """
     return InventoryError([Mistake(document.source, document.line_of(path), format_key_path(path), problem, fix)])

@@ -137,9 +137,8 @@ def _add_mount(
 ) -> None:
     """Check one mount, and add it to the draft as a volume, share, file or folder of the node.
 
-    `fields` are its source, target and options. `subpath` is a folder within a named volume. A network volume also adds its
-    mount helper to `draft.packages` and its export to `stack.exports`. An invalid target or subpath is only recorded as a
-    mistake at `path`.
+    `fields` are its source, target and options. `subpath` is a folder within a named volume. An invalid target or subpath is
+    only recorded as a mistake at `path`.
     """
     source, target, options = fields
     target = posixpath.normpath(target) if target.startswith("/") else target
@@ -191,7 +190,6 @@ def _is_share(path: str, stack: Stack) -> bool:
 
 
 def _add_share_mount(draft: ServiceDraft, mount: MountSpec) -> None:
-    """Add the mount to the draft, and list its path among the shares that the service needs."""
     draft.mounts.append(mount)
     if mount.path not in draft.shares:
         draft.shares.append(mount.path)
@@ -200,8 +198,7 @@ def _add_share_mount(draft: ServiceDraft, mount: MountSpec) -> None:
 def _register_docker_volume(stack: Stack, source: str, target: str, path: KeyPath) -> str:
     """Register a volume that Docker keeps, and return its inventory name. An unnamed one is named after its directory.
 
-    `source` is its name in the Compose file, and `target` its directory in the container. An invalid or undeclared name is
-    recorded as a mistake at the key `path`.
+    `source` is its name in the Compose file, and `target` its directory in the container.
     """
     if source and not VOLUME_NAME.fullmatch(source):
         stack.notes.add_mistake(
@@ -277,11 +274,7 @@ def _add_data_mount(draft: ServiceDraft, stack: Stack, path: KeyPath, fields: tu
 
 def _add_file_mount(draft: ServiceDraft, stack: Stack, source: str, target: str) -> None:
     """Add a mounted file to those that `up` installs. It becomes a secret if only its owner may read it and it is no
-    program.
-
-    `source` is the file's path as the Compose file gives it, and `target` its path in the container. It goes into
-    `draft.files`, or as a secret into `draft.secrets` and `stack.secret_files`.
-    """
+    program."""
     if stack.files.is_private(source) and not stack.files.is_executable(source):
         draft.secrets[target] = join_name_parts(stack.target.name, source)
         stack.secret_files[draft.secrets[target]] = stack.files.read_text(source) or ""
@@ -347,8 +340,7 @@ def _add_absolute_mount(
 def _warn_of_node_folder(stack: Stack, path: KeyPath, source: str, *, read_only: bool) -> None:
     """Warn if a folder of the node's own system may have the service's data.
 
-    `source` is the folder, and the warning is a note in `stack` at the key `path`. A `read_only` mount gets one only within
-    /home, /root, /opt and /srv, and never counts as losing data.
+    A `read_only` mount gets one only within /home, /root, /opt and /srv, and never counts as losing data.
     """
     if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (MAY_HAVE_DATA.match(source) and not read_only):
         problem = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"

@@ -81,11 +81,7 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
 
 
 def _read_declared_networks(top: Section, stack: Stack) -> tuple[dict[str, str], set[str]]:
-    """Read the top-level `networks` into `stack`. Return Docker's name for each key, and the keys with macvlan or ipvlan.
-
-    The names are added to `stack.networks`, and an app's internal ones to `stack.internal_networks`. Unsupported settings
-    get a note.
-    """
+    """Read the top-level `networks` into `stack`. Return Docker's name for each key, and the keys with macvlan or ipvlan."""
     docker_names = {"default": f"{stack.project}_default"}
     lan_networks = set[str]()
     for key, network in top.read_sections("networks").items():
@@ -206,7 +202,7 @@ def add_hosts(name: str, section: Section, draft: ServiceDraft, stack: Stack) ->
 def add_peers(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str]) -> None:
     """Add the hosts that are in the container's networks. A name that it knows already keeps its address.
 
-    `addresses` has IP addresses by network and host name. The hosts go into `draft.peers`.
+    `addresses` has IP addresses by network and host name.
     """
     draft.peers = {
         host: address for (network, host), address in addresses.items() if network in draft.networks
@@ -216,8 +212,8 @@ def add_peers(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str]) -> 
 def add_docker_names(draft: ServiceDraft, addresses: Mapping[tuple[str, str], str], texts: str = "") -> None:
     """Add names such as `notes-app-1` to the hosts that the container knows, if they are in its networks.
 
-    Only those that occur in `texts` count for the container's version. The others are marked in `draft.implied_peers`.
-    `addresses` has IP addresses by network and host name. Names already in `draft.peers` stay as they are.
+    Only those that occur in `texts` count for the container's version. The others are marked in `draft.implied_peers`. Names
+    already in `draft.peers` stay as they are.
     """
     for (network, host), address in addresses.items():
         if network in draft.networks and host not in draft.peers:

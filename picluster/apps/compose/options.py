@@ -28,8 +28,7 @@ OTHER_CONTAINER = re.compile(r"(?:service|container):.*")
 def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Copy the Compose keys that have a direct counterpart, such as `user`, `labels`, `cap_add` and `dns`, into the draft.
 
-    They overwrite the values in its `container`, `network` and `spelling`; only `tmpfs` is appended. Differences from
-    Docker, and a `platform` that a Pi cannot run, get a note.
+    Differences from Docker, and a `platform` that a Pi cannot run, get a note.
     """
     labels = _read_pairs(section, "labels")
     annotations = _read_pairs(section, "annotations")
@@ -127,7 +126,6 @@ def _read_pairs(section: Section, key: str) -> dict[str, str | None]:
 
 
 def _convert_to_text_pairs(pairs: dict[str, str | None]) -> tuple[tuple[str, str], ...]:
-    """Return the mapping as pairs of name and value, with an empty string for None."""
     return tuple((name, value or "") for name, value in pairs.items())
 
 

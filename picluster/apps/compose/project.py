@@ -158,10 +158,6 @@ class ComposeProject:
         return [str(name) for name in cast("Mapping[object, object]", self.merged_document.content["services"])]
 
     def leave_out(self, names: Collection[str]) -> ComposeProject:
-        """Return the project without these of its services.
-
-        The result is a copy that lists the names in `left_out`. Without names, it is this project itself.
-        """
         if not names:
             return self
         project = copy.copy(self)
@@ -187,8 +183,7 @@ class ComposeProject:
         """Return the variables of these files, such as `.env`. A missing file is an error only if `required` is true.
 
         A file that cannot be read raises ProjectFileError: without it, passwords would become their defaults. So does wrong
-        syntax. Later files in `paths` override earlier ones. The project keeps a note for each file that uses an unset
-        variable.
+        syntax. Later files in `paths` override earlier ones.
         """
         variables: dict[str, str | None] = {}
         for path in paths:
@@ -258,7 +253,6 @@ class ComposeProject:
 
 
 def _list_configured_files(variables: Mapping[str, str | None]) -> list[str]:
-    """Return the file names in the variable COMPOSE_FILE."""
     names = (variables.get("COMPOSE_FILE") or "").split(variables.get("COMPOSE_PATH_SEPARATOR") or ":")
     return [name for name in names if name]
 

@@ -75,7 +75,7 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
 def _read_limits(section: Section, fields: Mapping[str, str], draft: ServiceDraft) -> None:
     """Set the container's resource limits from a section. `fields` maps its keys to the fields of `Limits`.
 
-    The draft also keeps each limit's spelling. An invalid value is noted as a mistake and skipped.
+    An invalid value is noted as a mistake and skipped.
     """
     for key, field in fields.items():
         if text := (section.read_text(key) or "").replace(" ", ""):
@@ -94,8 +94,7 @@ def _read_limits(section: Section, fields: Mapping[str, str], draft: ServiceDraf
 def _read_memory_reservation(section: Section, key: str, draft: ServiceDraft) -> None:
     """Turn a memory reservation into the least memory that a node needs to run the service, and note that difference.
 
-    The size is read from the section's `key` into `draft.memory_mb`. An invalid size is noted as a mistake, and a missing
-    one or 0 changes nothing.
+    An invalid size is noted as a mistake, and a missing one or 0 changes nothing.
     """
     if text := section.read_text(key):
         size_mb = parse_megabytes(text)

@@ -31,10 +31,8 @@ class ConversionNotes:
     """Collects the mistakes and remarks that come up while a Compose file is converted, and fills in its variables."""
 
     def __init__(self, document: Document, variables: Mapping[str, str], *, is_app: bool = False) -> None:
-        """Start with no notes for this document.
-
-        The variables of an app may vanish later, with their file. So for an app, each `up` warns of those without a value.
-        """
+        """The variables of an app may vanish later, with their file. So for an app, each `up` warns of those without a
+        value."""
         self._note_unset = self.add_unsupported if is_app else self.add_difference
         self.document = document
         self.variables = {**HOME_FOLDERS, **variables}
@@ -54,26 +52,18 @@ class ConversionNotes:
         """The name of a variable without a value, by the key that uses it."""
 
     def add_mistake(self, path: KeyPath, problem: str, fix: str) -> None:
-        """Record an error at this key, which prevents the conversion.
-
-        `problem` tells the owner what is wrong, and `fix` what to do. Nothing is raised here.
-        """
+        """Record an error at this key, which prevents the conversion. Nothing is raised here."""
         self.mistakes.append(self._make_note(path, problem, fix))
 
     def add_unsupported(self, path: KeyPath, problem: str, fix: str, weight: Weight | None = None) -> Mistake:
-        """Record and return a note that a setting is not carried over. A `weight` makes it count for the app's verdict.
-
-        `problem` tells the owner what happens to the key at `path`, and `fix` what to do about it.
-        """
+        """Record and return a note that a setting is not carried over. A `weight` makes it count for the app's verdict."""
         self.unsupported.append(self._make_note(path, problem, fix))
         self.verdict_warnings += [(weight, f"{problem}. {fix}")] if weight else []
         return self.unsupported[-1]
 
     def add_difference(self, path: KeyPath, problem: str, fix: str, weight: Weight | None = None) -> Mistake:
-        """Record and return a note that a setting works differently here. A `weight` makes it count for the app's verdict.
-
-        `problem` tells the owner what happens to the key at `path`, and `fix` what to do about it.
-        """
+        """Record and return a note that a setting works differently here. A `weight` makes it count for the app's
+        verdict."""
         self.differences.append(self._make_note(path, problem, fix))
         self.verdict_warnings += [(weight, f"{problem}. {fix}")] if weight else []
         return self.differences[-1]
@@ -84,7 +74,6 @@ class ConversionNotes:
         self.add_difference(path, difference.description, cure or difference.cure)
 
     def _make_note(self, path: KeyPath, problem: str, fix: str) -> Mistake:
-        """Return a note with the file and the line of the key at `path`."""
         return Mistake(*self.document.locate_key(path), format_key_path(path), problem, fix)
 
     def interpolate(self, text: str, path: KeyPath) -> str:
@@ -127,7 +116,6 @@ class ConversionNotes:
             raise InventoryError([self._make_note(path, problem, "Split it into several files")])
 
     def _advise_on_unset_variable(self, name: str) -> str:
-        """Return the advice to give the variable a value in `.env`."""
         return f"Add a line {name}=… to the file .env beside {self.document.source}"
 
     def raise_if_any(self) -> None:
@@ -162,7 +150,6 @@ class Section:
 
     @property
     def keys(self) -> tuple[str, ...]:
-        """The names of all keys in this mapping."""
         return tuple(self._content)
 
     @property
@@ -174,11 +161,9 @@ class Section:
         return isinstance(self._content.get(key), list)
 
     def is_section(self, key: str) -> bool:
-        """Return whether the key's value is a mapping."""
         return isinstance(self._content.get(key), dict)
 
     def path_of(self, key: str | int) -> KeyPath:
-        """Return the full key path of a key of this section."""
         return (*self.path, str(key))
 
     def read_text(self, key: str) -> str | None:
@@ -187,7 +172,6 @@ class Section:
         return None if value is None else self._convert_to_text(value, self.path_of(key))
 
     def read_flag(self, key: str) -> bool:
-        """Return whether the key's value is `true`, `yes`, `on` or `y`."""
         return (self.read_text(key) or "").lower() in TRUE
 
     def read_texts(self, key: str) -> tuple[str, ...]:
@@ -303,7 +287,6 @@ class Section:
         return subsection
 
     def _read_raw_value(self, key: str) -> object:
-        """Mark the key as read, and return its unprocessed value, or None if it is missing."""
         self._read_keys.add(key)
         return self._content.get(key)
 

@@ -95,7 +95,6 @@ def split_command(text: str) -> tuple[list[str], str]:
 
 
 def _unescape(text: str) -> str:
-    """Return the text with its backslash escapes replaced by the characters that they stand for."""
     return re.sub(r"\\(.)", lambda escape: ESCAPES.get(escape[1], escape[1]), text, flags=re.DOTALL)
 
 
@@ -139,11 +138,8 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
 
 
 def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
-    """Read the service's `entrypoint` and `command` into the draft's container.
-
-    A string is split by Compose's rules, and an empty `entrypoint` clears that of the image. Control characters are recorded
-    as a mistake, and a password in an import's command gets a note.
-    """
+    """A string is split by Compose's rules, and an empty `entrypoint` clears that of the image. Control characters are
+    recorded as a mistake, and a password in an import's command gets a note."""
     for key in ("entrypoint", "command"):
         arguments = list(section.read_texts(key))
         if key in section and not any(arguments) and len(arguments) < 2:
@@ -225,10 +221,7 @@ def _hide_passwords(section: Section, draft: ServiceDraft, stack: Stack) -> None
 
 
 def _split_command_with_notes(section: Section, key: str, text: str) -> list[str]:
-    """Return the arguments of a command string, noting any part that is dropped. After a syntax mistake, return none.
-
-    Everything from a shell operator on is dropped. `key` is the section's key that has the text, and gets the notes.
-    """
+    """Return the arguments of a command string, noting any part that is dropped. After a syntax mistake, return none."""
     try:
         arguments, operator = split_command(text)
     except ValueError as error:
@@ -316,10 +309,7 @@ def _is_binary(path: str, stack: Stack) -> bool:
 
 
 def read_devices(section: Section, draft: ServiceDraft) -> None:
-    """Add the service's `devices` to the draft, and note those that are not below /dev.
-
-    Those are left out. A device with another target or with restricted permissions also goes into the draft's container.
-    """
+    """Add the service's `devices` to the draft, and note those that are not below /dev. Those are left out."""
     for entry in section.read_entries("devices"):
         if isinstance(entry, str):
             device = parse_device(entry)
@@ -351,18 +341,12 @@ def _note_database_without_volume(section: Section, draft: ServiceDraft, stack: 
 
 
 def _replace_addresses(container: Container, new_addresses: Mapping[str, str]) -> Container:
-    """Return the container with the present addresses of other containers, wherever it names their fixed ones.
-
-    `new_addresses` maps each fixed address to its replacement. This covers commands, checks, labels, annotations, extra
-    hosts and DNS servers.
-    """
+    """Return the container with the present addresses of other containers, wherever it names their fixed ones."""
 
     def replace_in_texts(texts: Sequence[str]) -> tuple[str, ...]:
-        """Return the texts with the new container addresses in place of the old."""
         return tuple(replace_fixed_addresses(text, new_addresses) for text in texts)
 
     def replace_in_values(pairs: Sequence[tuple[str, str]]) -> tuple[tuple[str, str], ...]:
-        """Return the pairs with the new container addresses in place of the old in their values."""
         return tuple((name, replace_fixed_addresses(value, new_addresses)) for name, value in pairs)
 
     hosts = tuple(Host(host.name, new_addresses.get(host.address, host.address)) for host in container.network.hosts)

@@ -21,8 +21,7 @@ from picluster.volumes.inventory import is_path
 def merge_nested_volumes(services: Sequence[ServiceDraft], stack: Stack) -> None:
     """Make each volume that lies within another a folder of the outer one, and change the services' mounts to match.
 
-    The volumes that the inventory has already count too, so that apps from two files can share a folder. The inner volumes
-    are deleted from `stack.volumes`.
+    The volumes that the inventory has already count too, so that apps from two files can share a folder.
     """
     located_volumes = sorted(
         (volume for volume in stack.volumes.values() if volume.origin),
@@ -50,8 +49,7 @@ def merge_nested_volumes(services: Sequence[ServiceDraft], stack: Stack) -> None
 def add_volumes_from(section: Section, draft: ServiceDraft, services: Mapping[str, ServiceDraft], stack: Stack) -> None:
     """Give the draft the mounts of the services in its `volumes_from`, except at paths where it has its own.
 
-    The keys of `services` are names in the Compose file. The draft also gets their files, shares and packages. Each entry is
-    noted as a difference, or as unsupported if its service is unknown.
+    The keys of `services` are names in the Compose file. The draft also gets their files, shares and packages.
     """
     for text in section.read_texts("volumes_from"):
         name, _, mode = text.removeprefix("service:").partition(":")

@@ -61,8 +61,7 @@ def read_dependencies(services: Mapping[str, Section], converted_services: Mappi
 def read_lifecycle(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Set in the draft which services it starts after, whether it runs once, its restart policy and its stop timeout.
 
-    A container that runs once loses its ports. Only the parts of an app get a restart policy. Mistakes and differences from
-    Compose are added to the section's notes.
+    A container that runs once loses its ports. Only the parts of an app get a restart policy.
     """
     draft.after = tuple(stack.dependencies[name])
     restart = section.read_text("restart")

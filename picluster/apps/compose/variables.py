@@ -80,10 +80,7 @@ def _find_closing_brace(text: str, begin: int) -> int:
 
 def _evaluate_expression(expression: str, values: Mapping[str, str], missing: list[str], depth: int) -> str:
     """Return the value of the expression within `${…}`, such as `NAME:-default`, and add variables without value and default
-    to `missing`. Raises RequiredError if `NAME:?` or `NAME?` lacks its value, and ValueError for wrong syntax.
-
-    `values` has the variables that are set. `depth` counts the expressions around this one, to limit the nesting.
-    """
+    to `missing`. Raises RequiredError if `NAME:?` or `NAME?` lacks its value, and ValueError for wrong syntax."""
     name = NAME.match(expression)
     operator = OPERATOR.match(expression, name.end()) if name else None
     if name is None or (operator is None and name.end() < len(expression)):
@@ -102,7 +99,6 @@ def _evaluate_expression(expression: str, values: Mapping[str, str], missing: li
 
 
 def _look_up_variable(name: str, values: Mapping[str, str], missing: list[str]) -> str:
-    """Return the variable's value. If it has none, add its name to `missing` and return ""."""
     if name not in values:
         missing.append(name)
     return values.get(name, "")
@@ -196,10 +192,7 @@ def _match_assignment(text: str, position: int) -> re.Match[str]:
 
 def _evaluate_assignment(assignment: re.Match[str], values: Mapping[str, str], missing: list[str]) -> str | None:
     """Return the value of a matched `NAME=value` with quotes, escapes and variables resolved, or None for a bare name.
-
-    Variables are looked up in `values`, except within single quotes. Those without value and default are appended to
-    `missing`. Raises ValueError if an expression cannot be evaluated.
-    """
+    Variables without value and default are appended to `missing`. Raises ValueError if an expression cannot be evaluated."""
     if assignment["literal"] is not None:
         return re.sub(
             r"\\(.)", lambda escape: "'" if escape[1] == "'" else escape[0], assignment["literal"], flags=re.DOTALL
@@ -214,7 +207,6 @@ def _evaluate_assignment(assignment: re.Match[str], values: Mapping[str, str], m
 
 
 def _decode_escape(escape: re.Match[str]) -> str:
-    """Return the text that a backslash escape within double quotes stands for."""
     if escape[1].startswith("0"):
         digits = escape[1][1:]
         return chr(int(digits, 8)) if re.fullmatch("[0-3][0-7]{2}", digits) else f"\\{digits}"

@@ -56,7 +56,6 @@ class RouteDecision:
         return self.outcome is not RouteOutcome.MOVES or bool(has_remark)
 
     def describe(self) -> str:
-        """Return the sentence on what becomes of the route, followed by any advice."""
         return ". ".join(filter(None, (self._describe_outcome(), self.advice)))
 
     def _describe_outcome(self) -> str:

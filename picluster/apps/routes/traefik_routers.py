@@ -56,7 +56,6 @@ class _Source:
 
     @property
     def provider(self) -> str:
-        """Traefik's name for this kind of source: "docker" or "file"."""
         return "docker" if self.container else "file"
 
     @property
@@ -67,7 +66,7 @@ class _Source:
     def find_definitions(self, kind: str) -> dict[str, dict[str, str]]:
         """Return the options of the source's HTTP routers, services or middlewares, by name.
 
-        A container that defines no service gets a default one. `kind` selects `routers`, `services` or `middlewares`.
+        A container that defines no service gets a default one.
         """
         groups = group_options(self.settings, "http", kind)
         if kind == "services" and self.container and not groups:
@@ -114,10 +113,7 @@ class RouterReader:
         return is_true(next((value for key, value in container.labels.items() if key.lower() == "traefik.enable"), default))
 
     def _collect_definitions(self, kind: str) -> dict[str, list[tuple[_Source, Options]]]:
-        """Return the source and options of all HTTP routers, services or middlewares, by `NAME@PROVIDER`.
-
-        `kind` selects `routers`, `services` or `middlewares`.
-        """
+        """Return the source and options of all HTTP routers, services or middlewares, by `NAME@PROVIDER`."""
         definitions: dict[str, list[tuple[_Source, Options]]] = {}
         for source in self._sources:
             for name, options in source.find_definitions(kind).items():

@@ -52,7 +52,6 @@ class _RuleParser:
     allows_lists: bool
 
     def read_alternatives(self) -> list[Match]:
-        """Parse expressions that are joined by `||`, and return the matches of all of them."""
         matches = self._read_conjunction()
         while self._accept_token("||"):
             matches += self._read_conjunction()

@@ -90,15 +90,12 @@ def is_true(value: str) -> bool:
 
 
 def split_list(value: str) -> list[str]:
-    """Split a comma-separated list into its stripped, non-empty members."""
     return [member.strip() for member in value.split(",") if member.strip()]
 
 
 def qualify_name(name: str, provider: str) -> str:
-    """Return `NAME@PROVIDER`, unless the name has a provider already."""
     return name if "@" in name else f"{name}@{provider}"
 
 
 def _is_below(key: str, name: str) -> bool:
-    """Return whether a dotted key is `name` itself, or is nested below it."""
     return key == name or key.startswith(f"{name}.")

@@ -104,11 +104,6 @@ def is_same_answer(before: Answer, after: Answer) -> bool:
 
 
 def _build_unknown_finding(app: str, kind: str, subject: str, unknown: Unknown) -> Finding:
-    """Return a finding that says that `subject` could not be observed, and why.
-
-    `kind` says what the subject is, such as `mount` or `link`. The finding counts as a difference, with the patience
-    `FAILING_S`.
-    """
     return Finding(app, kind, subject, f"{subject} is unknown, since {unknown.reason}", FAILING_S)
 
 
@@ -119,7 +114,6 @@ def _compare_containers(parts: list[Part], before: Observation, after: Observati
     """
 
     def get_working_states(observation: Observation) -> dict[str, bool]:
-        """Return whether each observed container of the app works, by name."""
         views = {part.name: observation.containers.get(part) for part in parts}
         return {name: view.works for name, view in views.items() if isinstance(view, ContainerView)}
 
@@ -218,12 +212,8 @@ def _compare_answers(entrance: Entrance, questions: Questions, before: Observati
 
 
 def _choose_patience_s(answer: Answer, observation: Observation) -> float:
-    """Return how many seconds to keep asking before this changed answer counts as final.
-
-    That is `STARTING_S` if it does not work or has no HTTP status, and `WRONG_S` if a page is served. Any other answer gets
-    `FAILING_S`, or `STARTING_S` while a container is starting: Traefik says 404 until a container is healthy, and so do some
-    programs until they have loaded their pages.
-    """
+    """A starting container gets more time: Traefik says 404 until a container is healthy, and so do some programs until they
+    have loaded their pages."""
     if not answer.status or not answer.is_working:
         return STARTING_S
     if answer.is_served:

@@ -66,7 +66,6 @@ def _describe_loss(path: str, lasting_files: Mapping[str, FileView], before: Mou
     """
 
     def find_largest_file(names: list[str]) -> str:
-        """Return the printable name of the largest of these files."""
         return (
             max(names, key=lambda name: lasting_files[name].size).encode(errors="surrogateescape").decode(errors="replace")
         )

@@ -24,7 +24,6 @@ class Part:
     """The name of the container's service in the Compose file."""
 
     def __str__(self) -> str:
-        """Return `APP/SERVICE`, or only the app's name if both are equal."""
         return self.app if self.name == self.app else f"{self.app}/{self.name}"
 
 
@@ -53,7 +52,6 @@ class Endpoint:
     """The port, or 0 if only the host's name is looked up."""
 
     def __str__(self) -> str:
-        """Return `HOST:PORT`, or only the host if the port is 0."""
         return f"{self.host}:{self.port}" if self.port else self.host
 
 

@@ -170,11 +170,9 @@ class LookInside(UploadRequest[dict[str, InsideView | Unknown | None]]):
     searches: Mapping[str, Search]
 
     def command(self) -> str:
-        """Return the shell command that runs the script which arrives as its input."""
         return RUN_INPUT
 
     def pieces(self) -> Iterable[bytes]:
-        """Return the command's input: the script that looks into Podman's containers."""
         return [build_observation_script("podman", self.searches)]
 
     def read(self, reply: Reply) -> dict[str, InsideView | Unknown | None]:
@@ -205,8 +203,7 @@ def build_observation_script(engine: str, searches: Mapping[str, Search]) -> byt
 def parse_inside_views(lines: Sequence[str], searches: Mapping[str, Search]) -> dict[str, InsideView | Unknown | None]:
     """Parse the observation script's output into what each container sees.
 
-    A container without a process has None. If the output is damaged, all are `Unknown`. `searches` has the mounts and links
-    that the script was to check in each container, and the result has the same keys.
+    A container without a process has None. If the output is damaged, all are `Unknown`.
     """
     try:
         packed = base64.b64decode(
@@ -244,8 +241,7 @@ def _group_by_kind(records: Iterable[str]) -> Records:
 def _read_container(section: Sequence[str], search: Search) -> InsideView | Unknown | None:
     """Parse one container's records into its age, mounts, listening ports, links and connections.
 
-    Returns None if it has no process, and `Unknown` if the script could not look into it. `section` is this container's part
-    of the script's output, and `search` names the mounts and links to report.
+    Returns None if it has no process, and `Unknown` if the script could not look into it.
     """
     records = _group_by_kind(section)
     if records["ended"]:

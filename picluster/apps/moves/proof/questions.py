@@ -54,7 +54,6 @@ class Machine:
 
     @property
     def containers(self) -> list[OldContainer]:
-        """The containers of all projects on the machine."""
         return [container for project in self.projects for container in project.containers]
 
     @property
@@ -299,7 +298,6 @@ class Move:
 
 
 def _publishes_dns(moving_part: MovingPart) -> bool:
-    """Return whether the Docker container publishes UDP port 53."""
     return any((port.number, port.protocol) == (DNS_PORT, "udp") for port in moving_part.container.ports)
 
 

@@ -43,8 +43,6 @@ class Verdict:
         )
 
     def _describe_evidence(self, app: str) -> str:
-        """Return a phrase with the length of the app's outage, and how many mounts, ports, links and routes are
-        unchanged."""
         findings = [finding for finding in self.findings if finding.app == app and finding.kind in KINDS]
         changed_subjects = {finding.subject for finding in findings if finding.difference}
         counts = Counter(
@@ -63,8 +61,7 @@ def await_equality(
 ) -> list[Finding]:
     """Compare again until nothing differs, or a difference has outlasted its patience. Return the last findings.
 
-    `compare` makes one comparison, `now_s` is the clock, and `pause` is called with the seconds to sleep between two. No
-    patience reaches beyond `STARTING_S` from the beginning.
+    No patience reaches beyond `STARTING_S` from the beginning.
     """
     began_s = now_s()
     deadlines_s: dict[tuple[str, float], float] = {}
@@ -96,8 +93,5 @@ def choose_watched_entrances(before: Observation) -> dict[Entrance, Answer]:
 
 
 def find_longest_gap_s(answered_s: Sequence[float]) -> float:
-    """Return the longest time between two answers, from whichever place they came.
-
-    `answered_s` has the moments of the answers, in any order. Fewer than two give 0.
-    """
+    """`answered_s` has the moments of the answers from all places, in any order. Fewer than two give 0."""
     return max((later - earlier for earlier, later in pairwise(sorted(answered_s))), default=0.0)

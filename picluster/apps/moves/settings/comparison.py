@@ -155,19 +155,13 @@ class SettingsReader:
         return sorted(setting for setting in compared_settings if settings.get(setting) != docker_settings.get(setting))
 
     def find_mount_target(self, mount: object) -> str:
-        """Return the path in the container for an item of `volumes`, as the file has it.
-
-        `mount` is that item, as a text or a mapping.
-        """
+        """Return the path in the container for an item of `volumes`, as the file has it."""
         entries = Section(self._stack.notes, {"volumes": [mount]}).read_entries("volumes")
         return next((self._read_mount(entry)[0] for entry in entries), "")
 
     def find_docker_name(self, kind: str, key: str) -> str:
-        """Return Docker's name of one of the file's `volumes` or `networks`.
-
-        `kind` is one of these two words, and `key` the entry's name in the file. The result is `PROJECT_KEY`, unless the
-        entry has a `name` or is external.
-        """
+        """Return Docker's name of one of the file's `volumes` or `networks`: `PROJECT_KEY`, unless it has a `name` or is
+        external."""
         usual_name = f"{self._facts.project.name}_{key}"
         section = self._declared[kind].get(key)
         if section is None:
@@ -314,7 +308,7 @@ def _read_ports(section: Section) -> Iterator[tuple[str, str, int, str]]:
 def _read_health_check(section: Section, image_check: Mapping[str, Any]) -> object:
     """Return a service's effective health check as (test, times, retries), with the image's defaults; None if it has none.
 
-    `image_check` is the image's `Healthcheck`, which has those defaults. A disabled check gives None too.
+    A disabled check gives None too.
     """
     test = list(section.read_texts("test"))
     if test and not section.is_list("test"):

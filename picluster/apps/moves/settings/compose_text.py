@@ -46,10 +46,7 @@ FREE_MAPPINGS = ("environment", "labels", "annotations", "args", "options", "dri
 
 class _Dumper(yaml.SafeDumper):
     def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:  # noqa: ARG002  lists are indented too
-        """Indent the next level, also for lists, which PyYAML would leave level with their key.
-
-        `indentless` is therefore ignored. `flow` is passed on, and says that the collection is written in brackets.
-        """
+        """Indent the next level, also for lists, which PyYAML would leave level with their key."""
         super().increase_indent(flow, False)
 
     def ignore_aliases(self, data: Any) -> bool:  # noqa: ARG002  PyYAML's interface
@@ -58,10 +55,7 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _represent_text(dumper: yaml.SafeDumper, text: str) -> yaml.Node:
-    """Return the YAML node for a string, in double quotes if it begins like a number or is not printable.
-
-    Compose takes more texts for numbers than PyYAML does, such as `1e3` and `0o7`.
-    """
+    """Compose takes more texts for numbers than PyYAML does, such as `1e3` and `0o7`."""
     needs_quotes = re.match(r"[-+.]*\d", text) or not text.isprintable()
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style='"' if needs_quotes else None)
 

@@ -146,11 +146,7 @@ class Correction:
             service["networks"] = networks
 
     def _choose_key(self, kind: str, docker_key: str) -> str:
-        """Return the key under which the file declares one of Docker's volumes or networks, or an unused key if it does not.
-
-        `kind` is `volumes` or `networks`; that section is added to `content` if it is missing. `docker_key` is the entry's
-        key in the content that was derived from Docker, and the basis of a new key.
-        """
+        """Return the key under which the file declares one of Docker's `volumes` or `networks`, or else an unused key."""
         declaration = self._docker_content[kind][docker_key]
         self.content[kind] = self.content.get(kind) or {}
         for key, file_declaration in self.content[kind].items():

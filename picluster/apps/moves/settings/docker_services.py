@@ -138,7 +138,6 @@ def _is_set(host_config: Mapping[str, Any], name: str) -> bool:
 
 
 def _drop_defaults(values: Mapping[str, Any], defaults: Mapping[str, Any] | None) -> Content:
-    """Return the entries of `values` that `defaults` lacks, or has with another value."""
     return {name: value for name, value in values.items() if (defaults or {}).get(name) != value}
 
 
@@ -146,8 +145,7 @@ def _convert_config(container: OldContainer, image_settings: Mapping[str, Any]) 
     """Return the Compose keys for the container's `Config`, such as command and environment, where it differs from the
     image.
 
-    `image_settings` is the image's `Config`. Keys without a difference may be present with an empty value. Compose's own
-    labels are left out.
+    Keys without a difference may be present with an empty value. Compose's own labels are left out.
     """
     config = container.inspected["Config"]
     changed_config = _drop_defaults(config, image_settings)
@@ -171,7 +169,6 @@ def _convert_config(container: OldContainer, image_settings: Mapping[str, Any]) 
 
 
 def _convert_health_check(check: Mapping[str, Any]) -> Content:
-    """Convert Docker's `Healthcheck` into the value of the Compose key `healthcheck`."""
     if check.get("Test") == ["NONE"]:
         return {"disable": True}
     keys = {key: check[name] for name, key in (("Test", "test"), ("Retries", "retries")) if check.get(name)}
@@ -241,11 +238,8 @@ def _convert_ports(container: OldContainer) -> Iterator[str]:
 def _convert_mounts(
     container: OldContainer, project: OldProject, image_settings: Mapping[str, Any], declared: Content
 ) -> Iterator[str | Content]:
-    """Yield the container's mounts as entries of the Compose key `volumes`, and add its named volumes to `declared`.
-
-    `image_settings` is the image's `Config`. An anonymous volume that it declares is left out, unless that is shared or has
-    options.
-    """
+    """Yield the container's mounts as entries of the Compose key `volumes`, and add its named volumes to `declared`. An
+    anonymous volume that the image declares is left out, unless that is shared or has options."""
     requests = {
         posixpath.normpath(mount["Target"]): mount for mount in container.inspected["HostConfig"].get("Mounts") or ()
     }

@@ -53,8 +53,7 @@ def observe_docker(members: Sequence[GroupMember], searches: Mapping[Part, Searc
 def _observe_host(host: DockerHost, apps_by_project: Mapping[str, str], searches: Mapping[Part, Search]) -> Views:
     """Return the health and the inside view of each container in `searches` that exists on this Docker host.
 
-    `apps_by_project` maps Docker's project names to app names; other projects are ignored. A container without a process has
-    no inside view.
+    A container without a process has no inside view.
     """
     projects = {
         apps_by_project[project.name]: project for project in host.read_projects() if project.name in apps_by_project
@@ -96,7 +95,6 @@ def observe_pis(session: Session, searches: Mapping[Part, Search]) -> Views:
     holders = {part: service.active_on[0] for part, service in services.items() if service.active_on}
 
     def look_into_containers(node: Node, shell: Shell) -> dict[str, InsideView | Unknown | None]:
-        """Return the inside views of the containers that run on this node, by service name."""
         return send(
             shell, LookInside({services[part].name: searches[part] for part in holders if holders[part] == node.name})
         )

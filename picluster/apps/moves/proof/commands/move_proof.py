@@ -70,14 +70,13 @@ class Proof:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Stop the client that measures the outage."""
         self._outage_client.stop()
 
     def observe_before(self) -> list[str]:
         """Record the apps' mounts, ports, links and routes before the move, and begin to measure the outage.
 
-        Returns a sentence for each thing that cannot be proved. Raises PiclusterError if Docker does not answer. This prints
-        its progress. The observation is kept for `observe_after`, and replaces an earlier one together with its measuring.
+        Returns a sentence for each thing that cannot be proved. Raises PiclusterError if Docker does not answer. The
+        observation is kept for `observe_after`, and replaces an earlier one together with its measuring.
         """
         show_progress(
             f"noting the mounts, ports, links and routes of {join_with_and(app.name for app, _, _ in self._members)}"
@@ -119,8 +118,6 @@ class Proof:
         return Verdict(tuple(differences), tuple(self._doubts), tuple(findings), outages_s, self._closed_routes)
 
     def _read_move(self) -> Move:
-        """Read the Docker hosts' present state, and return the move with each container matched to its service on the
-        Pis."""
         hosts = dict.fromkeys(host for _, host, _ in self._members)
         self._machines = {host: _read_machine(host, self._inventory) for host in hosts}
         services = {service.name: service for service in self._inventory.services}
@@ -196,8 +193,7 @@ class Proof:
     def _observe_and_compare(self) -> list[Finding]:
         """Observe the apps once on their new side, and return the findings of the comparison with before.
 
-        Now and then, this prints the most urgent difference as progress. None is printed twice. The observation is kept in
-        `_after`, in place of the previous one.
+        Now and then, this prints the most urgent difference as progress. None is printed twice.
         """
         containers = self._observe_new(self._list_searches())
         self._after = Observation(containers, _probe_in_parallel(self._questions.entrances, self._probe_new_side))

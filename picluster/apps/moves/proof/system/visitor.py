@@ -99,7 +99,7 @@ def _await_greeting(endpoint: Endpoint, connect_s: float) -> bytes | None:
 def _follow_redirects(entrance: Entrance, endpoint: Endpoint, connect_s: float) -> Answer:
     """Request the entrance's page, and follow redirects on the same host. Return the last status, and where they led.
 
-    `connect_s` is the timeout for opening each connection. After `MOST_REDIRECTS`, the page counts as leading to itself.
+    After `MOST_REDIRECTS`, the page counts as leading to itself.
     """
     address = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host
     authority = entrance.name or f"{address}:{endpoint.port}".removesuffix(":80")
