@@ -31,7 +31,7 @@ class DataStamps:
     """Reads and writes which data a volume holds, and which images wrote it. Every method raises BackupError."""
 
     def __init__(self, node: Node, identity: Callable[[Volume], str], files: VolumeFiles | None = None) -> None:
-        """Work on this node's files. `identity` asks the replicator for the identity of a copied volume."""
+        """`identity` asks the replicator for the identity of a copied volume."""
         self._node = node
         self._identity = identity
         self._files = files or VolumeFiles(node.locate(VOLUMES_ROOT))
@@ -147,7 +147,6 @@ class DataStamps:
         return was_held
 
     def _read_installed_version(self, service: Service) -> InstalledVersion:
-        """Return the version of the service that is installed on this node."""
         return installed_version(service.name, self._node.state_path("stamps"))
 
     def _advance_folder_position(self, volume: Volume) -> tuple[str, str]:
@@ -178,7 +177,6 @@ class DataStamps:
 
 @contextmanager
 def _translate_mark_errors() -> Iterator[None]:
-    """Turn a failure to read or write the marks of data within the block into BackupError."""
     try:
         yield
     except (OSError, Failure, VolumeError) as error:

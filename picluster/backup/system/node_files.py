@@ -40,10 +40,7 @@ class Records:
         self._store_record(service, record)
 
     def write_place(self, place: str, record: PlaceRecord) -> None:
-        """Store the record of a repository's checks and damage. Raises OSError.
-
-        `place` is the repository's address, whose earlier record is replaced.
-        """
+        """Store the record of a repository's checks and damage. Raises OSError."""
         self._store_record(f"@{place}", record)
 
     def _read_file(self) -> bytes:
@@ -69,10 +66,7 @@ class Records:
 
 
 def _copy_for_companion(records: Path, shared: Path) -> None:
-    """Copy the records for the companion, as its unit does at each start. Raises OSError.
-
-    `shared` is the path of the copy, which is replaced atomically and is readable by the group `picluster`.
-    """
+    """Copy the records for the companion, as its unit does at each start. Raises OSError."""
     temporary_path = shared.with_suffix(".new")
     temporary_path.touch(0o600)
     temporary_path.write_bytes(records.read_bytes())

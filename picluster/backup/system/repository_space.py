@@ -50,8 +50,8 @@ def measure_room(repository: Repository) -> int | None:
 def delete_partial_packs(repository: Repository) -> None:
     """Delete the temporary pack files that an interrupted restic has left in the repository.
 
-    No command of restic deletes them. A restic that is still writing such a pack sends it again. A repository that is no
-    local path is reached by SFTP. A local file that cannot be deleted is skipped.
+    No command of restic deletes them. A restic that is still writing such a pack sends it again. A local file that cannot be
+    deleted is skipped.
     """
     place = repository.environment["RESTIC_REPOSITORY"]
     if place.startswith("/"):
@@ -74,10 +74,7 @@ def _run_sftp(repository: Repository, line: str) -> str:
 
 
 def _subtract_reserve(total_bytes: int, free_bytes: int) -> int:
-    """Return the free bytes less the reserve that backups must leave on a disk of this size.
-
-    The reserve is `RESERVE_SHARE` of `total_bytes`, and at most `MOST_RESERVE_BYTES`. The result may be negative.
-    """
+    """The result is negative if less is free than backups must leave on a disk of this size."""
     return free_bytes - min(MOST_RESERVE_BYTES, int(total_bytes * RESERVE_SHARE))
 
 

@@ -141,10 +141,7 @@ class Restic:
                 raise BackupError(f"{error.filename or target} cannot be written: {error.strerror}") from error
 
     def list_ids(self, kind: str) -> set[str]:
-        """Return the IDs of the repository's `packs`, `snapshots` or `locks`.
-
-        `kind` is one of these three words.
-        """
+        """Return the IDs of the repository's `packs`, `snapshots` or `locks`."""
         with self._start_process(("list", kind)) as output:
             return set(re.findall(r"[0-9a-f]{64}", output.read().decode(errors="replace")))
 
@@ -253,7 +250,7 @@ class Restic:
         """Start restic and yield its standard output. After the block, wait for its end and raise BackupError if it failed.
 
         It is stopped after `most_s`. A backup without that limit is interrupted before it fills the repository's disk.
-        `bind_mounts` maps a path to the folder that restic alone sees there instead. `folder` is its working directory.
+        `bind_mounts` maps a path to the folder that restic alone sees there instead.
         """
         repository = self._find_repository()
         # A backup with a time limit has paused its service, and adds only the last changes.

@@ -178,10 +178,7 @@ class ServiceData:
                 _delete_snapshot(snapshot)
 
     def has_changed_since(self, paths: Iterable[str], since_s: float) -> bool:
-        """Return whether anything in these directories was changed at or after that time.
-
-        `since_s` is in seconds since the epoch.
-        """
+        """`since_s` is in seconds since the epoch."""
         return any(changed_s >= since_s for path in paths for changed_s in _read_change_times(path))
 
     @contextmanager
@@ -233,7 +230,6 @@ class ServiceData:
             Path(volume.path).mkdir(parents=True, exist_ok=True)
 
     def has_unfinished_restore(self, volume: Volume) -> bool:
-        """Return whether the volume has the marker of an unfinished restore."""
         return os.path.lexists(f"{volume.path}/{RESTORING_MARKER}")
 
     def guard_starts(self, service: Service) -> None:
@@ -292,7 +288,6 @@ class ServiceData:
         return Path(volume.path, RESTORING_MARKER), Path(self.choose_download_directory(volume))
 
     def recreate_directory(self, path: str) -> str:
-        """Delete whatever is at the path, create an empty directory there, and return the path."""
         self.remove(path)
         with _translate_write_errors(path):
             Path(path).mkdir(mode=0o700, parents=True)
@@ -352,7 +347,6 @@ def _prepare_dump(service: Service) -> Iterator[list[str]]:
 
 @contextmanager
 def _translate_write_errors(path: str | Path) -> Iterator[None]:
-    """Turn an OSError within the block into a BackupError which says that the path cannot be written."""
     try:
         yield
     except OSError as error:
@@ -382,6 +376,5 @@ def _measure_disk_usage(path: str) -> int:
 
 
 def _delete_snapshot(snapshot: Path) -> None:
-    """Delete a btrfs snapshot if it exists."""
     if snapshot.exists():
         _run("btrfs", "subvolume", "delete", str(snapshot))
