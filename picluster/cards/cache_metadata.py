@@ -41,7 +41,6 @@ class CacheRecord:
         return has_same_content and release.sha256 in {None, self.sha256}
 
     def to_json(self, **extra_fields: int) -> str:
-        """Return the record as JSON text, with any extra fields added."""
         return json.dumps({**asdict(self), "date": self.date.isoformat(), **extra_fields}, indent=2)
 
     @classmethod

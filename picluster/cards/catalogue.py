@@ -183,11 +183,7 @@ def _search_linked_lists(recipe: Recipe, main_list: Catalogue, download: Downloa
 
 
 def _walk_entries(entries: list[Any], source: str, depth: int) -> Iterator[Entry]:
-    """Yield all entries of a list of images, including those in folders. Raises ImageError if they are nested too deeply.
-
-    Folders are yielded too, and items that are no mappings are skipped. `depth` counts the folders around `entries`.
-    `source` names the list in the error message.
-    """
+    """Yield all entries of a list of images, including those in folders. Raises ImageError if they are nested too deeply."""
     if depth > MOST_FOLDER_LEVELS:
         raise ImageError(
             f"{source} is not a list of images: its folders are nested more than {MOST_FOLDER_LEVELS} levels deep"
@@ -202,10 +198,7 @@ def _walk_entries(entries: list[Any], source: str, depth: int) -> Iterator[Entry
 
 
 def _parse_release(entry: Entry, source: str) -> Release:
-    """Turn an entry of the list into a Release. Raises ImageError if any of its values is not valid.
-
-    `source` is the list's address, for error messages. The image may come by plain HTTP only if the list does.
-    """
+    """Raises ImageError if a value is not valid. The image may come by plain HTTP only if the list at `source` does."""
     url = check_address(_require_text(entry, "url", source), plain=is_plain_http(source))
     extract_file_name(url)
     digest = _text_or_none(entry.get("image_download_sha256"))
@@ -222,24 +215,15 @@ def _parse_release(entry: Entry, source: str) -> Release:
 
 
 def _require_text(entry: Entry, key: str, source: str) -> str:
-    """Return the entry's string under `key`. Raises ImageError if it is missing or empty.
-
-    `source` is the address of the list of images, and serves only for the error message.
-    """
     text = _text_or_none(entry.get(key))
     return text if text else _raise_invalid_value(entry, key, source)
 
 
 def _text_or_none(value: object) -> str | None:
-    """Return the value if it is a string, else None."""
     return value if isinstance(value, str) else None
 
 
 def _require_size(entry: Entry, key: str, source: str) -> int:
-    """Return the entry's size in bytes under `key`. Raises ImageError unless it is positive and plausible.
-
-    `source` is the address of the list of images, and serves only for the error message.
-    """
     number = entry.get(key)
     if type(number) is not int or not 0 < number <= LARGEST_FILE:
         _raise_invalid_value(entry, key, source)
@@ -247,18 +231,10 @@ def _require_size(entry: Entry, key: str, source: str) -> int:
 
 
 def _require_digest(text: str, key: str, entry: Entry, source: str) -> str:
-    """Return a SHA-256 digest in lower case. Raises ImageError about the entry's `key` if the text is no such digest.
-
-    `source` is the address of the list of images, and serves only for the error message.
-    """
     return text.lower() if DIGEST.fullmatch(text) else _raise_invalid_value(entry, key, source)
 
 
 def _require_date(entry: Entry, source: str) -> datetime.date:
-    """Return the entry's release date. Raises ImageError if it is missing or not valid.
-
-    `source` is the address of the list of images, and serves only for the error message.
-    """
     try:
         return datetime.date.fromisoformat(_require_text(entry, "release_date", source))
     except ValueError:
@@ -266,10 +242,6 @@ def _require_date(entry: Entry, source: str) -> datetime.date:
 
 
 def _raise_invalid_value(entry: Entry, key: str, source: str) -> NoReturn:
-    """Raise an ImageError which says that this entry of the list has an invalid value under `key`.
-
-    `source` is the address of the list of images, and serves only for the error message.
-    """
     value = _make_printable(repr(entry[key])) if key in entry else "nothing"
     url = _make_printable(str(entry.get("url")))
     raise ImageError(f"the list {source} has an invalid {key} for {url}: {value}. {TRY_LATER}")

@@ -144,8 +144,7 @@ def _build_ethernet_config(address: StaticAddress | None, *, optional: bool) -> 
 def _build_kernel_command_line(card: Card, existing: Mapping[str, bytes]) -> bytes:
     """Return `cmdline.txt` with the parameters for memory control groups, cloud-init's instance and the Wi-Fi country.
 
-    With the instance's ID there, a later boot recognises the same instance at once (DataSourceNoCloud.py). `existing` has
-    the image's boot files by name. The other parameters of its `cmdline.txt` are kept.
+    With the instance's ID there, a later boot recognises the same instance at once (DataSourceNoCloud.py).
     """
     parameters = [*MEMORY_CGROUP_PARAMETERS, f"{DATA_SOURCE_PARAMETER};i={card.instance_id}"]
     instead_of = [DATA_SOURCE_PARAMETER]
@@ -164,7 +163,6 @@ class _Dumper(yaml.SafeDumper):
 
 
 def _represent_string(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:
-    """Return the YAML node for a string, as a literal block if it has several lines."""
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style="|" if "\n" in text else None)
 
 

@@ -56,10 +56,6 @@ def render_wired_profile(card: Card, address: StaticAddress) -> str:
 
 
 def _build_connection_section(card: Card, kind: str) -> dict[str, str]:
-    """Return the section `[connection]` of a profile: its name, its type, and a UUID derived from the card's instance ID.
-
-    `kind` is NetworkManager's type of connection: `wifi` gives the name `picluster-wifi`, and any other `picluster-wired`.
-    """
     name = f"picluster-{'wifi' if kind == 'wifi' else 'wired'}"
     profile_uuid = uuid.uuid5(uuid.NAMESPACE_DNS, f"{name}.{card.instance_id}")
     return {"id": name, "uuid": str(profile_uuid), "type": kind}

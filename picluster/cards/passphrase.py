@@ -26,11 +26,8 @@ class StrayCharacters:
 
 
 def find_stray_characters(secret: str) -> StrayCharacters | None:
-    """Detect a label, blanks or quotes around the Wi-Fi passphrase in a file's line. Return None if nothing looks wrong.
-
-    `secret` is that line. The result describes what was found, and has the passphrase without it. It is None too if no
-    passphrase would be left.
-    """
+    """Detect a label, blanks or quotes around the Wi-Fi passphrase in a file's line. Return None if nothing looks wrong, or
+    if no passphrase would be left."""
     descriptions = []
     rest = secret
     if label := LABEL.fullmatch(rest):

@@ -93,10 +93,6 @@ def parse_recipe(text: str, source: str) -> Recipe:
 
 
 def _check_keys(table: Mapping[str, Any], source: str) -> None:
-    """Raise ImageError if a recipe has an unknown, missing or mistyped key, or an unknown board or architecture.
-
-    `table` is the parsed recipe, and `source` names it in the error. An empty list of boards is refused too.
-    """
     types_by_key = REQUIRED | OPTIONAL
     bad_keys = [key for key in table if key not in types_by_key or type(table[key]) is not types_by_key[key]]
     bad_keys += [key for key in REQUIRED if key not in table]

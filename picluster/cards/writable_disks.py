@@ -182,14 +182,12 @@ def _parse_disk(disk_entry: Entry, machine: _Machine) -> Disk:
 
 
 def _parse_part(entry: Entry) -> Part:
-    """Turn lsblk's entry of a partition or volume into a Part."""
     kind = _get_text(entry, "fstype")
     label = _get_text(entry, "label")
     return Part(_get_text(entry, "path"), _get_number(entry, "size"), kind, label, tuple(_get_mount_points(entry)))
 
 
 def _describe_part(part: Part) -> str:
-    """Return a partition's file system, label, size and mount points as text."""
     file_system = " ".join(filter(None, (part.kind or "unknown content", part.label and f"“{part.label}”")))
     mounted = f" at {', '.join(part.mounts)}" if part.mounts else ""
     return f"{file_system}, {format_size(part.size)}{mounted}" if part.size else f"{file_system}{mounted}"
@@ -232,7 +230,6 @@ def _get_text(entry: Entry, key: str) -> str:
 
 
 def _get_number(entry: Entry, key: str) -> int:
-    """Return a column of lsblk's entry as an integer, or 0 if it is missing."""
     value = entry.get(key)
     return 0 if value is None else int(value)
 

@@ -51,7 +51,7 @@ def prepare_images(cluster: ClusterCards, names: Sequence[str], output: Path, se
 def _write_image_files(settings: ImageSettings, cluster: ClusterCards, paths_by_node: Mapping[str, Path]) -> int:
     """Fetch the system image, write a copy with each node's settings to that node's path, and return the exit code.
 
-    Progress and outcomes are printed. Raises ImageError if a path is the system image itself.
+    Raises ImageError if a path is the system image itself.
     """
     nodes = [cluster.require_node(name) for name in paths_by_node]
     chosen = obtain_image(choose_image_name(settings.image, settings.board), settings.source)
@@ -112,10 +112,7 @@ def _flash_with_imager(settings: ImageSettings, cluster: ClusterCards, names: Se
 
 
 def _ask_whether_written(node: str, image_path: Path) -> bool:
-    """Ask the user whether the node's card is written, so that its image can be deleted. Return False without a terminal.
-
-    `image_path` is only named in the question; nothing is deleted here. The default answer is no.
-    """
+    """Ask the user whether the node's card is written, so that its image can be deleted. Return False without a terminal."""
     try:
         return ask_at_terminal(
             f"Is the card of {node} written? Then {image_path} is deleted. [y/N] ", secret=False
@@ -185,8 +182,7 @@ def _parse_card_arguments(arguments: Sequence[str], cluster: ClusterCards) -> di
 def verify_card(cluster: ClusterCards, name: str, device_or_file: str, *, in_json: bool) -> int:
     """Compare the boot files of a card or image file with the node's, and print the differences. Return 1 if any, else 0.
 
-    `name` is the node's, and `device_or_file` the card's device or the image's path. With `in_json` the result is printed as
-    JSON. If only root may read the card, the command starts again with sudo.
+    If only root may read the card, the command starts again with sudo.
     """
     node = cluster.require_node(name)
     place, files = _open_boot_partition(device_or_file)
@@ -203,8 +199,7 @@ def verify_card(cluster: ClusterCards, name: str, device_or_file: str, *, in_jso
 def _open_boot_partition(device_or_file: str) -> tuple[Path, BootPartitionFiles]:
     """Return the path of an image file or a card, and access to the files of its boot partition.
 
-    If only root may read the card, the command starts again with sudo. Unless `device_or_file` is a regular file, it is
-    taken for a card's device, which raises ImageError on other systems than Linux.
+    If only root may read the card, the command starts again with sudo.
     """
     if (file := Path(device_or_file)).is_file():
         return file, BootFat(file, locate_boot_partition(read_image_first_sector(file)).offset)

@@ -55,8 +55,7 @@ class DiskChooser:
         """Return the disk for one node: the named device, else the one with an allowed serial number, else the user's
         answer.
 
-        The user confirms the disk unless that was waived. Raises ImageError. `taken_paths` are the disks already chosen for
-        other nodes.
+        The user confirms the disk unless that was waived. Raises ImageError.
         """
         if device is None and self._serials:
             return self._choose_by_serial(node, taken_paths)
@@ -71,10 +70,8 @@ class DiskChooser:
         return disk
 
     def _choose_by_serial(self, node: str, taken_paths: Sequence[str]) -> Disk:
-        """Return the only remaining disk with an allowed serial number, after any confirmation. Raises ImageError otherwise.
-
-        `taken_paths` are the disks chosen for other nodes, which do not count.
-        """
+        """Return the only remaining disk with an allowed serial number, after any confirmation. Raises ImageError
+        otherwise."""
         matching_disks = [disk for disk in self._all_disks if disk.serial in self._serials and disk.path not in taken_paths]
         if len(matching_disks) != 1:
             subject = "no disk has" if not matching_disks else f"{' and '.join(disk.path for disk in matching_disks)} have"
@@ -123,6 +120,5 @@ def _describe_disks(disks: Sequence[Disk]) -> str:
 
 
 def describe_disk(disk: Disk) -> str:
-    """Return one line with the disk's name, size, model and serial number."""
     serial = f"serial {disk.serial}" if disk.serial else "no serial number"
     return f"{disk.name:<12}{format_size(disk.size)}  {disk.model or 'of unknown make'}, {serial}"

@@ -86,8 +86,6 @@ class _CardProgressDisplay:
         self._watcher.tick()
 
     def _convert_to_progress(self, state: CardState) -> Progress:
-        """Turn a card's state into a node's progress report: its stage, and where they apply percentage, rate and time
-        left."""
         percent = state.percent
         text = state.stage.value
         if state.stage is Stage.DONE:
@@ -106,10 +104,6 @@ class _CardProgressDisplay:
 
 
 def _describe_outcome(outcome: Outcome, places: Mapping[str, str], chosen: ChosenImage) -> str:
-    """Return the line which says that a node's card is ready, or why it failed.
-
-    `places` maps each node to the path of its device or image file.
-    """
     place = places[outcome.node]
     if outcome.failure is None:
         return (
@@ -119,10 +113,6 @@ def _describe_outcome(outcome: Outcome, places: Mapping[str, str], chosen: Chose
 
 
 def _outcome_to_json(outcome: Outcome, places: Mapping[str, str]) -> dict[str, Any]:
-    """Return the outcome of one card as `--json` prints it.
-
-    `places` maps each node to the path of its device or image file.
-    """
     return {
         "node": outcome.node,
         "place": places[outcome.node],
@@ -134,10 +124,7 @@ def _outcome_to_json(outcome: Outcome, places: Mapping[str, str]) -> dict[str, A
 
 
 def _describe_interruption(outcomes: Sequence[Outcome], places: Mapping[str, str]) -> list[str]:
-    """Return lines that say after Ctrl-C whether each card is finished, unfinished or untouched.
-
-    `places` maps each node to the path of its device or image file.
-    """
+    """Return lines that say after Ctrl-C whether each card is finished, unfinished or untouched."""
     lines = ["\ninterrupted"]
     for outcome in outcomes:
         place = places[outcome.node]
@@ -154,7 +141,7 @@ def _describe_interruption(outcomes: Sequence[Outcome], places: Mapping[str, str
 def _describe_unbootable_card(outcome: Outcome, place: str) -> str:
     """Return the warning that a half-written card does not boot, or an empty string for any other outcome.
 
-    An unfinished image file is deleted, so it needs no warning. `place` is the path of the device or file that was written.
+    An unfinished image file is deleted, so it needs no warning.
     """
     if outcome.ok or not outcome.touched or not Path(place).is_block_device():
         return ""

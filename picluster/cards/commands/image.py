@@ -73,7 +73,6 @@ class ImageOptions(InventoryOption, ListOptions):
     board: str | None = option("--board", choices=list(BOARDS), help="choose an image that boots on this model of Pi")
 
     def image_settings(self) -> ImageSettings:
-        """Return the options that choose the image and the output format, as ImageSettings."""
         return ImageSettings(self.image, self.board, self.source, in_json=self.json)
 
 
@@ -113,7 +112,6 @@ class VerifyOptions(InventoryOption, JsonOption):
 
 
 def run_prepare(options: PrepareOptions) -> int:
-    """Run `picluster image prepare`, which writes an image file for each node, and return the exit code."""
     return prepare_images(ClusterCards.load(options.inventory), options.nodes, options.output, options.image_settings())
 
 
@@ -137,8 +135,6 @@ def run_verify(options: VerifyOptions) -> int:
 
 
 def run_fetch(options: FetchOptions) -> int:
-    """Run `picluster image fetch`: download and check a recipe's image, or check the user's own file. Return exit code
-    0."""
     if isinstance(recipe_or_file := resolve_image_name(options.image), Path):
         print_image_report(
             check_image_file(recipe_or_file),
@@ -169,14 +165,13 @@ def check_image_file(path: Path) -> dict[str, Any]:
 
 
 def fetched_image_to_json(fetched: FetchedImage) -> dict[str, Any]:
-    """Return a fetched image's path, its cache record, and whether it was downloaded or checked just now."""
     return {"path": str(fetched.image.path), **cache_record_to_json(fetched.kept), "anew": fetched.anew}
 
 
 def print_image_report(report: Mapping[str, Any], template: str, *, in_json: bool) -> None:
     """Print the facts about an image as JSON, or as the sentence `template` with the facts filled in.
 
-    `in_json` selects JSON. The template may use the keys of `report`, and `content` for its formatted `content_size`.
+    The template may use the keys of `report`, and `content` for its formatted `content_size`.
     """
     if in_json:
         print(json.dumps(report, indent=2))
@@ -201,8 +196,6 @@ def run_list(options: ListOptions) -> int:
 
 
 def build_recipe_row(recipe: Recipe, fetcher: ImageFetcher) -> dict[str, Any]:
-    """Return a recipe's entry of `image list --json`, with its newest release or why that is unknown, and its cached
-    images."""
     newest = None
     failure = None
     try:
@@ -232,10 +225,7 @@ def cache_record_to_json(record: CacheRecord) -> dict[str, Any]:
 
 
 def describe_recipe_row(row: Mapping[str, Any]) -> list[tuple[str, str]]:
-    """Return a recipe's two rows in `image list`: its title, and then its boards, newest release and cached images.
-
-    `row` is the recipe's entry as JSON data, in which `here` lists the cached images.
-    """
+    """Return a recipe's two rows in `image list`: its title, and then its boards, newest release and cached images."""
     newest = row["newest"]
     cached_images = row["here"]
     newest_text = f"newest of {newest['date']}, {format_size(newest['size'])}" if newest else "newest: not known"

@@ -88,7 +88,7 @@ def choose_image_name(name: str | None, board: str | None) -> str:
 def obtain_image(name: str, source: str) -> ChosenImage:
     """Return the image of a recipe, downloaded if it is not in the cache, or that of a local file. Raises ImageError.
 
-    `name` is a recipe's key or a path, and `source` is the URL of the list of images. A download shows its progress.
+    `name` is a recipe's key or a path, and `source` is the URL of the list of images.
     """
     recipe_or_file = resolve_image_name(name)
     if isinstance(recipe_or_file, Path):
@@ -200,12 +200,10 @@ class LiveLine(TransferLog):
         self._view = TransferView(self.gauge)
 
     def show_progress(self, progress: Progress) -> None:
-        """Take a report of progress, and redraw the line."""
         self.gauge.update(progress)
         self._view.draw()
 
     def print_message(self, sentence: str) -> None:
-        """End the live line, and print a message."""
         self._view.erase()
         show_message(sentence)
 

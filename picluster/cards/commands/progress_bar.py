@@ -26,10 +26,7 @@ class TransferView(LiveProgressLines):
 
 
 def render_transfer_line(gauge: Gauge, frame: Frame) -> Line:
-    """Return the line that shows a transfer: file name, activity, bar and figures.
-
-    The figures and the bar get their width first, then the activity, then the name.
-    """
+    """The figures and the bar get their width first, then the activity, then the name."""
     last = gauge.last
     bar = _render_bar(last.done, last.of, frame)
     activity = f"{last.doing}  "
@@ -39,10 +36,6 @@ def render_transfer_line(gauge: Gauge, frame: Frame) -> Line:
 
 
 def _render_bar(done_bytes: int, total_bytes: int | None, frame: Frame) -> tuple[Piece, ...]:
-    """Return the filled and the empty piece of a progress bar, or nothing if the total is unknown.
-
-    The bar is filled by the share of `done_bytes` in `total_bytes`. A total of 0 counts as unknown.
-    """
     if not total_bytes:
         return ()
     empty = frame.glyphs.bar[0]

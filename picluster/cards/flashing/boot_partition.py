@@ -43,19 +43,12 @@ def describe_boot_differences(files: BootPartitionFiles, expected_files: Sequenc
 
 
 def check_written_files(files: BootPartitionFiles, expected_files: Sequence[BootFile], device: str) -> None:
-    """Read the boot files back, and raise ImageError if they differ from those that were written.
-
-    `device` only names the card in the error.
-    """
+    """Read the boot files back, and raise ImageError if they differ from those that were written."""
     if mismatches := describe_boot_differences(files, expected_files):
         raise ImageError(f"boot files on {device} differ from those written; try another card. {'; '.join(mismatches)}")
 
 
 def _describe_difference(expected: BootFile, actual_content: bytes | None) -> Iterator[str]:
-    """Yield one message if the file is missing or differs, with its first differing line. Yield nothing if it is equal.
-
-    `actual_content` is what was read back, or None for a missing file.
-    """
     if actual_content is None:
         yield f"{expected.path} is missing"
     elif actual_content != expected.content:
@@ -73,10 +66,7 @@ def _describe_difference(expected: BootFile, actual_content: bytes | None) -> It
 def _describe_line_mismatch(
     file: BootFile, expected_lines: Sequence[bytes], actual_lines: Sequence[bytes], line_index: int
 ) -> str:
-    """Return `: expected …, found …` for one line of a file, or an empty string if the file has secrets.
-
-    `line_index` counts from 0, and selects the line from both `expected_lines` and `actual_lines`.
-    """
+    """Return `: expected …, found …` for one line of a file, or an empty string if the file has secrets."""
     if file.secret:
         return ""
     return f": expected {_quote_line(expected_lines, line_index)}, found {_quote_line(actual_lines, line_index)}"

@@ -56,8 +56,7 @@ class RateMeter:
     def add_sample(self, now_s: float, done_bytes: int) -> float:
         """Record how many bytes are done at this time, and return the bytes per second over the last seconds.
 
-        `done_bytes` is the total so far. Samples that are no longer needed to span `WINDOW_S` are dropped. The first sample
-        gives 0.
+        `done_bytes` is the total so far. The first sample gives 0.
         """
         self._samples.append((now_s, done_bytes))
         while len(self._samples) > 2 and now_s - self._samples[1][0] >= WINDOW_S:

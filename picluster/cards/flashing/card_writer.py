@@ -95,7 +95,6 @@ class CardWriter:
 
     @property
     def node(self) -> str:
-        """The name of the node whose card is written."""
         return self.job.card.node
 
     @property
@@ -125,10 +124,8 @@ class CardWriter:
         self._queue.put(failure)
 
     def run(self) -> None:
-        """Open the target and write the whole card, in the card's thread. An error is stored in `failure`, and not raised.
-
-        `stage` ends as DONE or FAILED, and blocks that are still queued are released in either case.
-        """
+        """Open the target and write the whole card, in the card's thread. An error is stored in `failure`, and not
+        raised."""
         try:
             with closing(self.job.open()) as target:
                 self._flash_target(target)
@@ -162,10 +159,7 @@ class CardWriter:
         target.finish()
 
     def _write_blocks(self, target: Target) -> None:
-        """Write the image's blocks as they arrive. The beginning, which has the partition table, is zeroed instead.
-
-        `stage` becomes WRITING. Each block is added to the byte count `done`, and released.
-        """
+        """Write the image's blocks as they arrive. The beginning, which has the partition table, is zeroed instead."""
         self.stage = Stage.WRITING
         while (block := self._await_block()) is not None:
             try:
@@ -199,8 +193,7 @@ class CardWriter:
     def _verify_blocks(self, target: Target) -> None:
         """Read the card back, and raise ImageError if the digest of a block differs from that of the image.
 
-        `stage` becomes CHECKING, and the checked bytes are added to `done`. The image's beginning is not on the card yet, so
-        it is not read.
+        The image's beginning is not on the card yet, so it is not read.
         """
         self.stage = Stage.CHECKING
         size = self._content.digests.size
@@ -247,7 +240,6 @@ class CardWriter:
             raise ImageError(f"{target.path} returned a different partition table than was written; try another card")
 
     def _raise_if_stopped(self) -> None:
-        """Raise StoppedError if the user has interrupted the command."""
         if self._content.stopped:
             raise StoppedError("interrupted")
 

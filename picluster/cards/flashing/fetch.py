@@ -255,7 +255,6 @@ class ImageFetcher:
         return FetchedImage(self._examine_image(path, record), record, anew=True)
 
     def _examine_image(self, path: Path, record: CacheRecord) -> Image:
-        """Detect the file's format, and return it as an Image with the content digest and size from its record."""
         return Image(self._examine(path), record.content_sha256, record.content_size)
 
     def _require_room(self, part: PartialDownload, release: Release) -> None:
@@ -269,7 +268,6 @@ class ImageFetcher:
             )
 
     def _make_progress_callback(self, release: Release) -> Callable[[int], None]:
-        """Return a function that reports a number of downloaded bytes as the progress of this release."""
         return lambda done_bytes: self._emit(Progress(release.file_name, DOWNLOADING, done_bytes, release.size))
 
     # ── the check ───────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -83,5 +83,4 @@ class Image:
         return self.content_size if self.container.size is None else self.container.size
 
     def open(self) -> BinaryIO:
-        """Return a stream of the decompressed content, from its first byte."""
         return self.container.open()

@@ -95,7 +95,7 @@ class Digests:
     def check(self, name: str, size: int | None, sha256: str | None) -> None:
         """Raise ImageError if the size or SHA-256 of all content read differs from the expected one. None is not compared.
 
-        `sha256` is in hexadecimal, and is ignored if no digest of the whole content is kept. `name` is for the message.
+        `sha256` is in hexadecimal, and is ignored if no digest of the whole content is kept.
         """
         if size is not None and size != self.size:
             raise ImageError(f"{name} ends after {self.size} bytes, expected {size}; download it again")
@@ -107,15 +107,12 @@ class Digests:
 
 
 def hash_block(content: memoryview) -> bytes:
-    """Return the SHA-256 of a block's content."""
     return hashlib.sha256(content).digest()
 
 
 def fill_block(block: Block, stream: BinaryIO, offset: int) -> int:
-    """Read the stream's next bytes into the block, which begins at `offset` in the image. Return their number, 0 at the end.
-
-    The block's `offset` and `length` are set, and its content is padded with zeros to a whole sector.
-    """
+    """Read the stream's next bytes into the block, which begins at `offset` in the image. Return their number, 0 at the
+    end."""
     length = 0
     while length < BLOCK and (chunk := stream.read(BLOCK - length)):
         block.memory[length : length + len(chunk)] = chunk
@@ -133,5 +130,4 @@ def allocate_aligned_block() -> memoryview:
 
 
 def round_up_to_sector(length: int, sector: int) -> int:
-    """Round a length in bytes up to a multiple of the sector size."""
     return -(-length // sector) * sector

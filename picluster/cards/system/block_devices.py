@@ -106,8 +106,7 @@ class BlockDevice:
     def _verify_identity(self, disk: Disk, find: Callable[[], tuple[Disk, ...]]) -> None:
         """Read the opened device's size, sector size and sequence number. Raise ImageError if it is not the chosen disk.
 
-        The three values are stored in this object. `find` lists the disks present now, in which the one at this path must
-        still have the same identity.
+        `find` lists the disks present now, in which the one at this path must still have the same identity.
         """
         status = os.fstat(self._descriptor)
         number = f"{os.major(status.st_rdev)}:{os.minor(status.st_rdev)}"
@@ -140,11 +139,7 @@ class BlockDevice:
                 ) from error
 
     def read(self, offset: int, into: memoryview) -> None:
-        """Fill the buffer from the device. Raises ImageError.
-
-        `into` is overwritten with the bytes from position `offset` on. It is an error if the device ends before the buffer
-        is full.
-        """
+        """Raises ImageError, also if the device ends before the buffer is full."""
         done_bytes = 0
         while done_bytes < len(into):
             try:
@@ -222,14 +217,13 @@ def _describe_open_error(path: str, error: OSError) -> str:
 
 
 def _format_offset(offset: int) -> str:
-    """Return an offset in bytes as whole megabytes, for messages."""
     return f"{offset / 1_000_000:,.0f} MB"
 
 
 def _add_sysfs_details(report: str) -> str:
     """Return lsblk's JSON with what it omits: each disk's sequence number, and a loop device's file as its serial number.
 
-    `report` is the output of lsblk. If it is malformed, it is returned unchanged.
+    If it is malformed, it is returned unchanged.
     """
     try:
         tree: dict[str, Any] = json.loads(report)

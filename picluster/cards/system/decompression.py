@@ -136,7 +136,6 @@ class _CheckedContent(io.RawIOBase):
         return len(data)
 
     def close(self) -> None:
-        """Close the file, and end any decompressing program."""
         if not self.closed:
             self._resources.close()
         super().close()
@@ -174,7 +173,6 @@ class _DecompressorProcess:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Kill the program and wait for its end."""
         self._process.kill()  # the rest of its output is not needed
         self._process.communicate()
 
@@ -207,7 +205,6 @@ class _XzDecoder:
         self._decoder = lzma.LZMADecompressor(lzma.FORMAT_XZ, memlimit=MOST_MEMORY)
 
     def decode(self, data: bytes, most_bytes: int) -> bytes:
-        """Take more xz input, and return at most `most_bytes` of decompressed output."""
         return self._decoder.decompress(data, most_bytes)
 
     @property
@@ -229,7 +226,6 @@ class _GzipDecoder:
         self._has_filled_output = False
 
     def decode(self, data: bytes, most_bytes: int) -> bytes:
-        """Take more gzip input, and return at most `most_bytes` of decompressed output."""
         decoded = self._decoder.decompress(self._decoder.unconsumed_tail + data, most_bytes)
         self._has_filled_output = len(decoded) == most_bytes
         return decoded

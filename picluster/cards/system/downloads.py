@@ -311,7 +311,7 @@ def _translate_download_errors(url: str) -> Iterator[None]:
 def _find_redirect_target(response: http.client.HTTPResponse, current_url: str) -> str | None:
     """Return the absolute URL to which the response redirects, or None if it is no redirection.
 
-    A relative target is resolved against `current_url`, which was requested. A malformed one is returned as it is.
+    A malformed one is returned as it is.
     """
     if response.status not in REDIRECTIONS or not (target := response.headers.get("Location")):
         return None
@@ -367,14 +367,9 @@ def _read_validator(headers: Message) -> str:
 
 
 def _read_content_length(response: http.client.HTTPResponse) -> int | None:
-    """Return the length that the server announces, or None if it announces none."""
     length = response.headers.get("Content-Length", "")
     return int(length) if re.fullmatch(r"\d{1,15}", length) else None
 
 
 def _describe_partial_download(part: Part, size: int) -> str:
-    """Return the sentence that tells the user how many bytes are kept, and how to continue the download.
-
-    `size` is that of the complete file, in bytes.
-    """
     return f"{part.size} of {size} bytes are kept; run the command again to continue"

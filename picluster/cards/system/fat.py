@@ -70,10 +70,7 @@ class BootFat:
 
     @contextmanager
     def _open_volume(self, flags: int) -> Iterator[_Volume]:
-        """Open the image file or device and yield its FAT file system. Errors within the block become ImageError.
-
-        `flags` are those of `os.open`; only `os.O_RDWR` makes the volume writable.
-        """
+        """Open the image file or device and yield its FAT file system. Errors within the block become ImageError."""
         try:
             descriptor = open_file(self._file, flags)
             with os.fdopen(descriptor, "r+b") if flags == os.O_RDWR else os.fdopen(descriptor, "rb") as file:
@@ -273,8 +270,7 @@ class _Volume:
 def _make_short_name(name: str, taken_names: set[bytes]) -> bytes:
     """Return an unused FAT short name of eight and three characters for a file, such as `USER-D~1`.
 
-    `taken_names` are the short names to avoid; the result is not added to them. It has 11 bytes, padded with blanks and
-    without a dot.
+    It has 11 bytes, padded with blanks and without a dot.
     """
     stem, _, ending = re.sub(r"[^A-Z0-9.-]", "_", name.upper()).partition(".")
     tails = (f"~{number}" for number in count(1))

@@ -40,7 +40,7 @@ OTHER_DIRECTORY_ADVICE = "Set XDG_CACHE_HOME to use another directory"
 def cache_directory(environment: Mapping[str, str] = os.environ) -> Path:
     """Return the directory of cached images (XDG Base Directory Specification), under sudo that of the calling user.
 
-    XDG_CACHE_HOME in `environment` takes the place of `~/.cache`. The directory is not created.
+    The directory is not created.
     """
     base = environment.get("XDG_CACHE_HOME", "")
     return (Path(base) if base else find_user_home(environment) / ".cache") / "picluster" / "images"
@@ -125,7 +125,6 @@ class ImageCache:
         self.directory = directory
 
     def path(self, name: str) -> Path:
-        """Return the path that a file of this name has in the cache."""
         return self.directory / name
 
     def read_record(self, name: str) -> CacheRecord | None:
@@ -194,7 +193,6 @@ class ImageCache:
             return None
 
     def _list_path(self, url: str) -> Path:
-        """Return the file in which the list of images from this URL is stored."""
         return self.directory / "lists" / f"{hashlib.sha256(url.encode()).hexdigest()[:16]}.json"
 
     def _create_directory(self) -> None:
@@ -229,14 +227,12 @@ def _record_path(path: Path) -> Path:
 
 
 def _delete_with_record(path: Path) -> None:
-    """Delete a file and the JSON file that belongs to it, and ignore errors."""
     with suppress(OSError):
         path.unlink()
         _record_path(path).unlink()
 
 
 def _set_aside(path: Path, new_path: Path) -> Path:
-    """Rename a file to `new_path`, delete the JSON file that belongs to it, and return `new_path`."""
     with _translate_write_errors(path):
         path.replace(new_path)
         _record_path(path).unlink(missing_ok=True)
