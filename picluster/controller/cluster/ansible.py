@@ -32,10 +32,8 @@ class AnsibleSshSettings:
 
 
 def build_ansible_inventory(inventory: Inventory, ssh_by_node: Mapping[str, AnsibleSshSettings]) -> dict[str, Any]:
-    """Return the output of `--list`: all groups with their hosts, and the variables of each host.
-
-    `ssh_by_node` says how to log in to each node. Only the nodes in it get variables.
-    """
+    """Return the output of `--list`: all groups with their hosts, and the variables of each host. Only the nodes in
+    `ssh_by_node` get variables."""
     groups: dict[str, Any] = {name: {"hosts": list(hosts)} for name, hosts in group_nodes_by_role(inventory).items()}
     all_group = {"hosts": list(inventory.node_names), "children": list(groups)}
     return {

@@ -73,7 +73,6 @@ class CheckInventory(CommandRequest[str | None]):
     text: bytes
 
     def command(self) -> str:
-        """Return the shell command that runs the node's `picluster check` on the inventory."""
         return CHECK_COMMAND.format(text=base64.b64encode(self.text).decode())
 
     def read(self, reply: Reply) -> str | None:
@@ -126,7 +125,7 @@ class ConfigPusher:
         """Push the inventory and the key to those of `nodes` that lack them, and return the outcome by node.
 
         The push is parallel, or in waves if the epoch is new to the nodes. An outcome without a failure and with `set_up`
-        means that the node's agent runs with the files. `stage` is shown as the progress.
+        means that the node's agent runs with the files.
         """
         nodes = tuple(nodes)
         inspections = self.pool.run_on_each(
@@ -154,8 +153,7 @@ class ConfigPusher:
         return self.pool.run_on_each([node], stop_on_node, DELIVERY_TIMEOUT_S, "stopping its agent")[node.name]
 
     def _push_to_node(self, state: _StateBeforePush, node: Node, shell: Shell) -> PushResult:
-        """Apply the pending changes to one node, and wait until its agent has loaded the files. Runs in the node's
-        thread."""
+        """Runs in the node's thread."""
         if state.changes:
             apply_steps(shell, node.name, label_steps(state.changes), state.facts.blobs, self._who, self.pool.prompts.emit)
         self._wait_until_files_loaded(state.digest, shell)
@@ -305,8 +303,6 @@ class _NodePush:
         return (*changes[:-1], Change(PART, "picluster-volumes", "counts the old voters", (restart,)), *changes[-1:])
 
     def _make_agent_resource(self, reload_reason: str) -> Service:
-        """Return the resource for the agent's unit, which is reloaded if a pushed file changes or `reload_reason` is not
-        empty."""
         return Service(PART, UNIT, (), (self._inventory_file, self._key_file), stale=reload_reason)
 
 
@@ -369,5 +365,4 @@ def _is_installed(file: TextFile, facts: Facts) -> bool:
 
 
 def _hash_content(file: TextFile) -> str:
-    """Return the SHA-256 of the file's content, in hexadecimal."""
     return hashlib.sha256(file.content).hexdigest()

@@ -38,8 +38,7 @@ COMMENT_BY_STAGE = {RotationStage.ADDED: COMMENT_BY_STEP["add"], RotationStage.S
 def read_rotation_stage(text: str, source: str = "key file") -> RotationStage:
     """Return how far the rotation of the key has come, from the text of the key file.
 
-    Raises InventoryError if it is no key file, and ProvisionError if it does not show which of two keys is new. `source`
-    names the file in errors.
+    Raises InventoryError if it is no key file, and ProvisionError if it does not show which of two keys is new.
     """
     if len(Keyring.parse(text, source).keys) == 1:
         return RotationStage.ONE

@@ -42,7 +42,6 @@ class InventoryEdition:
 
     @property
     def configuration(self) -> Configuration:
-        """The failover settings of this inventory: its voters, epoch and addresses."""
         return self.inventory.configuration
 
     @property
@@ -113,11 +112,7 @@ class Membership:
 
     def _push_inventory(self, stage: str) -> Mapping[str, Outcome[PushResult]]:
         """Push the inventory and the key to all nodes but the silenced ones, note which have missed it, and return the
-        outcome by node.
-
-        `stage` is the text shown as progress. The records of which nodes have missed the files, and which run with them,
-        replace those of the last push.
-        """
+        outcome by node."""
         files = PushedFiles(*self.installed.merge_into(*load_for_nodes(self.edition.text, self._source)), self._key)
         nodes = [node for node in self.edition.inventory.nodes if node.name not in self._silenced]
         outcomes = self._pusher.push_files(files, nodes, stage)
@@ -129,7 +124,7 @@ class Membership:
     def _require_majorities(self, electorates: Sequence[Electorate], fix: str) -> None:
         """Raise ProvisionError unless a majority of each electorate runs with the file, or does not vote any more.
 
-        `fix` is the advice that ends the error. Nothing is required if no node is set up yet.
+        Nothing is required if no node is set up yet.
         """
         if self._nobody_set_up or is_final(self._up_to_date | self._silenced, electorates):
             return
@@ -139,10 +134,7 @@ class Membership:
         raise ProvisionError(f"a majority of the voters, before and after the step, has to run with it:\n{reasons}\n{fix}")
 
     def wait_for_lease_expiry(self, lease_ms: int) -> None:
-        """Wait until any lease of that length has ended.
-
-        The margin counts twice: for the grant, and for this machine's clock.
-        """
+        """The margin counts twice: for the grant, and for this machine's clock."""
         self._pusher.pause(grant_length_ns(grant_length_ns(lease_ms * NS_PER_MS)) / 1e9)
 
     # ── verbs ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -221,10 +213,7 @@ def is_final(confirmed: Collection[str], electorates: Iterable[Electorate]) -> b
 
 def remove_board_identity(text: str, source: str, name: str) -> str:
     """Return the inventory's text without the serial number and MAC of the node's board. Raises InventoryError if it can
-    only be edited by hand.
-
-    `source` names the inventory's file in errors.
-    """
+    only be edited by hand."""
     inventory = load(text, source)
     nodes = tuple(replace(node, serial=None, mac=None) if node.name == name else node for node in inventory.nodes)
     expected = replace(inventory, nodes=nodes)
@@ -237,10 +226,7 @@ def remove_board_identity(text: str, source: str, name: str) -> str:
 
 
 def remove_tie_breaker(text: str, source: str) -> str:
-    """Return the inventory's text in the next epoch, with the same two voters and no gateway that breaks their tie.
-
-    `source` names the inventory's file in errors.
-    """
+    """Return the inventory's text in the next epoch, with the same two voters and no gateway that breaks their tie."""
     inventory = load(text, source)
     before = inventory.configuration
     expected = replace(inventory, configuration=replace(before, tie_breaker=False, epoch=before.epoch + 1))
@@ -254,10 +240,7 @@ def remove_tie_breaker(text: str, source: str) -> str:
 
 
 def _verify_edit(text: str, source: str, expected: Inventory, key: str, by_hand: str) -> str:
-    """Return the edited text if it parses to `expected`. Otherwise raise an InventoryError with the advice `by_hand`.
-
-    The error names the file `source` and the inventory key `key`.
-    """
+    """Return the edited text if it parses to `expected`. Otherwise raise an InventoryError with the advice `by_hand`."""
     try:
         if load(text, source) == expected:
             return text

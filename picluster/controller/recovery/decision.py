@@ -31,7 +31,6 @@ class RecoveryDecision:
 
     @property
     def rescues_with_work(self) -> tuple[Rescue, ...]:
-        """The rescues that accept a copy, begin a volume empty, or restore a backup."""
         return tuple(rescue for rescue in self.rescues if rescue.has_work)
 
 
@@ -100,7 +99,6 @@ def _plan_rescues(state: SurvivingState) -> Iterator[Rescue]:
 
 
 def _runs_at_same_address(service: Service, other: Service) -> bool:
-    """Return whether `other` runs once, and follows the same floating address as `service`."""
     return other.run is RunMode.ONCE and other.address == service.address
 
 

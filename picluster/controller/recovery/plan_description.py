@@ -155,10 +155,8 @@ def _describe_choice(state: SurvivingState, rescue: Rescue, choice: str) -> str:
 
 
 def _describe_copy(state: SurvivingState, rescue: Rescue, node: str, noun: str = "copy") -> str:
-    """Return a phrase for the service's data on a node, such as "the copy on pi2", with its date and age if they are known.
-
-    `noun` takes the place of "copy". If none of the volumes is copied, the word is always "folder".
-    """
+    """Return a phrase for the service's data on a node, such as "the copy on pi2", with its date and age if they are
+    known."""
     stamps = [stamp for volume in rescue.service.volumes if (stamp := find_copy_stamp(state, volume, node))]
     changed_s = max((stamp.time_s for stamp in stamps), default=0.0)
     noun = noun if any(volume.is_copied for volume in rescue.service.volumes) else "folder"
@@ -167,7 +165,6 @@ def _describe_copy(state: SurvivingState, rescue: Rescue, node: str, noun: str =
 
 
 def _describe_backup(state: SurvivingState, version: Version) -> str:
-    """Return a phrase for a backup, with its date, age, ID and marks."""
     when = "a wrong date (" if version.wrong_date else f"{_format_time_and_age(state, version.time_s)}, "
     place = ["at the second place"] * (version.id in state.second_place)
     return f"the backup of {when}{', '.join([version.short_id, *place, *version.marks])})"

@@ -90,11 +90,7 @@ def recover(actions: RecoveryActions) -> RecoveryOutcome:
 
 
 def _run_round(actions: RecoveryActions, previous: RecoveryOutcome | None) -> RecoveryOutcome:
-    """Survey, decide and ask once. If the owner agrees, finish the interrupted edit, or else carry out the decision.
-
-    The returned outcome tells whether the owner agreed and which services stay down. It shares the list of failures with
-    `previous`.
-    """
+    """Survey, decide and ask once. If the owner agrees, finish the interrupted edit, or else carry out the decision."""
     state = actions.survey()
     outcome = RecoveryOutcome(state, decide_recovery(state), failures=previous.failures if previous else [])
     outcome.down = {
@@ -113,11 +109,7 @@ def _run_round(actions: RecoveryActions, previous: RecoveryOutcome | None) -> Re
 
 def _carry_out_decision(actions: RecoveryActions, outcome: RecoveryOutcome) -> None:
     """Hold the affected services back, write the inventory, set up nodes, give each service its data, and start it. Record
-    the results in `outcome`.
-
-    Services that cannot run or whose rescue failed are added to its `down`, those told to start to `started`, and error
-    messages to `failures`.
-    """
+    the results in `outcome`."""
     state = outcome.found
     decision = outcome.decision
     work = [rescue for rescue in decision.rescues_with_work if not rescue.is_deferred]

@@ -241,7 +241,6 @@ class SurvivingState:
         return FolderNeeds(self.inventory, self.nodes, expects_data=True)
 
     def _is_filled(self, volume: Volume, node: str) -> bool:
-        """Return whether the volume's folder on the node has files."""
         return volume.path in self.nodes[node].folders and self.nodes[node].folders[volume.path].is_filled
 
 

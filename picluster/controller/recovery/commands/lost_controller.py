@@ -40,11 +40,9 @@ class GetClusterFiles(CommandRequest[bytes]):
     timeout_s = ASK_S
 
     def command(self) -> str:
-        """Return the shell command that prints the archive in base64."""
         return f"cat {CLUSTER_FILES}* 2>/dev/null | base64"
 
     def read(self, reply: Reply) -> bytes:
-        """Return the encrypted archive, decoded from base64."""
         return base64.b64decode("".join(reply.lines))
 
 
@@ -108,8 +106,7 @@ def fetched_archive(place: str, password: str) -> bytes:
     """Return the decrypted archive of the controller's files, from a repository, a folder, or the Pi with the repository.
     Raises BackupError.
 
-    `place` names one of these. `password` decrypts the archive; its first word also opens a repository, and the SSH key for
-    a Pi is derived from it.
+    `password` decrypts the archive; its first word also opens a repository, and the SSH key for a Pi is derived from it.
     """
     if (host := parse_backup_host(place)) is None:
         return _decrypt_archive(archive_in_repository(place, password.partition(" ")[0]), password)

@@ -164,8 +164,7 @@ class Recovery:
         """Run `up` on the nodes that answer, with or without their services. Return the services that no node can run.
 
         Nothing is asked. Without services and without new cards, only the agent's part is applied. Raises PiclusterError if
-        `up` fails. `with_services` installs the services too, and adds those that cannot run to a stored collection. The
-        result includes those of earlier calls.
+        `up` fails. The result includes those of earlier calls.
         """
         only: tuple[str, ...] = ()
         if not with_services:
@@ -176,7 +175,6 @@ class Recovery:
         return self._unable
 
     def stop(self, service: str) -> None:
-        """Stop the service in the whole cluster."""
         change_service_state(self._agents, "stop", service)
 
     def start(self, service: str) -> None:
@@ -185,7 +183,6 @@ class Recovery:
             self._agents.ask(None, StartService(service))
 
     def move_address(self, address: str, node: str) -> None:
-        """Move the floating address to this node."""
         bring_address(self._agents, address, node)
 
     def accept(self, volume: Volume, node: str) -> None:
@@ -226,8 +223,7 @@ class Recovery:
     def print_result(self, outcome: RecoveryOutcome) -> int:
         """Wait for the services, print whether they run and what is left to do, and return the exit code.
 
-        The code is 1 if a step has failed, or something still waits or does not serve. If the recovery has begun, the
-        backups are listed anew first.
+        The code is 1 if a step has failed, or something still waits or does not serve.
         """
         state = outcome.found
 
@@ -324,7 +320,6 @@ class Recovery:
         raise ProvisionError(f"{name}: {outcome.failure}")
 
     def _select_nodes(self, names: Iterable[str]) -> list[Node]:
-        """Return the inventory's nodes with these names."""
         return [node for node in self._session.inventory.nodes if node.name in {*names}]
 
 
