@@ -52,11 +52,7 @@ class ChildCommand:
         return self._child.is_secret
 
     def answer(self, text: str) -> None:
-        """Answer the present question.
-
-        `text` is sent with a line end. The collected terminal output and the unfinished last line of the output are cleared,
-        so that the question is no longer open.
-        """
+        """Answer the present question, and forget its text, so that it is no longer open."""
         self._terminal_output = b""
         self._output = self._output[: self._output.rfind(b"\n") + 1]
         self._child.answer(f"{text}\n".encode())
@@ -86,7 +82,6 @@ class ChildCommand:
                 self._child.interrupt()
 
     def _collect_output(self) -> None:
-        """Append what the command has newly written, to its output and its terminal, to the buffers."""
         output, terminal = self._child.read_output()
         self._output += output
         self._terminal_output += terminal

@@ -62,7 +62,6 @@ class Job:
             self._thread = thread  # only a thread that has started can be joined
 
     def join(self, timeout_s: float) -> None:
-        """Wait up to `timeout_s` for the present run of the work to end."""
         if self._thread is not None:
             self._thread.join(timeout_s)
 
@@ -99,8 +98,6 @@ class Daemon:
         from picluster.core.requests import answer_request_line  # noqa: PLC0415  the executor stays small
 
         def answer(caller: int, line: bytes) -> None:
-            """Handle one request, and have the main thread send the reply. Log an unexpected exception, and reply with an
-            error."""
             try:
                 reply = answer_request_line(line, kinds, handle)
             except Exception as error:
@@ -111,17 +108,13 @@ class Daemon:
         self._request_sockets.append((callers, lambda caller, line: Job(partial(answer, caller, line))()))
 
     def call_every(self, period_s: float, step: Step) -> None:
-        """Call `step` at once, and then at multiples of the period. So timers share their wake-ups, also with other daemons.
-
-        This only adds a timer: `run` makes all calls, including the first, every `period_s` seconds.
-        """
+        """Have `run` call `step` at once, and then at multiples of the period. So timers share their wake-ups, also with
+        other daemons."""
         self._timers.append(_Timer(step, 0.0, period_s))
 
     def call_later(self, delay_s: float, step: Step) -> None:
-        """Call `step` once after the delay. If it is scheduled already, postpone it.
-
-        The call is made by `run`, `delay_s` seconds from now. A periodic timer of the same step stays as it is.
-        """
+        """Have `run` call `step` once after the delay. If it is scheduled already, postpone it. A periodic timer of the same
+        step stays as it is."""
         self._timers = [timer for timer in self._timers if timer.period_s or timer.step != step]
         self._timers.append(_Timer(step, time.monotonic() + delay_s))
 
@@ -136,7 +129,6 @@ class Daemon:
         again."""
 
         def run_and_forward_error() -> None:
-            """Run the work, and have the main thread raise its exception, if any."""
             try:
                 work()
             except Exception as error:
@@ -153,7 +145,7 @@ class Daemon:
         wins over reload. All timers, sources and request sockets are forgotten at the end.
 
         `turn` is called after every wake-up, and may return after how many seconds it is due again. Raises what a step or a
-        job raises. All pending orders are cleared when one is returned.
+        job raises.
         """
         self.supervisor.notify_ready()
         try:
@@ -177,7 +169,7 @@ class Daemon:
     def _run_timers(self) -> None:
         """Call the steps of all timers that are due, and schedule the periodic ones again.
 
-        Due timers without a period are removed. Missed periods are not made up for.
+        Missed periods are not made up for.
         """
         now_s = time.monotonic()
         for timer in [timer for timer in self._timers if timer.due_s <= now_s]:
@@ -188,8 +180,6 @@ class Daemon:
             timer.step()
 
     def _wait_and_dispatch(self, pause_s: float | None) -> None:
-        """Sleep until an event, the next timer or the end of `pause_s`. Then handle signals, queued steps, readable sources
-        and requests."""
         waits_s = [timer.due_s - time.monotonic() for timer in self._timers] + ([] if pause_s is None else [pause_s])
         steps = {descriptor: step for source, step in self._sources if (descriptor := source.fileno()) >= 0}
         read_descriptors = [self._signals.fileno(), self._wake_reader, *steps]

@@ -82,7 +82,7 @@ def _write_new_file(path: Path, data: bytes, mode: int) -> Iterator[int]:
     """Create a file with this content, and yield its descriptor, so that the block can change its owner. Afterwards sync the
     file, or delete it after an error.
 
-    `mode` has the new file's permissions, before the umask. Raises FileExistsError if the path exists.
+    Raises FileExistsError if the path exists.
     """
     descriptor = open_file(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     try:

@@ -76,11 +76,6 @@ def mount_at(path: Path) -> Mount | None:
 
 @lru_cache(maxsize=256)
 def _build_mount(device: str, root: str, source: str) -> Mount:
-    """Build a `Mount` from the escaped fields of a mountinfo line.
-
-    `device` is `major:minor`, `root` the mounted directory within the file system, and `source` what was mounted, such as
-    `/dev/sda1`.
-    """
     return Mount(device, Path(_unescape(root)), Path(_unescape(source)))
 
 
@@ -92,5 +87,4 @@ def _has_changed(table: BinaryIO) -> bool:
 
 
 def _unescape(field: str) -> str:
-    """Replace the octal escapes in a field of mountinfo by their characters."""
     return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), field)

@@ -36,10 +36,7 @@ def run(*command: str, most_s: float = COMMAND_S, kind: type[PiclusterError] = V
 
 
 def find_disk(serial: str) -> str:
-    """Return the device path of a disk that `up` has formatted for volumes. Raises DiskMissingError.
-
-    `serial` is the disk's serial number, which is looked for in the labels of file systems.
-    """
+    """Return the device path of a disk that `up` has formatted for volumes. Raises DiskMissingError."""
     try:
         return run("findfs", f"LABEL={disk_label(serial)}").strip()
     except VolumeError as error:

@@ -22,8 +22,7 @@ class RequestClient:
     """A client of one daemon's socket. Its methods raise `error` if the daemon does not answer, or refuses the request."""
 
     def __init__(self, path: str, name: str, unit: str, error: type[Exception], *, confirms: bool = True) -> None:
-        """Store the socket's path, and the daemon's name and unit for error messages. `confirms` tells whether the daemon
-        has had `ok` in its answers in every release."""
+        """`confirms` tells whether the daemon has had `ok` in its answers in every release."""
         self._path = path
         self._name = name
         self._unit = unit

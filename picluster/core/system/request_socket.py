@@ -74,7 +74,6 @@ class RequestSocket:
         return (*self._listener_filenos, *caller_filenos)
 
     def filenos_to_write(self) -> list[int]:
-        """Return the descriptors of the clients that have unsent answers."""
         if not self._callers:
             return []
         return [caller.connection.fileno() for caller in self._callers.values() if caller.outgoing]
@@ -143,7 +142,7 @@ class RequestSocket:
         """Receive from a client and return its complete lines. Mark it for closing at the end of its input, or if a line is
         too long.
 
-        An unfinished line is kept in `caller.incoming` for the next call. A socket error counts as the end of input.
+        A socket error counts as the end of input.
         """
         try:
             received = caller.connection.recv(LONGEST_REQUEST)
@@ -168,7 +167,6 @@ class RequestSocket:
         return len(caller.outgoing) <= LARGEST_BACKLOG
 
     def _drop(self, caller: Caller) -> None:
-        """Close a client's connection and forget the client."""
         self._callers.pop(caller.number, None)
         caller.connection.close()
 
@@ -205,11 +203,9 @@ def _has_own_group() -> bool:
 
 def _listen(path: Path, name: str, umask: int, backlog: int) -> socket.socket:
     """Create a listening Unix socket at the path, in place of a stale one. The caller must hold the lock of the run
-    directory. Raises ControlError if another kind of file is there, or listening fails. `name` is the daemon's, for the
-    message.
+    directory. Raises ControlError if another kind of file is there, or listening fails.
 
-    `umask` applies only while the socket is created, and so decides who may connect. `backlog` is how many connections may
-    wait to be accepted.
+    `umask` applies only while the socket is created, and so decides who may connect.
     """
     if path.exists() and not stat.S_ISSOCK(path.stat().st_mode):
         raise ControlError(f"{path} exists, but is not a socket; move it away")

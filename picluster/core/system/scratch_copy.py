@@ -23,8 +23,6 @@ def open_scratch_copy(folder: Path, *left_out: str) -> Iterator[Path]:
         make_private_directory(copy)
 
         def list_ignored(directory: str, names: list[str]) -> list[str]:
-            """Return the entries that are not copied: dangling links, and at the top of the folder those that are left
-            out."""
             dangling = [name for name in names if not Path(directory, name).exists()]
             return [*dangling, *left_out] if Path(directory) == folder else dangling
 

@@ -38,11 +38,9 @@ class Supervisor:
         """The descriptor that an earlier run has given to `store_descriptor`."""
 
     def notify_ready(self) -> None:
-        """Tell systemd that the daemon has finished starting."""
         self._send("READY=1")
 
     def notify_stopping(self) -> None:
-        """Tell systemd that the daemon is shutting down."""
         self._send("STOPPING=1")
 
     def set_status(self, text: str) -> None:
@@ -79,10 +77,7 @@ class Supervisor:
 
 
 def _read_watchdog_interval_ns(environment: Mapping[str, str]) -> int:
-    """Return the interval for watchdog messages, a tenth of systemd's timeout, or 0 if none are expected of this process.
-
-    The timeout is WATCHDOG_USEC in `environment`, and does not count if WATCHDOG_PID names another process.
-    """
+    """Return the interval for watchdog messages, a tenth of systemd's timeout, or 0 if none are expected of this process."""
     microseconds = environment.get("WATCHDOG_USEC", "")
     watched_pid = environment.get("WATCHDOG_PID", str(os.getpid()))
     return int(microseconds) * 1_000 // 10 if microseconds.isdecimal() and watched_pid == str(os.getpid()) else 0

@@ -48,5 +48,4 @@ class Signals:
         self._wake_writer.close()
 
     def _record_order(self, number: int, _frame: FrameType | None) -> None:
-        """Handle a signal by queueing the order to stop or reload that it stands for."""
         self._pending_orders.append(ORDERS_BY_SIGNAL[signal.Signals(number)])

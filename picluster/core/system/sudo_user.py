@@ -28,37 +28,25 @@ def build_picluster_command() -> list[str]:
 
 
 def build_sudo_command(environment: Mapping[str, str] = os.environ) -> list[str]:
-    """Return the command that repeats the present command line as root.
-
-    Those of `FORWARDED_VARIABLES` that are set in `environment` are passed on through `env`.
-    """
+    """Return the command that repeats the present command line as root."""
     return [*sudo_prefix(environment), *build_picluster_command(), *sys.argv[1:]]
 
 
 def sudo_prefix(environment: Mapping[str, str] = os.environ) -> list[str]:
-    """Return the words that run a program as root, with the variables that picluster uses.
-
-    Those of `FORWARDED_VARIABLES` that are set in `environment` are passed on through `env`.
-    """
+    """Return the words that run a program as root, with the variables that picluster uses."""
     settings = [f"{name}={environment[name]}" for name in FORWARDED_VARIABLES if name in environment]
     return ["sudo", *(["env", *settings] if settings else [])]
 
 
 def find_user_home(environment: Mapping[str, str] = os.environ) -> Path:
-    """Return the home directory of the user who runs this program, with or without sudo.
-
-    SUDO_UID in `environment` tells who called sudo.
-    """
+    """Return the home directory of the user who runs this program, with or without sudo."""
     user = find_sudo_caller(environment)
     return Path.home() if user is None else user.home
 
 
 def chown_to_sudo_caller(directory: Path, environment: Mapping[str, str] = os.environ) -> None:
     """Give root's files in the directory, and root's directories between it and the home, to the user who called sudo. Do
-    nothing without sudo, and ignore failures.
-
-    SUDO_UID in `environment` tells who called sudo.
-    """
+    nothing without sudo, and ignore failures."""
     user = find_sudo_caller(environment)
     if user is None:
         return

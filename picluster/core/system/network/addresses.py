@@ -87,10 +87,7 @@ class AddedAddress:
 
 
 def _encode_address_request(index: int, address: IPAddress, valid_s: int | None = None) -> bytes:
-    """Encode an ifaddrmsg for the address as /32 or /128. With `valid_s`, include the flags and lifetimes for adding it.
-
-    `index` is the kernel's number of the interface.
-    """
+    """Encode an ifaddrmsg for the address as /32 or /128. With `valid_s`, include the flags and lifetimes for adding it."""
     is_ipv4 = address.version == 4
     packed = address.packed
     body = ADDRESS.pack(socket.AF_INET if is_ipv4 else socket.AF_INET6, address.max_prefixlen, 0, 0, index)
@@ -142,7 +139,6 @@ class Addresses:
             self._links[interface] = self._read_link(interface)
 
     def unwatch(self, interface: str) -> None:
-        """Stop reporting this interface's changes."""
         self._links.pop(interface, None)
 
     def clean(self, addresses: Iterable[IPAddress]) -> None:
@@ -192,8 +188,7 @@ class Addresses:
     def remove(self, floating: FloatingAddress) -> None:
         """Remove the address. Does nothing if it is not configured.
 
-        The address is deleted from its interface and forgotten. The removal is noted as this object's own, to tell it from
-        one by another program.
+        The removal is noted as this object's own, to tell it from one by another program.
         """
         entry = self._configured.pop(floating.name, None)
         if entry is not None:
@@ -310,10 +305,6 @@ class Addresses:
         return is_own_removal
 
     def _invalidate_address_caches(self) -> None:
-        """Note that an address may have been removed, and forget what is cached about this machine's own addresses.
-
-        The record of this object's own removals is cleared too.
-        """
         self._has_seen_removal = True
         self._own_removals.clear()
         self._interfaces_with_own_address.clear()
@@ -335,10 +326,7 @@ class Addresses:
         return changes
 
     def _update_link(self, name: str, link: Link) -> list[AddressRemoved | LinkChanged]:
-        """Store the new state of a watched interface, and return a `LinkChanged` if it went up or down.
-
-        If the interface has a new index, what is cached about this machine's own addresses is cleared.
-        """
+        """Store the new state of a watched interface, and return a `LinkChanged` if it went up or down."""
         previous_link = self._links[name]
         self._links[name] = link
         if previous_link.index != link.index:
@@ -394,12 +382,10 @@ class Addresses:
         return [AddressRemoved(name) for name in missing_names]
 
     def _list_links(self) -> list[LinkState]:
-        """Ask the kernel for the state of all interfaces."""
         answers = self._netlink.ask(RTM_GETLINK, NLM_F_DUMP, INTERFACE.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
         return [parse_link_message(answer) for answer in answers]
 
     def _list_addresses(self) -> list[ConfiguredAddress]:
-        """Ask the kernel for all IP addresses of all interfaces."""
         return list_configured_addresses(self._netlink)
 
     def _delete(self, index: int, address: IPAddress) -> None:

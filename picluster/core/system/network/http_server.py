@@ -84,8 +84,7 @@ class PageServer:
         serves: Callable[[str], bool] = lambda _: True,
         longest_s: float = LONGEST_S,
     ) -> None:
-        """Set the server up. `serves` decides at which local addresses it answers; `longest_s` limits a connection's
-        time."""
+        """`serves` decides at which local addresses it answers; `longest_s` limits a connection's time."""
         self._listener = listener
         self._answer = answer
         self._serves = serves
@@ -174,7 +173,6 @@ class PageServer:
         return idle is not None
 
     def _drop_connection(self, connection: _Connection) -> None:
-        """Reset the connection and stop watching it."""
         self._connections.remove(connection)
         if not connection.answering:
             self._selector.unregister(connection.channel)
@@ -196,8 +194,7 @@ class PageServer:
         """Read more of a request, and queue it for an answer once its header is complete or too long. Raises EOFError if the
         client has closed.
 
-        A queued connection is marked as answering, and is not watched until its answer is ready. Anything after the header
-        is discarded.
+        Anything after the header is discarded.
         """
         received = connection.channel.recv(LARGEST_REQUEST)
         if not received:
@@ -226,8 +223,7 @@ class PageServer:
     def _take_answers(self) -> None:
         """Begin to send the answers that the worker thread has finished. Drop a connection whose answer has failed.
 
-        Each answer becomes its connection's `unsent` data, and `answering` is cleared. Answers for dropped connections are
-        discarded.
+        Answers for dropped connections are discarded.
         """
         with suppress(BlockingIOError):
             self._wake_reader.recv(4_096)
@@ -256,7 +252,7 @@ class PageServer:
     def _make_answer(self, connection: _Connection, head: bytes) -> None:
         """Build the response to a request, and hand it to the server loop. After an exception the response is empty.
 
-        `head` has the request line and header fields. A closed connection gets an empty response too.
+        A closed connection gets an empty response too.
         """
         answer = b""
         try:
@@ -320,7 +316,7 @@ def _reset_connection(channel: socket.socket) -> None:
 def _parse_request_line(head: bytes) -> tuple[str, str]:
     """Return the method and path of a request. Both are empty if it is no HTTP/1 request (RFC 9112, section 3).
 
-    `head` is the request's header, of which only the first line is read. The query is dropped.
+    The query is dropped.
     """
     fields = head.partition(b"\r\n")[0].decode("latin-1").split(" ")
     if len(fields) != 3 or not fields[2].startswith("HTTP/1."):

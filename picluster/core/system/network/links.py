@@ -153,7 +153,6 @@ class Links:
         return parse_link_message(self._netlink.ask(RTM_GETLINK, 0, body)[0])
 
     def add_bridge(self, name: str) -> None:
-        """Create a bridge and bring it up."""
         self._create_interface("bridge", IFF_UP, encode_string(IFLA_IFNAME, name))
 
     def add_veth(
@@ -193,11 +192,9 @@ class Links:
         self._netlink.ask(RTM_DELLINK, 0, self._encode_interface_header(name))
 
     def up(self, name: str) -> None:
-        """Enable the named interface."""
         self._change_interface(name, flags=IFF_UP)
 
     def down(self, name: str) -> None:
-        """Disable the named interface."""
         self._change_interface(name, flags=0)
 
     def attach(self, name: str, bridge: str) -> None:
@@ -225,7 +222,7 @@ class Links:
     def add_default_route(self, name: str, gateway: str) -> None:
         """Set the IPv4 default route, through this interface, which must be up.
 
-        `gateway` is the router's IP address. An existing default route is not replaced.
+        An existing default route is not replaced.
         """
         body = ROUTE.pack(socket.AF_INET, 0, 0, 0, RT_TABLE_MAIN, RTPROT_STATIC, 0, RTN_UNICAST, 0)
         body += encode_attribute(RTA_GATEWAY, ipaddress.IPv4Address(gateway).packed)
@@ -233,7 +230,6 @@ class Links:
         self._netlink.ask(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL, body)
 
     def addresses(self) -> list[ConfiguredAddress]:
-        """Return every IP address on the interfaces of the namespace."""
         return list_configured_addresses(self._netlink)
 
     def close(self) -> None:
@@ -258,10 +254,7 @@ class Links:
         self._netlink.ask(RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, body)
 
     def _change_interface(self, name: str, changes: bytes = b"", flags: int | None = None) -> None:
-        """Apply encoded netlink attributes to the named interface. With `flags`, also set it up or down.
-
-        `changes` are those attributes, and may be empty.
-        """
+        """Apply encoded netlink attributes to the named interface. With `flags`, also set it up or down."""
         self._netlink.ask(RTM_NEWLINK, 0, self._encode_interface_header(name, flags) + changes)
 
     def _encode_interface_header(self, name: str, flags: int | None = None) -> bytes:

@@ -15,7 +15,6 @@ def resolve_host_names(names: Iterable[str], most_s: float = 5.0) -> dict[str, t
     addresses_by_name: dict[str, tuple[str, ...]] = {}
 
     def resolve(name: str) -> None:
-        """Resolve one name and store its addresses in the shared result. Ignore a failure."""
         with suppress(OSError, UnicodeError):
             answers = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
             addresses_by_name[name] = tuple(dict.fromkeys(str(socket_address[0]) for *_, socket_address in answers))

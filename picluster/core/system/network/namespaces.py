@@ -76,10 +76,6 @@ def leave_network() -> None:
 
 
 def _write_id_maps(uid: int, gid: int, uid_inside: int, gid_inside: int) -> None:
-    """Map this process's user and group to the IDs that they have inside its new user namespace.
-
-    `uid` and `gid` are the IDs outside, which appear as `uid_inside` and `gid_inside`. This also forbids setgroups() there.
-    """
     # An ordinary user may only map a group after disabling setgroups() (user_namespaces(7)).
     Path("/proc/self/setgroups").write_text("deny", encoding="ascii")
     Path("/proc/self/uid_map").write_text(f"{uid_inside} {uid} 1", encoding="ascii")
@@ -113,8 +109,8 @@ def _run_intermediate_process(function: Callable[[], int], parent: int, error_wr
     """Enter new namespaces, fork the child that runs the function as process 1, and return its exit code.
 
     Only that child is in the new PID namespace. If namespaces are forbidden, the error's number is written to
-    `error_writer`. `users` asks for a new user namespace too. `parent` is the ID of the parent process: this one is killed
-    when that dies, and returns 1 if it is gone already.
+    `error_writer`. `parent` is the ID of the parent process: this one is killed when that dies, and returns 1 if it is gone
+    already.
     """
     try:
         isolate(pids=True, users=users)
@@ -193,10 +189,8 @@ def limit_memory(directory: Path, size_bytes: int) -> None:
 
 def mount_overlay(target: Path, layers: Sequence[Path], disk: Path, scratch: Path) -> None:
     """Mount these layers as one tree, the first on top; changes are written to `disk`
-    (Documentation/filesystems/overlayfs.rst). `scratch` is an empty directory beside `disk` for the kernel. Raises OSError.
-
-    `target` is the mount point.
-    """
+    (Documentation/filesystems/overlayfs.rst). `scratch` is an empty directory beside `disk` for the kernel. Raises
+    OSError."""
     lower_directories = ":".join(map(str, layers))
     _call_libc(
         "mount",

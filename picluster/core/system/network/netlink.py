@@ -67,26 +67,16 @@ class Message(NamedTuple):
 
 
 def encode_attribute(kind: int, payload: bytes) -> bytes:
-    """Encode one netlink attribute, padded to four bytes. Its length does not include the padding.
-
-    `kind` is the attribute's type number.
-    """
+    """Encode one netlink attribute, padded to four bytes. Its length does not include the padding."""
     return ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
 
 
 def encode_nested(kind: int, *inner: bytes) -> bytes:
-    """Encode a netlink attribute that contains these encoded attributes.
-
-    `kind` is the attribute's type number.
-    """
     return encode_attribute(kind | NLA_F_NESTED, b"".join(inner))
 
 
 def encode_string(kind: int, value: str) -> bytes:
-    """Encode a string as a netlink attribute, with the final zero byte that the kernel expects.
-
-    `kind` is the attribute's type number.
-    """
+    """Encode a string as a netlink attribute, with the final zero byte that the kernel expects."""
     return encode_attribute(kind, value.encode() + b"\0")
 
 
@@ -104,10 +94,7 @@ def parse_attributes(data: memoryview) -> dict[int, memoryview]:
 
 
 def encode_message(kind: int, flags: int, body: bytes, sequence: int = 0) -> bytes:
-    """Put a netlink header before the body.
-
-    `kind` is the message type and `flags` are NLM_F bits. The kernel repeats `sequence` in its answers.
-    """
+    """Put a netlink header before the body. The kernel repeats `sequence` in its answers."""
     return HEADER.pack(HEADER.size + len(body), kind, flags, sequence, 0) + body
 
 
@@ -174,8 +161,7 @@ class Netlink:
         error.
 
         If something changed during a dump, entries may be missing (NLM_F_DUMP_INTR), so it is repeated. After `MOST_DUMPS`
-        attempts, the last answers are returned anyway. `kind` is the message type, `flags` are NLM_F bits besides those for
-        request and acknowledgement, and `body` is what follows the header.
+        attempts, the last answers are returned anyway.
         """
         for _ in range(MOST_DUMPS):
             answers, is_consistent = self._ask_once(kind, flags, body)
@@ -186,8 +172,7 @@ class Netlink:
     def _ask_once(self, kind: int, flags: int, body: bytes) -> tuple[list[Message], bool]:
         """Send one request. Return its answers, and whether no change has interrupted the dump. Raises the kernel's error.
 
-        `kind`, `flags` and `body` are the message's type, further NLM_F bits and payload. It takes the next sequence number,
-        and messages with another one are discarded.
+        It takes the next sequence number, and messages with another one are discarded.
         """
         self._sequence += 1
         request_flags = NLM_F_REQUEST | flags | (0 if flags & NLM_F_DUMP == NLM_F_DUMP else NLM_F_ACK)
@@ -208,10 +193,7 @@ class Netlink:
 
     def dump(self, kind: int, body: bytes) -> Iterator[Message]:
         """Request a table of the kernel and yield its entries, which the kernel finds only as they are read. If the caller
-        stops early, the socket takes no further dump. Raises the kernel's error.
-
-        `kind` is the message type that selects the table, such as RTM_GETADDR, and `body` is the request's payload.
-        """
+        stops early, the socket takes no further dump. Raises the kernel's error."""
         self._socket.send(encode_message(kind, NLM_F_REQUEST | NLM_F_DUMP, body))
         while True:
             for answer in split_messages(memoryview(self._socket.recv(RECEIVE_BYTES))):
@@ -225,7 +207,7 @@ class Netlink:
         """Send several messages as one transaction (nftables); the last change requests an acknowledgement.
 
         The kernel has finished and answered when the send returns: the first message in the queue is an error or the
-        acknowledgement. Raises the error; then nothing was changed. `batch` has the encoded messages, one after the other.
+        acknowledgement. Raises the error; then nothing was changed.
         """
         self._socket.send(batch)
         answer = self._socket.recv(ANSWER_BYTES, MSG_DONTWAIT)

@@ -116,19 +116,12 @@ ANY_GENERATION = bytes(4)
 
 
 def encode_number(kind: int, value: int) -> bytes:
-    """Encode a netlink attribute with a big-endian number of 32 bits.
-
-    `kind` is the attribute's type number.
-    """
+    """Encode a netlink attribute with a big-endian number of 32 bits."""
     return encode_attribute(kind, value.to_bytes(4, "big"))
 
 
 def encode_change(kind: int, family: int, *inner: bytes) -> bytes:
-    """Encode one change for a batch. A new rule is added after the chain's existing ones.
-
-    `kind` is the operation, such as NFT_MSG_NEWRULE, `family` the table's protocol family, and `inner` are encoded
-    attributes.
-    """
+    """Encode one change for a batch. A new rule is added after the chain's existing ones."""
     body = GENERIC.pack(family, 0, 0) + b"".join(inner)
     return encode_message(NFNL_SUBSYS_NFTABLES << 8 | kind, NLM_F_REQUEST | NLM_F_CREATE | NLM_F_APPEND, body)
 
@@ -170,7 +163,6 @@ def dump_table_rules(netlink: Netlink, families: Iterable[int], table: str) -> l
     """
 
     def dump(kind: int, family: int, selector: bytes = b"") -> list[Message]:
-        """Ask the kernel for all tables or rules of a family that match the selector."""
         return netlink.ask(NFNL_SUBSYS_NFTABLES << 8 | kind, NLM_F_DUMP, GENERIC.pack(family, 0, 0) + selector)
 
     name = encode_string(NFTA_TABLE_NAME, table)
@@ -182,27 +174,18 @@ def dump_table_rules(netlink: Netlink, families: Iterable[int], table: str) -> l
 
 
 def new_table(family: int, name: str) -> bytes:
-    """Encode a change that creates the table, and does nothing if it exists.
-
-    `family` is the table's protocol family, such as that of ARP.
-    """
+    """Encode a change that creates the table, and does nothing if it exists."""
     return encode_change(NFT_MSG_NEWTABLE, family, encode_string(NFTA_TABLE_NAME, name))
 
 
 def delete_table(family: int, name: str) -> bytes:
-    """Encode a change that deletes the table with its content. The change fails (ENOENT) if there is none.
-
-    `family` is the table's protocol family, such as that of ARP.
-    """
+    """Encode a change that deletes the table with its content. The change fails (ENOENT) if there is none."""
     return encode_change(NFT_MSG_DELTABLE, family, encode_string(NFTA_TABLE_NAME, name))
 
 
 def new_set(family: int, table: str, name: str, set_id: int, key_bytes: int) -> bytes:
     """Encode a change that creates a set of time intervals, whose elements may have timeouts. `set_id` identifies the set
-    for rules in the same batch.
-
-    The set belongs to `table` of the protocol family `family`. `key_bytes` is the length of each value.
-    """
+    for rules in the same batch."""
     return encode_change(
         NFT_MSG_NEWSET,
         family,
@@ -216,31 +199,21 @@ def new_set(family: int, table: str, name: str, set_id: int, key_bytes: int) -> 
 
 
 def _encode_element_change(kind: int, family: int, table: str, set_name: str, *inner: bytes) -> bytes:
-    """Encode a change that adds elements to a set, or deletes them.
-
-    `kind` is NFT_MSG_NEWSETELEM or NFT_MSG_DELSETELEM. The set is `set_name` in `table` of the protocol family `family`.
-    """
+    """Encode a change that adds elements to a set, or deletes them. `kind` is NFT_MSG_NEWSETELEM or NFT_MSG_DELSETELEM."""
     location = encode_string(NFTA_SET_ELEM_LIST_TABLE, table) + encode_string(NFTA_SET_ELEM_LIST_SET, set_name)
     return encode_change(kind, family, location, *inner)
 
 
 def flush_set(family: int, table: str, set_name: str) -> bytes:
-    """Encode a change that removes all elements of the set, if it has any.
-
-    The set is `set_name` in `table` of the protocol family `family`.
-    """
+    """Encode a change that removes all elements of the set, if it has any."""
     return _encode_element_change(NFT_MSG_DELSETELEM, family, table, set_name)
 
 
 def fill_set(family: int, table: str, set_name: str, end: bytes, timeout_ms: bytes, start: bytes = b"") -> bytes:
     """Encode a change that adds to the set all values from `start`, or else 0, up to but not including `end`. They expire
-    after `timeout_ms`, which has 8 bytes, big-endian.
-
-    The set is `set_name` in `table` of the protocol family `family`.
-    """
+    after `timeout_ms`, which has 8 bytes, big-endian."""
 
     def encode_key(value: bytes) -> bytes:
-        """Encode a value as the key of a set's element."""
         return encode_nested(NFTA_SET_ELEM_KEY, encode_attribute(NFTA_DATA_VALUE, value))
 
     opening = encode_nested(
@@ -254,8 +227,7 @@ def fill_set(family: int, table: str, set_name: str, end: bytes, timeout_ms: byt
 def new_chain(family: int, table: str, name: str, hook: int, priority: int) -> bytes:
     """Encode a change that creates a chain of filter rules at one of the kernel's hooks. Packets that no rule drops pass.
 
-    The chain belongs to `table` of the protocol family `family`. At one hook, chains with a lower `priority` run first; it
-    may be negative.
+    At one hook, chains with a lower `priority` run first; it may be negative.
     """
     hook_attribute = encode_nested(
         NFTA_CHAIN_HOOK, encode_number(NFTA_HOOK_HOOKNUM, hook), encode_number(NFTA_HOOK_PRIORITY, priority & 0xFFFFFFFF)
@@ -272,20 +244,12 @@ def new_chain(family: int, table: str, name: str, hook: int, priority: int) -> b
 
 
 def flush_chain(family: int, table: str, name: str) -> bytes:
-    """Encode a change that removes all rules of the chain.
-
-    The chain is in `table` of the protocol family `family`.
-    """
     return encode_change(
         NFT_MSG_DELRULE, family, encode_string(NFTA_RULE_TABLE, table), encode_string(NFTA_RULE_CHAIN, name)
     )
 
 
 def new_rule(family: int, table: str, chain_name: str, *expressions: bytes) -> bytes:
-    """Encode a change that appends a rule with these expressions to the chain.
-
-    The chain is in `table` of the protocol family `family`.
-    """
     location = encode_string(NFTA_RULE_TABLE, table) + encode_string(NFTA_RULE_CHAIN, chain_name)
     return encode_change(NFT_MSG_NEWRULE, family, location, encode_nested(NFTA_RULE_EXPRESSIONS, *expressions))
 
@@ -296,16 +260,12 @@ def _encode_expression(name: str, *inner: bytes) -> bytes:
 
 
 def is_rule(encoded_change: bytes) -> bool:
-    """Tell whether this change of a batch adds a rule."""
     return int(HEADER.unpack_from(encoded_change)[1]) == NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_NEWRULE
 
 
 def load(offset: int, length: int, header: int = NFT_PAYLOAD_NETWORK_HEADER) -> bytes:
     """Encode an expression that loads bytes of a packet's header into the register: by default of ARP, IPv4 or IPv6, or else
-    of another `header`, such as that of TCP.
-
-    It loads `length` bytes, beginning `offset` bytes into that header.
-    """
+    of another `header`, such as that of TCP."""
     values = (NFT_REG_1, header, offset, length)
     return _encode_expression("payload", *(encode_number(kind, value) for kind, value in enumerate(values, start=1)))
 
@@ -383,10 +343,7 @@ def match_different(value: bytes) -> bytes:
 
 
 def _encode_comparison(operator: int, value: bytes) -> bytes:
-    """Encode an expression that compares the register with the value.
-
-    `operator` is one of the kernel's NFT_CMP numbers. The rule continues only if the comparison holds.
-    """
+    """Encode an expression that compares the register with the value. The rule continues only if the comparison holds."""
     return _encode_expression(
         "cmp",
         encode_number(1, NFT_REG_1),
@@ -412,18 +369,12 @@ def match_in_set(set_name: str, set_id: int) -> bytes:
 
 
 def _encode_lookup(set_name: str, set_id: int, flags: int) -> bytes:
-    """Encode an expression that looks the register's value up in the set.
-
-    The set is found by `set_name`, or by `set_id` if the same batch creates it. NFT_LOOKUP_F_INV in `flags` inverts the
-    match.
-    """
     return _encode_expression(
         "lookup", encode_string(1, set_name), encode_number(2, NFT_REG_1), encode_number(4, set_id), encode_number(5, flags)
     )
 
 
 def _encode_verdict(code: int) -> bytes:
-    """Encode an expression that gives the packet this verdict, such as drop or accept."""
     verdict = encode_nested(NFTA_DATA_VERDICT, encode_number(NFTA_VERDICT_CODE, code))
     return _encode_expression("immediate", encode_number(1, NFT_REG_VERDICT), encode_nested(2, verdict))
 
