@@ -52,7 +52,7 @@ def format_move(move: MoveView, frame: Frame) -> list[Piece]:
 def _draw_holder_line(floating: FloatingView, widths: tuple[int, int, int], frame: Frame) -> Line:
     """Return an address's main line: its name, IP address and holder, and if they fit, the time held and the lease's bar.
 
-    `widths` are the cells for name, IP address and holder. Without a holder, an alarm follows the IP address.
+    Without a holder, an alarm follows the IP address.
     """
     name_width, address_width, holder_width = widths
     glyphs = frame.glyphs
@@ -90,10 +90,7 @@ def _measure_columns(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, int,
 
 
 def _draw_last_move_line(floating: FloatingView, indent: int, frame: Frame) -> Line:
-    """Return the line with the address's last move, or with the nodes that may hold it if it has not moved.
-
-    `indent` is the number of leading spaces.
-    """
+    """Return the line with the address's last move, or with the nodes that may hold it if it has not moved."""
     pieces: list[Piece] = [(" " * indent, PLAIN)]
     if floating.last_move is None:
         candidates = ", ".join(floating.candidates) or "no node"
@@ -105,10 +102,7 @@ def _draw_last_move_line(floating: FloatingView, indent: int, frame: Frame) -> L
 
 
 def _draw_move_history(floating: FloatingView, indent: int, frame: Frame) -> list[Line]:
-    """Return the lines below an address: its last move, then the earlier ones, the latest first.
-
-    `indent` is the number of leading spaces.
-    """
+    """Return the lines below an address: its last move, then the earlier ones, the latest first."""
     earlier_moves = frame.past.list_earlier_moves(floating)
     history = [frame.draw_row((" " * indent, PLAIN), *format_move(move, frame)) for move in earlier_moves]
     return [_draw_last_move_line(floating, indent, frame), *history]

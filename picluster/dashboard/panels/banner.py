@@ -31,10 +31,7 @@ def measure_width(snapshot: ClusterSnapshot) -> int:
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return the lines that show the cluster's outlook, such as SAFE, in large coloured letters.
-
-    Lines beyond `height` are cut off.
-    """
+    """Return the lines that show the cluster's outlook, such as SAFE, in large coloured letters."""
     cluster_outlook = judge_survival(snapshot)
     return [
         frame.draw_row((row, STATES[cluster_outlook.severity]))

@@ -53,10 +53,7 @@ def _wrap_pieces(pieces: Sequence[Piece], width: int, gap: int) -> list[Row]:
 
 
 def _draw_workloads(entry: NodeRow, all_workloads: Sequence[Workload], width: int) -> list[Row]:
-    """Return a card's rows with the services and jobs on its node, or with when an absent node was last heard.
-
-    The rows are wrapped at `width` cells.
-    """
+    """Return a card's rows with the services and jobs on its node, or with when an absent node was last heard."""
     node = entry.node
     if node.state in NOT_SENDING_STATES:
         last_heard = "not heard yet" if node.heard_s is None else f"last heard {format_duration(node.heard_s)} ago"
@@ -76,10 +73,7 @@ def _draw_workloads(entry: NodeRow, all_workloads: Sequence[Workload], width: in
 
 
 def _draw_if_it_dies(fate: tuple[str, Severity] | None, frame: Frame, width: int) -> list[Row]:
-    """Return a card's rows "if it dies: …", which say what the node's failure would do; none if `fate` is None.
-
-    The rows are wrapped at `width` cells.
-    """
+    """Return a card's rows "if it dies: …", which say what the node's failure would do; none if `fate` is None."""
     if fate is None:
         return []
     text, severity = fate
@@ -126,10 +120,6 @@ def _draw_sd_card_writes(entry: NodeRow) -> list[Row]:
 
 
 def _draw_details(entry: NodeRow, width: int) -> list[Row]:
-    """Return one dim row with the node's role, IP address, uptime and version, as far as they fit.
-
-    `width` is the number of cells inside the card.
-    """
     node = entry.node
     uptime = "" if node.uptime_s is None else f"up {format_duration(node.uptime_s)}"
     details = (describe_role(node), node.endpoint.rpartition(":")[0], uptime, node.version)
@@ -164,11 +154,7 @@ def _draw_border(entry: NodeRow, body: Sequence[Row], frame: Frame, width: int) 
 
 
 def _count_cards_per_row(count: int, frame: Frame) -> int:
-    """Return how many cards stand side by side, so that all rows are about equally full; 0 if cards cannot be used.
-
-    `count` is the number of all cards. They cannot be used if it is 0 or above `MOST_CARDS`, or if the frame is too narrow
-    for one.
-    """
+    """Return how many cards stand side by side, so that all rows are about equally full; 0 if cards cannot be used."""
     max_per_row = frame.inner_width // MIN_CARD_WIDTH
     if not max_per_row or not 0 < count <= MOST_CARDS:
         return 0

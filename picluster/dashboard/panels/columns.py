@@ -44,7 +44,6 @@ class Column:
         return min(max(len(self.title), longest), max(len(self.title), frame.inner_width // 4)) if longest else 0
 
     def draw_cell(self, entry: NodeRow, width: int, frame: Frame) -> Iterable[Piece]:
-        """Yield the column's styled text for one node, fitted to `width`."""
         yield frame.fit(self.text(entry.node), width, self.align), self.style(entry)
 
 
@@ -61,7 +60,6 @@ class GraphColumn(Column):
         return GRAPH_WIDTHS[-1] if has_readings else 0
 
     def draw_cell(self, entry: NodeRow, width: int, frame: Frame) -> Iterable[Piece]:
-        """Yield the node's one-line graph of the measure, `width` cells wide."""
         yield draw_sparkline(entry.node.name, self.measure, frame, width), QUIET
 
 
@@ -95,13 +93,11 @@ def _format_loss(node: NodeView) -> str:
 
 
 def _choose_loss_style(entry: NodeRow) -> Style:
-    """Return the warning style if the node loses many datagrams in either direction, and otherwise the plain one."""
     worst = max(entry.node.loss_to_percent or 0, entry.node.loss_from_percent or 0)
     return WARNING if worst >= LOSSY_PERCENT else PLAIN
 
 
 def choose_card_writes_style(entry: NodeRow) -> Style:
-    """Return the warning style if much is written to the node's SD card each day, and otherwise the dim one."""
     return WARNING if is_heavy(entry.node.card_mb_a_day) else QUIET
 
 
@@ -111,23 +107,20 @@ def _get_empty_text(_node: NodeView) -> str:
 
 
 def _get_quiet_style(_entry: NodeRow) -> Style:
-    """Return the dim style, whatever the node."""
     return QUIET
 
 
 def _get_name_style(_entry: NodeRow) -> Style:
-    """Return the style for names, whatever the node."""
     return NAME
 
 
 def _build_measure_column(title: str, rank: int, measure: Measure, reading: str = "") -> Column:
     """Return a column with each node's present value of a measure, coloured by the verdict on the sensor `reading`.
 
-    `title` is its heading. Where not all columns fit, those with a lower `rank` get room first.
+    Where not all columns fit, those with a lower `rank` get room first.
     """
 
     def format_value(node: NodeView) -> str:
-        """Return the node's present value of the measure with its unit, or an empty string."""
         value = measure.read(node)
         return "" if value is None else measure.words(value)
 

@@ -51,7 +51,6 @@ def _find_first_visible(entries: Sequence[NodeRow], chosen: str, capacity: int) 
 
 
 def _measure_name_width(entries: Sequence[NodeRow]) -> int:
-    """Return the width of the longest node name, up to a limit."""
     return min(max(cell_len(entry.node.name) for entry in entries), NAME_CELLS_AT_MOST)
 
 
@@ -61,10 +60,6 @@ def _count_nodes_per_line(entries: Sequence[NodeRow], frame: Frame) -> int:
 
 
 def _draw_line(entries: Sequence[NodeRow], name_width: int, frame: Frame) -> Line:
-    """Return one line with the lamp, name and state of each of these nodes.
-
-    Each name takes `name_width` cells.
-    """
     pieces: list[Piece] = []
     for entry in entries:
         node = entry.node

@@ -19,10 +19,7 @@ def _format_responder(client: ClientView, frame: Frame) -> list[Piece]:
 
 
 def _format_counters(client: ClientView) -> list[Piece]:
-    """Return the client's lost requests, double answers and request rate as styled texts.
-
-    The most important come first, since a narrow line shows only those.
-    """
+    """The most important counters come first, since a narrow line shows only those."""
     double_answers = (
         f"two answered for {format_milliseconds(client.double_ms)}" if client.double_ms > 0 else "never two at once"
     )

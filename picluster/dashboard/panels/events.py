@@ -62,10 +62,7 @@ def _mentions(text: str, name: str) -> bool:
 
 
 def _draw_event(event: EventView, frame: Frame, most_lines: int = LINES_AT_MOST, *, is_resolved: bool = False) -> list[Line]:
-    """Return up to `most_lines` lines with an event's time, severity mark and text. A resolved problem is dimmed.
-
-    `is_resolved` says that the problem is over, and has no effect on an event that only informs.
-    """
+    """Return up to `most_lines` lines with an event's time, severity mark and text. A resolved problem is dimmed."""
     glyphs = frame.glyphs
     mark = {Severity.INFO: glyphs.dot, Severity.WARNING: glyphs.attention, Severity.BAD: glyphs.bad}[event.severity]
     indent = cell_len(event.clock) + 4
@@ -103,7 +100,6 @@ def draw_events_about(snapshot: ClusterSnapshot, name: str, frame: Frame, height
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return the panel with as many of the cluster's latest events as fit into `height` lines."""
     return _draw_latest_events(snapshot.events, snapshot, frame, height)
 
 

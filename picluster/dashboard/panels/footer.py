@@ -72,7 +72,6 @@ def draw_key_line(keys: Sequence[Key], frame: Frame) -> Line:
 
 
 def _measure_key_width(key: Key) -> int:
-    """Return the width that a key takes in the footer, with its word and spacing."""
     return cell_len(key.keys) + cell_len(key.word) + 3
 
 

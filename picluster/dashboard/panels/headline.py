@@ -11,10 +11,7 @@ from picluster.core.texts.survival import describe_counts
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return the dashboard's first line: the cluster's health, its counts of nodes and services, its name and the time.
-
-    The list is empty if `height`, the number of available lines, is 0.
-    """
+    """Return the dashboard's first line: the cluster's health, its counts of nodes and services, its name and the time."""
     glyphs = frame.glyphs
     health = snapshot.health
     style = HEALTH[health]

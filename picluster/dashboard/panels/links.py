@@ -67,10 +67,7 @@ def _build_column_headings(nodes: Sequence[NodeView]) -> list[str]:
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return the matrix of links, with a line for each receiving node; or a summary if there is room for only one line.
-
-    `height` is the number of available lines; further ones are cut off.
-    """
+    """Return the matrix of links, with a line for each receiving node; or a summary if there is room for only one line."""
     nodes = snapshot.nodes
     if height < 2:
         return _draw_summary_line(snapshot, frame, height)
@@ -127,7 +124,6 @@ def _list_legend_entries(frame: Frame) -> Iterable[tuple[str, Style, str]]:
 
 
 def _measure_name_width(nodes: Sequence[NodeView]) -> int:
-    """Return the width of the matrix's column of node names: that of the longest name, within limits."""
     return min(NAME_CELLS_AT_MOST, max(5, *(cell_len(node.name) for node in nodes)))
 
 
@@ -142,15 +138,11 @@ def _list_heights(snapshot: ClusterSnapshot, frame: Frame) -> tuple[int, ...]:
 
 
 def _describe_faultless_links(snapshot: ClusterSnapshot) -> str:
-    """Return the text for links without a fault: that all nodes reach each other, or that this is not known yet."""
     return "all running nodes reach each other" if any(node.hears for node in snapshot.nodes) else "not known yet"
 
 
 def _draw_summary_line(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return one line that names the first faulty link and counts the others, or says that there is no fault.
-
-    The list is empty if `height`, the number of available lines, is 0.
-    """
+    """Return one line that names the first faulty link and counts the others, or says that there is no fault."""
     link_faults = describe_link_faults(snapshot)
     good_glyph = frame.glyphs.good
     bad_glyph = frame.glyphs.bad

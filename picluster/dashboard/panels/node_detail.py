@@ -43,8 +43,6 @@ def draw_node_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list
 
 
 def _draw_summary(entry: NodeRow, frame: Frame) -> Iterator[Line]:
-    """Yield the top of a node's page: its name, state and floating addresses, and facts such as role, version and
-    uptime."""
     node = entry.node
     glyph, light = draw_state_lamp(node.state, entry.light, frame)
     yield frame.draw_heading(node.name)
@@ -96,10 +94,6 @@ def _draw_graphs(node: NodeView, frame: Frame) -> Iterator[Line]:
 
 
 def _draw_graph_line(node: NodeView, measure: Measure, peak: float, graph_width: int, frame: Frame) -> Line:
-    """Return one line with a measure's title, its present value, its graph and its peak.
-
-    The graph takes `graph_width` cells, and is left out if that is 0.
-    """
     present_value = measure.read(node)
     value_text = "" if present_value is None else measure.words(present_value)
     return frame.draw_row(
@@ -138,7 +132,6 @@ def _draw_peers_line(title: str, link_states: list[PathState], snapshot: Cluster
 
 
 def _find_selected_node(snapshot: ClusterSnapshot, frame: Frame) -> NodeView | None:
-    """Return the node that the user has selected, or None."""
     return next((node for node in snapshot.nodes if node.name == frame.chosen), None)
 
 

@@ -34,10 +34,7 @@ class NodeRow:
 
 @lru_cache(maxsize=4)
 def build_node_rows(snapshot: ClusterSnapshot) -> tuple[NodeRow, ...]:
-    """Return each node with the states of its links and its bad readings, in the snapshot's order.
-
-    The result is cached, since several panels need it, each for its height first.
-    """
+    """The rows are in the snapshot's order. They are cached, since several panels need them, each for its height first."""
     return tuple(
         NodeRow(node, ways, troubles(judge(node.vitals, snapshot.slack_ms)))
         for node, ways in zip(snapshot.nodes, judge_paths(snapshot), strict=True)

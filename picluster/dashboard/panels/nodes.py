@@ -91,7 +91,6 @@ def _lay_out_table(entries: Sequence[NodeRow], frame: Frame, remark_cells: int =
 
 
 def _format_title(frame: Frame) -> str:
-    """Return the panel's title, "nodes", with the filter if one is set."""
     return f"nodes with “{frame.filter}”" if frame.filter else "nodes"
 
 
@@ -106,10 +105,7 @@ def _draw_header(table: _Table, frame: Frame) -> Line:
 
 def _draw_row(entry: NodeRow, table: _Table, frame: Frame, *, is_remark_below: bool) -> Line:
     """Return a node's line in the table: its lamp, name, state and columns, and its remark if that has room and is not on
-    the next line. A node that is away has its remark in place of the columns.
-
-    `is_remark_below` says that the caller draws the remark on the next line, so that none follows the columns.
-    """
+    the next line. A node that is away has its remark in place of the columns."""
     node = entry.node
     glyph, light = draw_state_lamp(node.state, entry.light, frame)
     pieces: list[Piece] = [
@@ -158,16 +154,12 @@ def _draw_table(entries: Sequence[NodeRow], frame: Frame, height: int) -> list[L
 
 
 def matches_filter(node: NodeView, filter_text: str) -> bool:
-    """Return whether a node has every word of the filter in its name, state, role, note or addresses, ignoring case.
-
-    `filter_text` is split at blanks, and parts of words match too. An empty one matches every node.
-    """
+    """Return whether a node has every word of the filter in its name, state, role, note or addresses, ignoring case."""
     searchable_text = " ".join((node.name, node.state.value, describe_role(node), node.note, *node.holds)).lower()
     return all(word in searchable_text for word in filter_text.lower().split())
 
 
 def list_visible_nodes(snapshot: ClusterSnapshot, frame: Frame) -> Sequence[NodeRow]:
-    """Return the nodes that match the user's filter, or all if there is none."""
     entries = build_node_rows(snapshot)
     return [entry for entry in entries if matches_filter(entry.node, frame.filter)] if frame.filter else entries
 

@@ -44,10 +44,7 @@ def _describe_missing_voters(quorum: QuorumView) -> str:
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return up to four lines: a title, the voters' marks with how many may fail, their counts, and who is missing.
-
-    Lines beyond `height` are cut off.
-    """
+    """Return up to four lines: a title, the voters' marks with how many may fail, their counts, and who is missing."""
     quorum = snapshot.quorum
     reserve_text, style = format_reserve(snapshot)
     return [
@@ -59,10 +56,7 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
 
 
 def _draw_line(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return the quorum in one line: the voters' marks, how many more may fail, and their counts if these fit.
-
-    The list is empty if `height`, the number of available lines, is 0.
-    """
+    """Return the quorum in one line: the voters' marks, how many more may fail, and their counts if these fit."""
     quorum = snapshot.quorum
     reserve_text, style = format_reserve(snapshot)
     start: list[Piece] = [("quorum  ", STRONG), *draw_voter_marks(quorum, frame), (f"  {reserve_text}", style)]

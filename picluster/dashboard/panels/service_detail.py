@@ -23,8 +23,6 @@ TERMS |= {"writes": "writes"}
 
 
 def draw_service_page(workload: Workload, snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return the page of one service or address in at most `height` lines: its facts, its floating address and its
-    events."""
     lines = [frame.draw_heading(workload.name)]
     parts = [view for view in snapshot.services if workload.name in (view.app, view.name)] if workload.service else []
     for term, text, style in _list_facts(workload, parts):

@@ -79,13 +79,7 @@ def _format_writes(workload: Workload) -> Piece:
 
 
 def _style_by_severity(describe: Callable[[Workload], Cell]) -> Callable[[Workload], Piece]:
-    """Turn a function that returns a cell's text and severity into one that returns its text and style.
-
-    The new function calls `describe` with the workload. The texts `off` and `?` are dimmed whatever their severity.
-    """
-
     def format_cell(workload: Workload) -> Piece:
-        """Return the cell's text with the style of its severity; `off` and `?` are dimmed."""
         text, severity = describe(workload)
         return text, QUIET if text in ("off", "?") else SEVERITIES[severity]
 
@@ -109,10 +103,7 @@ COLUMNS = (
 
 
 def list_visible_workloads(snapshot: ClusterSnapshot, filter_text: str) -> list[Workload]:
-    """Return the table's rows that have every word of the filter in their name, state or nodes.
-
-    `filter_text` is put in lower case and split at blanks. An empty one gives all rows.
-    """
+    """Return the table's rows that have every word of the filter in their name, state or nodes."""
     filter_words = filter_text.lower().split()
     return [
         row
@@ -122,10 +113,7 @@ def list_visible_workloads(snapshot: ClusterSnapshot, filter_text: str) -> list[
 
 
 def _lay_out_table(rows: Sequence[Workload], title: str, frame: Frame) -> tuple[int, dict[ServiceColumn, int], int]:
-    """Return the width of the names, the widths of the columns that fit and are not empty, and the gap between columns.
-
-    `title` is the heading above the names, and widens their column if it is longer than they are.
-    """
+    """Return the width of the names, the widths of the columns that fit and are not empty, and the gap between columns."""
     name_width = min(max(len(title) - 2, *(measure_text_width(row.name) for row in rows)), max(8, frame.inner_width // 4))
     room = frame.inner_width - 2 - name_width
     widths = {}
@@ -151,11 +139,6 @@ def _find_worst_severity(workload: Workload) -> Severity:
 
 
 def _draw_row(workload: Workload, name_width: int, widths: dict[ServiceColumn, int], gap: int, frame: Frame) -> Line:
-    """Return a service's line in the table: a mark for its worst severity, its name, and a cell for each column.
-
-    `widths` has the columns to draw, in order, each with its width. `gap` spaces precede each, and the name takes
-    `name_width` cells.
-    """
     severity = _find_worst_severity(workload)
     style: Style = CHOSEN if frame.chosen == row_key(workload.name) else STRONG
     pieces = [(f"{frame.glyphs.mark(severity)} ", STATES[severity]), (frame.fit(workload.name, name_width), style)]

@@ -19,7 +19,7 @@ def draw_sparkline(node: str, measure: Measure, frame: Frame, width: int) -> str
 def draw_chart(node: str, measure: Measure, frame: Frame, width: int, rows: int) -> list[str]:
     """Return a bar graph of a node's measure over the last minutes, as `rows` lines from top to bottom.
 
-    `width` is the number of bars, each one cell wide. All nodes share one scale.
+    All nodes share one scale.
     """
     glyphs = frame.glyphs.course
     low = measure.low
@@ -30,11 +30,6 @@ def draw_chart(node: str, measure: Measure, frame: Frame, width: int, rows: int)
 
 
 def _choose_glyph(level: int | None, floor: int, glyphs: Sequence[str]) -> str:
-    """Return the character for a bar of height `level` in the line that begins at `floor`; a space if it does not reach
-    that.
-
-    `glyphs` are the bar characters from lowest to full. A level of None gives a space too.
-    """
     return " " if level is None or level < floor else glyphs[min(len(glyphs) - 1, level - floor)]
 
 

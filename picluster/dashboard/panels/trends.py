@@ -83,7 +83,6 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
 
 
 def _format_value(node: NodeView, measure: Measure) -> str:
-    """Return the node's present value of the measure with its unit, or an empty string."""
     value = measure.read(node)
     return "" if value is None else measure.words(value)
 

@@ -26,7 +26,6 @@ def _draw_outlook_bar(snapshot: ClusterSnapshot, frame: Frame) -> list[Line]:
 
 
 def _draw_problem(problem: Condition, frame: Frame) -> list[Line]:
-    """Return one problem as wrapped lines, with the mark and colour of its severity."""
     style = SEVERITIES[problem.severity]
     mark = frame.glyphs.mark(problem.severity)
     texts = frame.wrap(str(problem), max(8, frame.inner_width - 2))
@@ -55,7 +54,6 @@ def draw_problems_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> 
 
 
 def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Return the top of the overview: the outlook bar, and as many problems as fit into `height` lines."""
     bar = _draw_outlook_bar(snapshot, frame)[:height]
     return [*bar, *_draw_problems(snapshot, frame, height - len(bar), "press ! to see all")]
 
