@@ -62,7 +62,6 @@ class Announcement:
 
     @property
     def instance(self) -> str:
-        """The full DNS-SD instance name: the label and the service type."""
         return f"{self.label}.{SERVICE_TYPE}"
 
     @property
@@ -142,7 +141,6 @@ def choose_announced_addresses(hosts: Iterable[str]) -> tuple[str, ...]:
     """Return at most eight distinct ones of these addresses, those that reach furthest first: IPv4, IPv6, link-local."""
 
     def sort_key(host: str) -> tuple[bool, int]:
-        """Return a key that sorts link-local addresses last, and IPv4 before IPv6."""
         address = ipaddress.ip_address(host)
         return address.is_link_local, address.version
 
@@ -150,7 +148,6 @@ def choose_announced_addresses(hosts: Iterable[str]) -> tuple[str, ...]:
 
 
 def _parse_role(value: str) -> Role | None:
-    """Return the role with this name, or None if there is none."""
     return next((role for role in Role if role.value == value), None)
 
 

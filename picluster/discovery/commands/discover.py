@@ -97,8 +97,7 @@ def run(options: DiscoverOptions) -> int:
 
 def find_optional_inventory(named_path: Path | None) -> Path | None:
     """Return the path of the inventory to use; None if none is named, and there is none or more than one. If the environment
-    variable for the inventory is set, a failure raises PiclusterError instead. `named_path`, from the command line, is
-    returned unchecked if it is given."""
+    variable for the inventory is set, a failure raises PiclusterError instead."""
     try:
         return find_inventory(named_path)
     except PiclusterError:
@@ -180,8 +179,6 @@ def watch(screen: ChangeLog | LiveList, scan_s: float, inventory_path: Path | No
 
 
 def scan_forever(scan_s: float) -> Iterator[RawScan]:
-    """Yield one scan of the network after another, with a short pause between them. `scan_s` is how long each scan
-    listens."""
     scanner = NetworkScan(scan_s)
     while True:
         yield scanner.scan()
@@ -238,8 +235,6 @@ class LiveList:
 
 
 def choose_screen(*, in_json: bool) -> ChangeLog | LiveList:
-    """Return the output for --watch: a list that is redrawn on a terminal, or else a log of changes. With `in_json` it is
-    always the log, written as JSON."""
     on_terminal = sys.stdout.isatty() and os.environ.get("TERM") != "dumb" and not in_json
     return LiveList() if on_terminal else ChangeLog(in_json=in_json)
 

@@ -33,7 +33,6 @@ def describe_contradictions(machines: Sequence[DiscoveredMachine], inventory: In
 
 
 def _describe_shared_serials(machines: Sequence[DiscoveredMachine]) -> Iterator[str]:
-    """Yield a warning for each serial number that several machines announce."""
     for serial, group in _group_duplicates(machines, lambda machine: (machine.host.serial,)):
         names = _format_machines(group)
         yield f"{names} announce one serial number, {serial}: it is unique, so a card was copied while in use"
@@ -48,7 +47,6 @@ def _describe_shared_nodes(machines: Sequence[DiscoveredMachine]) -> Iterator[st
 
 
 def _describe_shared_addresses(machines: Sequence[DiscoveredMachine]) -> Iterator[str]:
-    """Yield a warning for each IP address that several machines announce."""
     for address, group in _group_duplicates(machines, lambda machine: machine.host.addresses):
         names = " and ".join(machine.display_name for machine in group)
         yield f"{names} announce one address, {address}: either two machines use it, or one machine has two names"

@@ -50,7 +50,6 @@ class DiscoveredMachine:
 
     @property
     def display_name(self) -> str:
-        """The machine's host name, or else its node's name, or else its address."""
         return self.host.name or self.node or self.host.address
 
 

@@ -53,7 +53,7 @@ def diagnose_mdns(
 
 def _describe_local_causes(interface_checks: Sequence[MdnsReception], system: str) -> Iterator[str]:
     """Yield a sentence for each cause on this machine why mDNS is not received: no interface, a port in use, a failed send
-    or a firewall. `system` names this machine's operating system, and selects the advice on firewalls and permissions."""
+    or a firewall."""
     if not interface_checks:
         yield "no mDNS is received: no interface of this machine has a carrier and an IPv4 address"
     if any(check.echo is Echo.HELD for check in interface_checks):

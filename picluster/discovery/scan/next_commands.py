@@ -28,8 +28,7 @@ def _suggest_command(
     machine: DiscoveredMachine, inventory: Inventory | None, inventory_name: str, taken_names: set[str]
 ) -> str:
     """Return the command that brings the machine into the cluster (`new`, `up` or `node add`); an empty string if it is in a
-    cluster already. A proposed node name is added to `taken_names`. `inventory_name` is written into the command as its
-    inventory argument."""
+    cluster already. A proposed node name is added to `taken_names`."""
     if machine.standing in (Affiliation.OURS, Affiliation.FOREIGN):
         return ""
     if inventory is None:

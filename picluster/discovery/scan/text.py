@@ -60,8 +60,6 @@ class ScanResult:
         }
 
     def format_lines(self) -> list[str]:
-        """Return the result as text: the table of machines, other machines, warnings, and values that the inventory
-        lacks."""
         output_lines = [*self._format_table()] if self.found else _wrap_sentence(NO_PI_FOUND)
         if self.others:
             output_lines += _wrap_sentence(f"other machines, which do not seem to be Pis: {', '.join(self.others)}")
@@ -99,9 +97,8 @@ class ScanResult:
 
 
 def describe_machine_change(change: Change, step: str) -> str:
-    """Return a line about a machine that appeared (+), changed (~) or vanished (-), such as `+ pi4 192.168.1.24 fresh card
-    of home: pi4; next: picluster up …`. `step` is the command after `next:`; that part is left out if it is empty or the
-    machine has vanished."""
+    """Return a line about a machine that appeared (+), changed (~) or vanished (-), such as
+    `+ pi4 192.168.1.24 fresh card of home: pi4; next: picluster up …`."""
     machine = change.found
     name_and_address = " ".join(dict.fromkeys(filter(None, (machine.display_name, machine.host.address))))
     if change.kind is MachineChangeKind.VANISHED:
@@ -179,8 +176,6 @@ def _format_row(cells: Sequence[str], widths: Sequence[int]) -> str:
 
 
 def _wrap_sentence(sentence: str, later_indent: str = "") -> list[str]:
-    """Break a sentence between words into lines of at most eighty columns. Each line but the first begins with
-    `later_indent`."""
     return textwrap.wrap(sentence, COLUMNS, subsequent_indent=later_indent, break_long_words=False, break_on_hyphens=False)
 
 

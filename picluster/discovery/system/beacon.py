@@ -111,7 +111,6 @@ class Mailbox:
         return sightings
 
     def close(self) -> None:
-        """Close the pair of sockets that wakes the reader."""
         with self._lock:
             self._reading.close()
             self._writing.close()

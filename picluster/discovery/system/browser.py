@@ -68,13 +68,11 @@ async def _resolve_host(name: str, seconds: float) -> tuple[str, ...]:
 
 
 async def _browse(kinds: list[str], seconds: float, names: Sequence[str]) -> list[MdnsService]:
-    """Collect the mDNS services of these types and the hosts with these names, and return them with their addresses. `kinds`
-    are the types with their domain. The search takes up to `seconds`, and longer if IPv4 addresses have to be asked for
-    again."""
+    """Collect the mDNS services of these types and the hosts with these names, and return them with their addresses. The
+    search takes up to `seconds`, and longer if IPv4 addresses have to be asked for again."""
     instances: dict[str, str] = {}
 
     def record_instance(**event: Any) -> None:
-        """Record a service instance that zeroconf's browser reports, unless it was removed or there are too many."""
         if event["state_change"] is not ServiceStateChange.Removed and len(instances) < MOST_SERVICES:
             instances[event["name"]] = event["service_type"]
 
@@ -141,5 +139,4 @@ def _convert_host(info: ServiceInfo) -> MdnsService:
 
 
 def _routable_addresses(info: ServiceInfo) -> tuple[str, ...]:
-    """Return the addresses of a service or host that are not link-local."""
     return tuple(host for host in info.parsed_addresses() if not ip_address(host).is_link_local)

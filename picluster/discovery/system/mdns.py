@@ -133,12 +133,10 @@ class SessionSupervisor:
             return ()
 
     def _wake_if_changed(self, watch: AddressWatch) -> None:
-        """Wake the loop of sessions if the watch reports a change of this machine's addresses."""
         if watch.has_changed():
             self._wake.set()
 
     def _request_stop(self, stop: socket.socket) -> None:
-        """Stop watching the `stop` socket, and wake the loop of sessions so that it ends."""
         asyncio.get_running_loop().remove_reader(stop)
         self.stopping = True
         self._wake.set()

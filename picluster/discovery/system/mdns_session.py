@@ -157,8 +157,7 @@ class Session(RecordUpdateListener):
 
     def async_update_records(self, zc: Zeroconf, now: float, records: list[RecordUpdate]) -> None:
         """Note which instances are affected by records that have arrived or expired. zeroconf calls this before it updates
-        its cache. Their names are collected as changed, answering or departed; nothing is reported yet. `now` is zeroconf's
-        time in milliseconds, by which expiry is judged."""
+        its cache. `now` is zeroconf's time in milliseconds, by which expiry is judged."""
         for update in records:
             record = update.new
             if isinstance(record, DNSPointer):
@@ -239,7 +238,6 @@ class Session(RecordUpdateListener):
             self._report_if_changed(name, has_answered=False)
 
     def _store_instance(self, name: str, instance: Instance) -> None:
-        """Store the instance as the most recently reported one, and drop the oldest if there are too many."""
         _put_last(self._instances, name, instance)
 
     def _handle_goodbye(self, name: str) -> None:
@@ -348,8 +346,7 @@ class Session(RecordUpdateListener):
 
 
 def _put_last(entries: dict[str, Value], name: str, value: Value) -> None:
-    """Store the value as the newest entry, and drop the oldest if there are more than `MOST_INSTANCES`. `entries` is changed
-    in place."""
+    """Store the value as the newest entry, and drop the oldest if there are more than `MOST_INSTANCES`."""
     entries.pop(name, None)
     entries[name] = value
     if len(entries) > MOST_INSTANCES:
