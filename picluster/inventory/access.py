@@ -26,8 +26,6 @@ def read_node_access(section: Table, common: Access) -> Access:
 
 
 def _read_login(section: Table, port_key: str, default: Access) -> Access:
-    """Read the SSH user and port of a section, and take all else from `default`. `port_key` is the name of the key that has
-    the SSH port in this section."""
     return Access(
         _read_user(section, default.user), section.read_integer(port_key, 1, 65_535, default.port), default.sudo_password
     )

@@ -79,8 +79,7 @@ def _check_candidates(section: Table, names: tuple[str, ...], nodes: Mapping[str
 def check_unique_addresses(
     nodes: Mapping[str, tuple[Node, Table]], floating: Mapping[str, tuple[FloatingAddress, Table]], gateway: IPAddress | None
 ) -> None:
-    """Record a mistake for each IP address that has two owners, which is hard to find by its symptoms. `nodes` and
-    `floating` have each node and floating address by name, with the section in which its mistake is recorded.
+    """Record a mistake for each IP address that has two owners, which is hard to find by its symptoms.
 
     Nodes on a loopback address may share it with different ports, as in a lab on one machine. A node may be the gateway.
     """

@@ -26,8 +26,7 @@ EPOCH: KeyPath = ("cluster", "epoch")
 
 
 def set_failover_timers(text: str, source: str, timers: Mapping[str, int]) -> str:
-    """Return the text of an inventory with these keys of `[failover]` set. `timers` has the values by key, such as
-    `lease_ms`. `source` names the file in error messages.
+    """Return the text of an inventory with these keys of `[failover]` set.
 
     Raises InventoryError if the text is not valid TOML, or cannot be edited safely.
     """
@@ -140,8 +139,7 @@ class _InventoryEdit:
         return text
 
     def add_node(self, name: str, settings: Mapping[str, Setting]) -> None:
-        """Add a section `[nodes.NAME]` with the keys and values in `settings`, and note how to do so by hand in case the
-        edit fails. Raises InventoryError if the node exists."""
+        """Raises InventoryError if the node exists."""
         if self.inventory.node(name) is not None:
             raise self._build_error(("nodes", name), "exists already", "Choose another name")
         self._editor.add_table(("nodes", name), settings)
@@ -150,8 +148,7 @@ class _InventoryEdit:
         self._manual_steps["node"] = ", ".join([f"[nodes.{name}]", *pairs])
 
     def set_board(self, name: str, settings: Mapping[str, str]) -> None:
-        """Add a node's missing `serial` and `mac`. Raises InventoryError if the node is unknown or has other values.
-        `settings` has the board's values for these keys. They are also noted as a manual step, in case the edit fails."""
+        """Add a node's missing `serial` and `mac`. Raises InventoryError if the node is unknown or has other values."""
         node = self.inventory.node(name)
         if node is None:
             raise self._build_error(("nodes",), f"there is no node {name}", suggest_option(name, self.inventory.node_names))
@@ -242,8 +239,6 @@ class _InventoryEdit:
             self._manual_steps["voters"] = f"voters = {_format_toml_list(voters)}"
 
     def _build_error(self, path: KeyPath, problem: str, fix: str) -> InventoryError:
-        """Return an InventoryError with one mistake, at the line of this key. `problem` tells the user what is wrong, and
-        `fix` what to do about it."""
         return InventoryError([Mistake(self._source, self._lines.line_of(path), format_key_path(path), problem, fix)])
 
 
@@ -254,8 +249,8 @@ def _format_toml_list(names: Sequence[str]) -> str:
 def _verify_edit(
     editor: TomlEditor, source: str, expected_content: dict[str, Any], key: str, manual_steps: Sequence[str]
 ) -> str:
-    """Return the editor's text if it parses to the expected content; otherwise raise InventoryError with the manual steps.
-    The error names the file `source` and the section `key`, and lists `manual_steps` as the lines to add by hand."""
+    """Return the editor's text if it parses to the expected content; otherwise raise InventoryError with the manual
+    steps."""
     try:
         content = parse_toml(normalize_toml_text(editor.text), source)
     except InventoryError:

@@ -72,5 +72,4 @@ def read_file(path: Path, fix: str) -> Document:
 
 
 def build_unreadable_error(path: Path, error: OSError, fix: str) -> InventoryError:
-    """Return the InventoryError that says that a file cannot be read, with the advice `fix`."""
     return InventoryError([Mistake(str(path), None, "", f"cannot be read: {error.strerror or error}", fix)])

@@ -63,7 +63,6 @@ class LoadedInventory:
 
     @property
     def warnings(self) -> list[Mistake]:
-        """The warnings about the inventory's settings, followed by those about its apps."""
         return [*self._findings.warnings, *(self._expansion.warnings if self._expansion else ())]
 
     def write_for_nodes(self) -> bytes:
@@ -97,8 +96,8 @@ def load_with_details(text: str, source: str) -> LoadedInventory:
 
 @lru_cache(maxsize=4)
 def _read_without_apps(text: str, source: str, _features: tuple[str, ...]) -> LoadedInventory | None:
-    """Load an inventory that has no `[apps]`, and cache the result. Return None if the text has apps. `source` names the
-    file in error messages. `_features` only serves as a part of the cache's key.
+    """Load an inventory that has no `[apps]`, and cache the result. Return None if the text has apps. `_features` only
+    serves as a part of the cache's key.
 
     Such an inventory depends on no other file, and `up` gets the same text from each node.
     """
@@ -132,8 +131,7 @@ def _remove_apps(text: str) -> str:
 
 
 def _read_sections(root: Table, apps: tuple[object, ...]) -> Inventory:
-    """Build the inventory from all sections, and let the features complete it. Raises InventoryError with all mistakes.
-    `apps` are the settings of the expanded apps, which are stored after those of the features."""
+    """Build the inventory from all sections, and let the features complete it. Raises InventoryError with all mistakes."""
     name, epoch = _read_cluster(root.section("cluster"))
     network = read_network(root.section("network"))
     node_sections = root.named_sections("nodes", "pi1")

@@ -53,7 +53,6 @@ def _read_node(name: str, section: Table, network: Network, access: Access) -> N
 
 
 def read_node_feature_settings(section: Table) -> tuple[object, ...]:
-    """Return the settings of each feature that a node's section configures."""
     settings = (part.read_node(section) for part in load_feature_parts("inventory", Section) if part.read_node is not None)
     return tuple(setting for setting in settings if setting is not None)
 
@@ -112,8 +111,7 @@ def _read_mac(section: Table) -> str | None:
 
 
 def _read_label(section: Table, key: str, example: str) -> str | None:
-    """Return the user's label of a switch or power strip, or None if it is missing or invalid. An invalid one is recorded as
-    a mistake at `key`, which suggests `example`.
+    """Return the user's label of a switch or power strip, or None if it is missing or invalid.
 
     A label is only compared and shown.
     """
@@ -127,8 +125,7 @@ def _read_label(section: Table, key: str, example: str) -> str | None:
 
 
 def _check_boards_differ(sections: Mapping[str, Table], nodes: Mapping[str, Node]) -> None:
-    """Record a mistake for each serial number and each MAC that two nodes have. It is recorded in the later node's table in
-    `sections`."""
+    """Record a mistake for each serial number and each MAC that two nodes have."""
     serials = {name: node.serial for name, node in nodes.items() if node.serial is not None}
     macs = {name: node.mac for name, node in nodes.items() if node.mac is not None}
     hint = "Every board has its own: on that Pi, see"
@@ -137,8 +134,6 @@ def _check_boards_differ(sections: Mapping[str, Table], nodes: Mapping[str, Node
 
 
 def _report_duplicates(sections: Mapping[str, Table], key: str, label: str, values: Mapping[str, str], fix: str) -> None:
-    """Record a mistake at `key` for each node whose value an earlier node has too. `label` names the value in it. `sections`
-    and `values` are by node name, and `fix` is the mistake's advice."""
     owners: dict[str, str] = {}
     for name, value in values.items():
         if value in owners:

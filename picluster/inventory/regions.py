@@ -72,8 +72,7 @@ def validate_regions(text: str, source: str, zones: Collection[str]) -> list[Mis
 
 
 def find_unknown_regions(text: str, source: str, zones: Collection[str]) -> list[Mistake]:
-    """Return a mistake for the Wi-Fi country and the time zone of a valid inventory, if they do not exist. `source` names
-    the file in error messages.
+    """Return a mistake for the Wi-Fi country and the time zone of a valid inventory, if they do not exist.
 
     Only `[system]` is read. The time zone is not checked if `zones` is empty.
     """

@@ -35,20 +35,17 @@ def name_userlist_file(list_name: str) -> str:
 
 
 def name_password_file(user: str, list_name: str) -> str:
-    """Return where in the cluster's secrets the owner finds a password that was made up. `list_name` names the list of users
-    that `user` is in."""
+    """Return where in the cluster's secrets the owner finds a password that was made up."""
     return f"{user}@{list_name}.password"
 
 
 def make_password(random_bytes: Callable[[int], bytes]) -> str:
-    """Return a random password of 24 lower-case letters and digits. `random_bytes` is the source of randomness, and returns
-    as many bytes as it is asked for."""
+    """Return a random password of 24 lower-case letters and digits."""
     return base64.b32encode(random_bytes(15)).decode().lower()
 
 
 def parse_users(text: str, source: str) -> dict[str, str]:
-    """Return the password hashes by user from the text of an htpasswd file. Raises PiclusterError for a malformed line.
-    `source` names the file in error messages."""
+    """Return the password hashes by user from the text of an htpasswd file. Raises PiclusterError for a malformed line."""
     hashes = {}
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
         if not line or line.startswith("#"):
@@ -84,8 +81,7 @@ def needs_password_file(password_hash: str) -> bool:
 
 
 def format_userlist(list_name: str, hashes: Mapping[str, str]) -> str:
-    """Return a section of HAProxy's configuration, with the users whose hashes it can check. `list_name` becomes the name of
-    this `userlist`."""
+    """Return a section of HAProxy's configuration, with the users whose hashes it can check."""
     usable = (user for user, password_hash in hashes.items() if not find_hash_problem(password_hash))
     return f"userlist {list_name}\n" + "".join(f"    user '{user}' password '{hashes[user]}'\n" for user in usable)
 

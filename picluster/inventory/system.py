@@ -43,8 +43,7 @@ def read_system(section: Table) -> System:
 def _read_matching_text(
     section: Table, key: str, pattern: re.Pattern[str], label: str, example: str, guess_spelling: Callable[[str], str]
 ) -> str | None:
-    """Return the text of a key, or None if it is missing or does not match the pattern, which is a mistake. The mistake says
-    that the value "is not a" `label`, and suggests `example` if no valid spelling is guessed.
+    """Return the text of a key, or None if it is missing or does not match the pattern, which is a mistake.
 
     `guess_spelling` corrects a wrong value. Its result is only suggested, since agents accept no other form.
     """
@@ -73,7 +72,6 @@ def _guess_locale(text: str) -> str:
 
 
 def _guess_country(text: str) -> str:
-    """Return a mistyped country code in capital letters."""
     return text.upper()
 
 

@@ -46,7 +46,6 @@ TYPE_NAMES: Mapping[type, str] = {
 
 
 def _is_word(text: str) -> bool:
-    """Return whether a text is printable and not empty."""
     return bool(text) and text.isprintable()
 
 
@@ -68,8 +67,8 @@ class Findings:
         return KeyLines(self._text)
 
     def add(self, path: KeyPath, problem: str, fix: str) -> None:
-        """Record a mistake, once even if several features read its section. `problem` tells the user what is wrong, and
-        `fix` what to do about it. Neither sentence ends with a full stop."""
+        """Record a mistake, once even if several features read its section. Neither `problem` nor `fix` ends with a full
+        stop."""
         self._mistakes[self._locate_mistake(path, problem, fix)] = None
 
     def include(self, mistakes: Iterable[Mistake]) -> None:
@@ -78,12 +77,11 @@ class Findings:
 
     def warn(self, path: KeyPath, problem: str, fix: str) -> None:
         """Record a warning about a setting that has no effect or cannot work. It is no mistake: a running cluster may have
-        it. `problem` tells the user what is wrong, and `fix` what to do about it."""
+        it."""
         self._warnings[path, problem, fix] = None
 
     def _locate_mistake(self, path: KeyPath, problem: str, fix: str) -> Mistake:
-        """Return a mistake with its line, naming the keys that the owner wrote in place of generated ones. `problem` tells
-        the user what is wrong, and `fix` what to do about it."""
+        """Return a mistake with its line, naming the keys that the owner wrote in place of generated ones."""
         if length := next((length for length in (3, 2) if path[:length] in self._origins), 0):
             written_path = self._origins[path[:length]]
             for key in path[2:length]:  # the owner has written this key under another name
@@ -95,7 +93,6 @@ class Findings:
 
     @property
     def warnings(self) -> list[Mistake]:
-        """The recorded warnings, sorted by line."""
         return sorted((self._locate_mistake(*warning) for warning in self._warnings), key=lambda warning: warning.line or 0)
 
     @property
@@ -104,7 +101,6 @@ class Findings:
         return sorted(self._mistakes, key=lambda mistake: mistake.line or 0)
 
     def raise_if_any(self) -> None:
-        """Raise InventoryError with all recorded mistakes, if there are any."""
         if self._mistakes:
             raise InventoryError(self.mistakes)
 
@@ -127,13 +123,9 @@ class Table:
         return key in self._content
 
     def add(self, key: str, problem: str, fix: str) -> None:
-        """Record a mistake at one of the section's keys. `problem` tells the user what is wrong, and `fix` what to do about
-        it."""
         self.findings.add((*self.path, key), problem, fix)
 
     def warn(self, key: str, problem: str, fix: str) -> None:
-        """Record a warning at one of the section's keys. `problem` tells the user what is wrong, and `fix` what to do about
-        it."""
         self.findings.warn((*self.path, key), problem, fix)
 
     def _report_unknown(self, key: str, known_keys: Sequence[str]) -> None:
@@ -154,8 +146,7 @@ class Table:
         self.add(key, "unknown section" if isinstance(self._content[key], dict) else "unknown key", fix)
 
     def _read_typed(self, key: str, kind: type[Value], fix: str) -> Value | None:
-        """Return the value of a key, or None if it is missing or has another type, which is recorded as a mistake. `fix` is
-        that mistake's advice.
+        """Return the value of a key, or None if it is missing or has another type, which is recorded as a mistake.
 
         The type has to match exactly: in TOML, `true` is not a number, and 1.0 is no whole number.
         """
@@ -168,7 +159,6 @@ class Table:
         return None
 
     def report_missing(self, key: str, example: str) -> None:
-        """Record the mistake that a required key is missing, with an example of its value."""
         self.add(key, "missing", f"Add a line such as {key} = {example}")
 
     def read_string(self, key: str, example: str, *, required: bool = False) -> str | None:
@@ -241,8 +231,7 @@ class Table:
         return self._reject_zone(key, address)
 
     def _reject_zone(self, key: str, address: IPAddress) -> IPAddress | None:
-        """Return the address, or None with a mistake recorded if it has an IPv6 zone such as `%eth0`. `key` is where the
-        mistake is recorded."""
+        """Return the address, or None with a mistake recorded if it has an IPv6 zone such as `%eth0`."""
         zone = address.scope_id if isinstance(address, ipaddress.IPv6Address) else None
         if zone is None:
             return address
@@ -430,7 +419,6 @@ def describe_out_of_range(number: int, low: int, high: int) -> tuple[str, str]:
 
 
 def shorten_for_message(text: str) -> str:
-    """Return the text cut to `LONGEST_QUOTE` characters, with `…` if it was longer."""
     return text if len(text) <= LONGEST_QUOTE else f"{text[:LONGEST_QUOTE]}…"
 
 

@@ -91,7 +91,6 @@ def describe_inventory(inventory: Inventory) -> str:
 
 
 def format_count(number: int, noun: str) -> str:
-    """Return a number with its noun in the singular or plural, such as `3 nodes`."""
     return f"{number} {noun}{'' if number == 1 else 's'}"
 
 

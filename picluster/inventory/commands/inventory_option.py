@@ -121,7 +121,6 @@ def list_inventories() -> list[Path]:
 
 
 def _has_secrets(path: Path) -> bool:
-    """Return whether the directory `NAME.secrets` exists beside an inventory."""
     return path.with_suffix(".secrets").is_dir()
 
 

@@ -75,13 +75,11 @@ class TomlEditor:
         self._insert_lines(self._find_next_line(above.end), [f"{indent}{dotted_key} = {value}"])
 
     def _find_header(self, path: KeyPath) -> Statement | None:
-        """Return the section header with this path, or None."""
         return next(
             (statement for statement in self.statements if statement.path == path and statement.header is None), None
         )
 
     def _find_key(self, path: KeyPath) -> Statement | None:
-        """Return the statement `key = value` with this path, or None."""
         return next(
             (statement for statement in self.statements if statement.path == path and statement.header is not None), None
         )
@@ -142,8 +140,7 @@ class TomlEditor:
     # ── whole sections ──────────────────────────────────────────────────────────────────────────────────────────────
 
     def add_table(self, path: KeyPath, settings: Mapping[str, Setting]) -> None:
-        """Add a section such as `[nodes.pi4]` below the last similar one, or an inline table if its parent is one.
-        `settings` are its keys and values."""
+        """Add a section such as `[nodes.pi4]` below the last similar one, or an inline table if its parent is one."""
         pairs = [f"{key} = {format_toml_value(value)}" for key, value in settings.items()]
         if self._find_key(path[:-1]) is not None:
             inline_table = f"{{ {', '.join(pairs)} }}" if pairs else "{}"
@@ -204,7 +201,6 @@ class TomlEditor:
     # ── lines ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _find_line_start(self, offset: int) -> int:
-        """Return the offset at which the line with this offset begins."""
         return self.text.rfind("\n", 0, offset) + 1
 
     def _find_next_line(self, offset: int) -> int:
@@ -229,7 +225,6 @@ class TomlEditor:
         self._replace(offset, offset, self._line_end * needs_line_end + "".join(f"{line}{self._line_end}" for line in lines))
 
     def _replace(self, begin: int, end: int, new_text: str) -> None:
-        """Replace the text between two offsets."""
         self.text = self.text[:begin] + new_text + self.text[end:]
 
 

@@ -88,8 +88,7 @@ class _Scanner:
         self._counted_until = 0
 
     def scan(self) -> list[Statement]:
-        """Return all headers and keys of the text, stopping at the first line that has no valid key. This moves the
-        scanner's position there, and collects them in `scanned_statements`."""
+        """Return all headers and keys of the text, stopping at the first line that has no valid key."""
         while self._skip_to_statement():
             begin = self.position
             is_header = self.text[begin] == "["
@@ -151,7 +150,6 @@ class _Scanner:
         return False
 
     def _update_line_number(self) -> None:
-        """Advance the line number to the present position."""
         self.line += self.text.count("\n", self._counted_until, self.position)
         self._counted_until = self.position
 
@@ -168,7 +166,6 @@ class _Scanner:
         return parse_dotted_key(self.text[start : self.position].strip())
 
     def _skip_all(self, character: str) -> None:
-        """Advance past all repetitions of a character."""
         while self.text.startswith(character, self.position):
             self.position += 1
 

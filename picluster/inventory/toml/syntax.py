@@ -33,13 +33,11 @@ SYNTAX_HELP = 'Text needs double quotes, a list [ ], and a section starts with a
 
 
 def normalize_toml_text(text: str) -> str:
-    """Return the text without a byte order mark, and with Unix line ends."""
     return text.removeprefix(BYTE_ORDER_MARK).replace("\r\n", "\n")
 
 
 def parse_toml(text: str, source: str) -> dict[str, Any]:
-    """Parse a normalized TOML text, and return its tables without the number of its format. `source` names the file in error
-    messages.
+    """Parse a normalized TOML text, and return its tables without the number of its format.
 
     Raises InventoryError if the text is not valid TOML 1.0, or has a later format than this program knows.
     """
@@ -62,8 +60,7 @@ def parse_toml(text: str, source: str) -> dict[str, Any]:
 
 
 def _explain_syntax_error(message: str, text: str, source: str) -> Mistake:
-    """Turn an error message of `tomllib` into a mistake with its line, its likely cause and a fix. `source` names the file
-    in error messages."""
+    """Turn an error message of `tomllib` into a mistake with its line, its likely cause and a fix."""
     position = ERROR_POSITION.search(message)
     if position is None:  # the only error without a place: int() refuses numbers with thousands of digits
         return Mistake(source, None, "", "not valid TOML: a number has thousands of digits", "Look for a repeated digit")
@@ -98,8 +95,7 @@ def _find_lookalike_character(line: str, column: int) -> tuple[str, str] | None:
 
 
 def _find_toml_1_1_syntax(text: str, source: str) -> Mistake | None:
-    """Return a mistake for the first construct that only TOML 1.1 allows, or None. `source` names the file in error
-    messages.
+    """Return a mistake for the first construct that only TOML 1.1 allows, or None.
 
     Times without seconds need no check, since no key takes a time.
     """

@@ -19,8 +19,7 @@ def write_toml(tables: Mapping[str, object]) -> str:
 
 
 def _format_sections(path: KeyPath, keys: Mapping[str, object]) -> Iterator[str]:
-    """Yield the TOML text of a table and of each of its subsections. Tables below `[KIND.NAME]` are written inline. `keys`
-    has the table's values by key, and `path` the parts of its header."""
+    """Yield the TOML text of a table and of each of its subsections. Tables below `[KIND.NAME]` are written inline."""
     tables = {key: value for key, value in keys.items() if isinstance(value, Mapping) and len(path) < 2}
     values = {key: value for key, value in keys.items() if key not in tables}
     if values or not tables:
@@ -30,8 +29,7 @@ def _format_sections(path: KeyPath, keys: Mapping[str, object]) -> Iterator[str]
 
 
 def write_section(path: KeyPath, keys: Mapping[str, object]) -> str:
-    """Return the TOML text of one section with its header. A long `environment` follows as a section of its own. `keys` has
-    the table's values by key, and `path` the parts of its header."""
+    """Return the TOML text of one section with its header. A long `environment` follows as a section of its own."""
     variables = keys.get("environment")
     if isinstance(variables, Mapping) and len(variables) > MOST_INLINE_VARIABLES and len(path) == 2:
         other_keys = {key: value for key, value in keys.items() if key != "environment"}
@@ -54,5 +52,4 @@ def _format_value(value: object) -> str:
 
 
 def _format_key(name: str) -> str:
-    """Return a key as TOML text, in quotes only if it needs them."""
     return name if BARE_KEY.fullmatch(name) else _format_value(name)
