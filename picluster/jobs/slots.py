@@ -38,8 +38,7 @@ def count_requested_slots(jobs: str, cores: int) -> int:
 def decide_slots(cores: int, jobs: str, temperature_c: float | None, held_addresses: Sequence[str]) -> tuple[int, str]:
     """Return how many pieces a node may run at once, at least 1, and what limits it (or an empty string). `jobs` is the
     value of `--jobs`. Holding any floating address costs one slot; a hot node gets at most half of its slots, and a very hot
-    one a single slot. `jobs` may be relative to the node's `cores`. `held_addresses` names the addresses that it holds, and
-    a `temperature_c` of None sets no limit."""
+    one a single slot. `held_addresses` names the addresses that it holds, and a `temperature_c` of None sets no limit."""
     requested = count_requested_slots(jobs, cores)
     reasons = []
     count = requested

@@ -121,8 +121,6 @@ class SpreadOptions(TaskOptions, InventoryOption, LimitOption, JsonOption):
 
 
 def run(options: SpreadOptions) -> int:
-    """Run `picluster spread`: the job, its dry run or the Mandelbrot example. Return the exit code. Raises PiclusterError if
-    `--example` is combined with `--dry-run`."""
     settings = JobSettings(options.jobs, options.timeout, again=options.again, verbose=options.verbose, in_json=options.json)
     with interrupt_on_termination():
         if options.example and options.dry_run:
@@ -160,8 +158,7 @@ def compute_example(
     inventory_path: Path | None, limit: Sequence[str], width: int, parallel_arguments: Sequence[str], settings: JobSettings
 ) -> int:
     """Render the Mandelbrot example with more and more of the nodes that `limit` selects, and print the speed-ups. The
-    picture, `width` pixels wide, and a plot are written into `./mandelbrot`. Return 0, or 1 if a run fails.
-    `parallel_arguments` are passed on to GNU parallel in each run."""
+    picture, `width` pixels wide, and a plot are written into `./mandelbrot`. Return 0, or 1 if a run fails."""
     from picluster.jobs.commands import spread_example  # noqa: PLC0415  not for other jobs
     from picluster.jobs.commands.spread_job import Job  # noqa: PLC0415  as above
     from picluster.jobs.system.parallel import find_parallel  # noqa: PLC0415  as above
@@ -285,8 +282,7 @@ def make_connector(
 
 
 def show_plan(nodes: NodePool, piece_count: int) -> int:
-    """Wait for the logins, and print how many pieces each node would run at once. Return 0, or 2 if no node can run any.
-    `piece_count`, the size of the job, is only printed in the last line."""
+    """Wait for the logins, and print how many pieces each node would run at once. Return 0, or 2 if no node can run any."""
     nodes.wait_for_logins()
     rows = []
     for name, member in nodes.members.items():

@@ -26,8 +26,7 @@ PLOT = """\
 
 
 def list_first_rows(width: int) -> list[str]:
-    """Return the job's inputs: the number of the row at which each piece of the picture begins. The picture is `width`
-    pixels wide, and 9/16 of that high."""
+    """Return the job's inputs: the number of the row at which each piece of the picture begins."""
     return [str(row) for row in range(0, width * 9 // 16, ROWS)]
 
 
@@ -73,8 +72,7 @@ def make_pictures(
 
 
 def encode_png(width: int, rows: bytes) -> bytes:
-    """Return a 16:9 PNG file of these rows, with 8 bits for each colour (W3C, Portable Network Graphics, section 5). `width`
-    is in pixels, and determines the height."""
+    """Return a 16:9 PNG file of these rows, with 8 bits for each colour (W3C, Portable Network Graphics, section 5)."""
     header = struct.pack("!IIBBBBB", width, width * 9 // 16, 8, 2, 0, 0, 0)
     chunks = ((b"IHDR", header), (b"IDAT", zlib.compress(rows)), (b"IEND", b""))
     encoded_chunks = (

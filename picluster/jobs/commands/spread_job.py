@@ -103,8 +103,7 @@ class Job:
         self._runs.clean_up()
 
     def _compute_speed_up(self, elapsed_s: float) -> float | None:
-        """Return how many times as fast as one node the job has been, or None if too little has run to tell. `elapsed_s` is
-        the job's wall-clock time so far."""
+        """Return how many times as fast as one node the job has been, or None if too little has run to tell."""
         return estimate_speed_up([member.to_share(self._nodes.jobs) for member in self._nodes.members.values()], elapsed_s)
 
     def _build_progress(self) -> JobProgress:
@@ -143,8 +142,6 @@ class Job:
         return 1 if runs.done else 2
 
     def _format_summary(self, speed_factor: float | None) -> str:
-        """Return the closing line: how many pieces are done, in what time, and how much faster than on one node. That last
-        part is `speed_factor`, and is left out if it is None."""
         runs = self._runs
         earlier = f", {runs.earlier} of them before (--again runs them anew)" if runs.earlier else ""
         lost = f"; {runs.lost} began again because their node was lost" if runs.lost else ""
@@ -152,8 +149,6 @@ class Job:
         return f"{runs.done} of {self._piece_count} pieces done{earlier} in {format_duration(self.elapsed_s)}{speed}{lost}"
 
     def _build_json_summary(self, speed_factor: float | None) -> dict[str, object]:
-        """Return the job's counts, failures, times and each node's share as a dictionary for --json. `speed_factor` is how
-        many times as fast as one node the job was, or None if that is unknown."""
         runs = self._runs
         return {
             "pieces": self._piece_count,
@@ -174,8 +169,6 @@ class Job:
 
 
 def choose_view(*, in_json: bool) -> View:
-    """Return the display of progress: none for JSON, redrawn lines on a terminal, and log lines elsewhere. `in_json` selects
-    the silent one, even on a terminal."""
     if in_json:
         return View()
     on_terminal = sys.stderr is not None and sys.stderr.isatty() and os.environ.get("TERM") != "dumb"

@@ -72,8 +72,8 @@ class LogView(View):
         self._notes: dict[str, str] = {}
 
     def show(self, state: JobProgress) -> None:
-        """Log a line if a node's note has changed, or another tenth of the job is done. Both are remembered, so that no line
-        is repeated. That a node is connecting is not logged."""
+        """Log a line if a node's note has changed, or another tenth of the job is done. That a node is connecting is not
+        logged."""
         for node in state.nodes:
             if node.note != CONNECTING and self._notes.get(node.name, "") != node.note:
                 self._notes[node.name] = node.note

@@ -35,8 +35,6 @@ def render_progress(state: JobProgress, frame: Frame) -> list[Line]:
 
 
 def _render_node(node: NodeProgress, frame: Frame, name_width: int) -> Line:
-    """Return one node's line: its sign, name, busy slots, finished and running pieces, and note. The name is padded to
-    `name_width` columns."""
     sign = (f"{frame.glyphs.voter_alive} ", GOOD) if node.slots else (f"{frame.glyphs.bad} ", BAD)
     if node.note == CONNECTING:
         sign = (f"{frame.glyphs.dot} ", QUIET)
@@ -60,7 +58,6 @@ class LiveView(View):
         self._lines = LiveProgressLines(lambda frame: render_progress(self._state, frame) if self._state else [], console)
 
     def show(self, state: JobProgress) -> None:
-        """Redraw the lines on the terminal with this progress."""
         self._state = state
         self._lines.draw()
 

@@ -89,8 +89,7 @@ class Attempt:
     ended: threading.Event = field(default_factory=threading.Event)
 
     def handle_message(self, kind: bytes, data: bytes) -> None:
-        """Store one message of the node about this attempt: output, a part of a result file, or how the command ended.
-        `kind` says which; END and UNABLE set `end`, which marks the attempt as over."""
+        """Store one message of the node about this attempt: output, a part of a result file, or how the command ended."""
         if kind in (OUTPUT, ERRORS):
             (self.output if kind == OUTPUT else self.errors).write(data)
         elif kind == UNABLE:
@@ -222,9 +221,7 @@ class Connection:
             attempt.ended.set()
 
     def _handle_message(self, number: int, kind: bytes, data: bytes) -> None:
-        """Pass on one message of the node: its state, which is answered by ALIVE, or news for an attempt. `kind` says which,
-        and `number` identifies the attempt; news for an unknown one is ignored. An attempt that has ended is signalled and
-        forgotten."""
+        """Pass on one message of the node: its state, which is answered by ALIVE, or news for an attempt."""
         if kind in (HELLO, STATE):
             self._on_state(parse_node_state(data))
             self.greeted.set()

@@ -55,13 +55,10 @@ class Member:
         return decide_slots(self.told["cores"], jobs, self.told.get("temperature_c"), self.told.get("holds", ()))
 
     def busy_fraction(self, jobs: str) -> float:
-        """Return the fraction of the node's slots that are in use. The node must have at least one slot. `jobs` is the value
-        of `--jobs`, from which the slots are counted."""
+        """The node must have at least one slot."""
         return len(self.running) / self.count_slots(jobs)[0]
 
     def to_share(self, jobs: str) -> Share:
-        """Return the node's model, usual slots, finished pieces and run time, from which the speed-up is estimated. `jobs`
-        is the value of `--jobs`, from which the slots are counted."""
         return Share(
             self.told.get("model", ""), count_requested_slots(jobs, self.told.get("cores", 1)), self.done, self.run_s
         )
@@ -111,9 +108,8 @@ class NodePool:
             return "\n".join(f"{member.name}: {member.count_slots(self.jobs)[1]}" for member in self.members.values())
 
     def acquire_slot(self, number: int, label: str, *, not_on: Collection[str], rather_not_on: Collection[str]) -> Member:
-        """Wait for a node with a free slot, assign the piece to the least busy one, and return that node. The piece is
-        recorded as running there under its `number`, with `label` as its name in the progress display. Earlier pieces that
-        wait go first.
+        """Wait for a node with a free slot, assign the piece to the least busy one, and return that node. Earlier pieces
+        that wait go first.
 
         Nodes in `not_on` are excluded, and those in `rather_not_on` come last. Raises `NoNodeError` if no node can run the
         piece.
@@ -166,8 +162,7 @@ class NodePool:
         return not lost_members or time.monotonic() - self._last_connected_s > GIVE_UP_S
 
     def release_slot(self, member: Member, number: int, run_s: float | None) -> None:
-        """Free the piece's slot on the node. If `run_s` is not None, count the piece as done with that run time. `number`
-        identifies the piece. Threads that wait for a slot are woken."""
+        """Free the piece's slot on the node. If `run_s` is not None, count the piece as done with that run time."""
         with self._changed:
             del member.running[number]
             if run_s is not None:
@@ -189,7 +184,6 @@ class NodePool:
             node_state: dict[str, Any] = {}
 
             def update_state(update: Mapping[str, Any], node_state: dict[str, Any] = node_state) -> None:
-                """Merge a report of the node into its state, and wake the waiting threads."""
                 with self._changed:
                     node_state.update(update)
                     self._changed.notify_all()
@@ -222,8 +216,6 @@ class NodePool:
             self._changed.notify_all()
 
     def _record_connection(self, member: Member, connection: Connection | None, problem: str) -> None:
-        """Record the node's new connection, or None and the reason, count the try, and wake the waiting threads. `problem`
-        is that reason, and replaces the earlier one."""
         with self._changed:
             member.asked = True
             member.connection = connection

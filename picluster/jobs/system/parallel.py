@@ -96,7 +96,7 @@ class Parallel:
         self._open_fds = list(self._output_fds)
 
     def set_slots(self, slots: int) -> None:
-        """Tell GNU parallel to run `slots` pieces at once. Nothing is written if that number has not changed.
+        """Tell GNU parallel to run `slots` pieces at once.
 
         It reads the number from a file again when the file's time, in whole seconds, has changed.
         """
@@ -129,7 +129,6 @@ class Parallel:
                 self.process.wait()
 
     def close(self) -> None:
-        """End GNU parallel, close the server, and remove the temporary files."""
         self.terminate()
         self._server.close()
         self._directory.cleanup()
@@ -145,7 +144,6 @@ class Parallel:
         }
 
     def _accept_clients(self) -> None:
-        """Accept the connection of each piece and serve it in a thread, until the server is closed."""
         with suppress(OSError):  # it was closed
             while True:
                 client, _ = self._server.accept()

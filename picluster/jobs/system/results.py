@@ -60,14 +60,11 @@ class Results:
         self.discard()
 
     def discard(self) -> None:
-        """Remove the staging directory with any files that are still in it."""
         self._close_file()
         shutil.rmtree(self._staging, ignore_errors=True)
 
     def _begin_file(self, mode: int, name: str) -> None:
-        """Open a staging file for the next result, or set `problem` if the node may not write to that name. The previous
-        file is closed. The new one gets the permissions in `mode` plus reading and writing for its owner, and is noted for
-        `move_into_place`."""
+        """Open a staging file for the next result, or set `problem` if the node may not write to that name."""
         self._close_file()
         path = local_path(name, self._working_dir) if may_be_written(name, self._inputs) else None
         if path is None:

@@ -96,13 +96,11 @@ class Runs:
         return code
 
     def clean_up(self) -> None:
-        """Remove the staging directory with any incomplete results."""
         shutil.rmtree(self.staging, ignore_errors=True)
 
     def _run_on_any_node(self, piece: Piece) -> tuple[int, PieceFailure | None]:
         """Run the piece, and again on another node whenever one is lost or unable. Return the exit code, and the failure or
-        None. This waits for a free slot, forwards the output, and puts a successful piece's files into place. Each try that
-        loses its node is counted in `lost`."""
+        None. This waits for a free slot, forwards the output, and puts a successful piece's files into place."""
         input_names = list(dict.fromkeys(self._find_input_names(piece.command)))
         try:
             files = [(name, path) for input_name in input_names for name, path in self._expand_input(input_name)]
@@ -219,7 +217,6 @@ class Runs:
 
 
 def _copy_to_descriptor(file: IO[bytes], descriptor: int) -> None:
-    """Write the whole file, from its beginning, to the descriptor."""
     file.seek(0)
     while data := file.read(1 << 20):
         write_all(descriptor, data)
