@@ -56,8 +56,8 @@ def build_repository(directory: Path) -> None:
 
 
 def _build_package(directory: Path, name: str, description: str, files: Mapping[str, str]) -> None:
-    """Build a .deb in `directory` from `files`, a mapping of path to content. Files below DEBIAN are for dpkg (man 5 deb).
-    `description` goes into the package's control file."""
+    """Build a .deb in `directory` from `files`, a mapping of path to content. Files below DEBIAN are for dpkg (man 5
+    deb)."""
     with tempfile.TemporaryDirectory() as scratch:
         tree = Path(scratch) / name
         control = {"DEBIAN/control": CONTROL_TEMPLATE.format(name=name, description=description)}

@@ -122,7 +122,6 @@ class CardStorage:
                 size += step
 
     def remove_filler(self) -> None:
-        """Delete the filler file that `fill` created, which frees its space on the card."""
         self._filler.unlink(missing_ok=True)
 
     def _read_free_bytes(self) -> int:

@@ -99,8 +99,7 @@ class ControlGroup:
     def wrap_command(self, program: str, *arguments: str, counts_operations: bool = False) -> list[str]:
         """Return a command line that joins this group and then runs the program.
 
-        A process joins a group by writing its PID into the group's `cgroup.procs`. With version 1, the limits for a disk's
-        operations apply only with `counts_operations`.
+        With version 1, the limits for a disk's operations apply only with `counts_operations`.
         """
         skipped_directories = (
             self.find_directory_with(CPU_QUOTA_FILE),
@@ -117,7 +116,6 @@ class ControlGroup:
         _wait_until(lambda: "frozen 1" in (self._unified / "cgroup.events").read_text(encoding="ascii"))
 
     def thaw(self) -> None:
-        """Resume all processes of the group."""
         (self._unified / "cgroup.freeze").write_text("0", encoding="ascii")
 
     def kill(self) -> None:
@@ -284,8 +282,6 @@ def _try_remove_group(group: Path) -> bool:
 
 
 def _wait_until(condition: Callable[[], bool], timeout_s: float = CHANGE_TIMEOUT_S) -> None:
-    """Call `condition` again and again until it returns True. After `timeout_s`, raise a LabError that says that a control
-    group did not change."""
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:

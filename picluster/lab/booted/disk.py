@@ -155,9 +155,7 @@ def write_settings(layer: Path, masked: Collection[str] = ()) -> None:
 
 
 def write_node_files(root: Path, name: str, inventory: Path, key: Path) -> None:
-    """Write one Pi's host name and its agent's configuration, key and state folders. The agent's user must exist. `root`
-    is the directory that is the Pi's `/`. The files `inventory` and `key` are copied to its `cluster.toml` and
-    `cluster.key`."""
+    """Write one Pi's host name and its agent's configuration, key and state folders. The agent's user must exist."""
     write_readable_file(root / "etc/hostname", f"{name}\n")
     write_readable_file(root / "etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {name}\n")
     configuration_dir = root / CONFIGURATION
@@ -173,7 +171,7 @@ def write_node_files(root: Path, name: str, inventory: Path, key: Path) -> None:
 
 def enable_network_manager(root: Path, addresses: Collection[str]) -> None:
     """Enable NetworkManager from the next boot, with a profile that gives `eth0` these addresses. It ignores profiles that
-    other users can read. `root` is the directory that is the Pi's `/`.
+    other users can read.
 
     There is no udev here, since /sys is read-only. So a setting takes the place of its rule that excludes the veth
     interfaces of containers. It makes a boot 85 ms longer.
@@ -191,16 +189,14 @@ def enable_network_manager(root: Path, addresses: Collection[str]) -> None:
 
 
 def create_agent_user(root: Path) -> None:
-    """Create the agent's user. A boot would do so as well, but the key's owner has to be set before. `root` is the directory
-    that is the Pi's `/`."""
+    """Create the agent's user. A boot would do so as well, but the key's owner has to be set before."""
     process = subprocess.run(["systemd-sysusers", f"--root={root}"], capture_output=True, text=True, check=False)
     if process.returncode != 0:
         raise LabError(f"cannot create the agent's user. systemd-sysusers reports: {process.stderr.strip()}")
 
 
 def _write_units(layer: Path, responder_unit: str) -> None:
-    """Write and enable the units of the agent and the responder in the layer, and declare the agent's user. `responder_unit`
-    is the text of `responder.service`."""
+    """Write and enable the units of the agent and the responder in the layer, and declare the agent's user."""
     source_dir = Path(picluster.__file__).parent / "agent" / "systemd"
     units = layer / "etc/systemd/system"
     write_readable_file(units / UNIT, (source_dir / UNIT).read_text(encoding="utf-8"))
@@ -231,7 +227,6 @@ def _read_agent_uid(root: Path) -> int:
 
 
 def write_readable_file(path: Path, text: str) -> None:
-    """Write a file that all users can read, and create its directory if needed."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text, encoding="utf-8")
     path.chmod(0o644)

@@ -68,7 +68,6 @@ class FreshWorld(MachineWorld):
         return self.machine(CONTROLLER)
 
     def card(self, name: str) -> Card:
-        """Return the properties of the card in the named Pi."""
         return self._cards[name]
 
     def address(self, name: str) -> str:
@@ -88,7 +87,7 @@ class FreshWorld(MachineWorld):
 
     def flash(self, name: str, card: Card | None = None) -> None:
         """Put a new card into a Pi, of the same kind if none is given. The content of the old one is lost. The Pi has no
-        power afterwards. Its machine is closed and forgotten, so the next boot creates a new one."""
+        power afterwards."""
         if name in self.powered:
             self.cut(name)
         if name in self._pis:
@@ -122,11 +121,9 @@ class FreshWorld(MachineWorld):
             return False
 
     def fill_card(self, name: str, left_bytes: int) -> None:
-        """Fill the Pi's card so that only `left_bytes` are free."""
         self._storage[name].fill(left_bytes)
 
     def remove_card_filler(self, name: str) -> None:
-        """Delete the filler file with which the Pi's card was filled, so that its space is free again."""
         self._storage[name].remove_filler()
 
     def card_device(self, name: str) -> str:
@@ -138,12 +135,10 @@ class FreshWorld(MachineWorld):
         return self._storage[name].home / "disk"
 
     def close(self) -> None:
-        """End the lab and its apt repository."""
         super().close()
         kill_programs([self._apt_server])
 
     def _write_shared_layer(self) -> None:
-        """Write the disk layer that all fresh cards share."""
         write_shared_layer(self._shared)
 
     def _find_state_without_agent(self, name: str) -> str:
@@ -185,7 +180,7 @@ def run_fresh_lab(
 ) -> int:
     """Start a lab of Pis with fresh cards, call `body` with it, end the lab, and return the body's exit code.
 
-    `emit` receives a text for each step that may take long. Raises LabError if this machine cannot run the lab.
+    Raises LabError if this machine cannot run the lab.
     """
     return run_world(
         lambda directory, prepared_hardware: FreshWorld(stack, directory, prepared_hardware, cards or {}),

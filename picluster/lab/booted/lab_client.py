@@ -143,8 +143,7 @@ def _wait_for_ssh(stack: Stack) -> Mapping[str, Any]:
 
 
 def _wait_for_status(condition: Callable[[Mapping[str, Any]], bool], timeout_message: str) -> Mapping[str, Any]:
-    """Poll the lab's status until it meets the condition, and return it. Raises LabError after `BOOT_TIMEOUT_S`. `condition`
-    is called with each status. `timeout_message` begins the error's text, before "within … s"."""
+    """Poll the lab's status until it meets the condition, and return it. Raises LabError after `BOOT_TIMEOUT_S`."""
     deadline = time.monotonic() + BOOT_TIMEOUT_S
     while True:
         status = ask_lab(do="status")

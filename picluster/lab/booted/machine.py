@@ -135,7 +135,6 @@ class Machine:
         self._group.freeze()
 
     def thaw(self) -> None:
-        """Resume all processes of the Pi."""
         self._group.thaw()
 
     def limit_memory(self, size_bytes: int) -> None:

@@ -259,16 +259,14 @@ class MachineWorld(NamespaceWorld):
         return [self._pis[name].boot(self._machines[name], self.log(name), self._kernel_arguments_of(name))]
 
     def _set_speed(self, *, slow: bool) -> None:
-        """Apply or remove the speed limits of cards and links, for all Pis with power and for later boots. `slow` is True to
-        apply them. Nothing happens if it has not changed."""
+        """Apply or remove the speed limits of cards and links, for all Pis with power and for later boots."""
         if slow != self._slow:
             for name in self.powered:
                 self._set_pi_speed(name, slow=slow)
             self._slow = slow
 
     def _set_pi_speed(self, name: str, *, slow: bool) -> None:
-        """Apply or remove the speed limit of one Pi's card and, if the hardware has slow links, that of its network link.
-        `slow` is True to apply them."""
+        """Apply or remove the speed limit of one Pi's card and, if the hardware has slow links, that of its network link."""
         self._pis[name].limit_disk(self._storage[name].device, self.hardware.card_speed if slow else UNLIMITED)
         if not self.hardware.has_slow_links:
             return
@@ -285,7 +283,6 @@ class MachineWorld(NamespaceWorld):
         return ""
 
     def _uses_network_manager(self, name: str) -> bool:  # noqa: ARG002  subclasses use the name
-        """Return whether NetworkManager configures the Pi's network."""
         return self._network_manager
 
     def _kernel_arguments_of(self, name: str) -> Sequence[str]:  # noqa: ARG002  subclasses read the Pi's boot partition
@@ -313,11 +310,9 @@ class MachineWorld(NamespaceWorld):
         return self._storage[name].home
 
     def _make_storage(self, home: Path) -> CardStorage:
-        """Create the empty file system of a card, mounted at `home`."""
         return CardStorage(home, root_system.cache_directory_of().parent)
 
     def _assemble_machine(self, name: str, home: Path) -> Machine:
-        """Create the Pi's machine with a new control group, and with its disk below `home` over the shared layers."""
         return Machine(name, home, list(self.layers(name)), ControlGroup(f"{self._token}-{name}"))
 
     def _power_off(self, name: str, programs: list[subprocess.Popen[bytes]]) -> None:
@@ -347,8 +342,6 @@ class MachineWorld(NamespaceWorld):
 
 
 def _limit_link(interface: str, *, slow: bool) -> None:
-    """Limit the sending rate of an interface in this thread's network namespace if `slow` is true, else remove the
-    limit."""
     arguments = ["replace", "dev", interface, "root", *SLOW_LINK] if slow else ["delete", "dev", interface, "root"]
     process = subprocess.run(["tc", "qdisc", *arguments], capture_output=True, text=True, check=False)
     if process.returncode != 0:
@@ -366,9 +359,8 @@ def run_machines(
     network_manager: bool = False,
     hardware: Hardware = DEFAULT_HARDWARE,
 ) -> int:
-    """Start a lab, call `body` with it, end the lab, and return the body's exit code. `emit` receives a text for each step
-    that may take long. Raises LabError where this machine cannot run it. With `network_manager`, NetworkManager sets the
-    Pis' addresses instead of the lab."""
+    """Start a lab, call `body` with it, end the lab, and return the body's exit code. Raises LabError where this machine
+    cannot run it. With `network_manager`, NetworkManager sets the Pis' addresses instead of the lab."""
 
     def create_world(directory: Path, prepared_hardware: Hardware) -> MachineWorld:
         return MachineWorld(stack, directory, prepared_hardware, network_manager=network_manager)

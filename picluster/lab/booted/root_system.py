@@ -133,10 +133,7 @@ def lab_system(debian: int) -> System:
 
 
 def ensure_root_system(emit: Callable[[str], None], system: System = LAB) -> Path:
-    """Return the directory of the root file system, building it first if it is not cached. Raises LabError.
-
-    `emit` receives each step of the build.
-    """
+    """Return the directory of the root file system, building it first if it is not cached. Raises LabError."""
     target = cache_directory_of(system)
     if not is_built(system):
         target.parent.mkdir(parents=True, exist_ok=True)
@@ -152,7 +149,6 @@ def repository_directory_of(system: System = LAB) -> Path:
 
 
 def is_built(system: System = LAB) -> bool:
-    """Return whether the root system has been built and is in the cache."""
     return cache_directory_of(system).is_dir()
 
 

@@ -90,8 +90,7 @@ class SmallBoard:
         self._thread.join()
 
     def _write_units(self, units_dir: Path) -> None:
-        """Write the drop-ins that give each unit its CPU quota, and the unit that replaces /proc/meminfo. `units_dir` is the
-        Pi's directory of systemd units."""
+        """Write the drop-ins that give each unit its CPU quota, and the unit that replaces /proc/meminfo."""
         for kind in ("service", "scope"):
             text = DROP_IN.format(section=kind.title(), percent=100 * self._quota_us // PERIOD_US, period_us=PERIOD_US)
             write_readable_file(units_dir / f"{kind}.d/lab-core.conf", text)
@@ -112,8 +111,7 @@ class SmallBoard:
                 self._assign_processes(self._cpu_directory, everything=is_full_round)
 
     def _assign_processes(self, cpu_directory: Path, *, everything: bool) -> None:
-        """Move the processes of the real-time units into the CPU groups in which they belong. `cpu_directory` is the Pi's
-        CPU control group, below which the units' groups are created as needed.
+        """Move the processes of the real-time units into the CPU groups in which they belong.
 
         With `everything`, do so for all processes of the Pi, and remove the groups of units that have ended.
         """
@@ -127,8 +125,7 @@ class SmallBoard:
                     group.rmdir()
 
     def _assign_process(self, cpu_directory: Path, pid: int) -> None:
-        """Move a process into its unit's group with a CPU quota or, if it has real-time priority, out of the Pi's limits.
-        `cpu_directory` is the Pi's CPU control group, below which the units' groups are created as needed."""
+        """Move a process into its unit's group with a CPU quota or, if it has real-time priority, out of the Pi's limits."""
         groups = Path(f"/proc/{pid}/cgroup").read_text(encoding="utf-8")
         unit = unit_of(groups, cpu_directory.name)
         if not unit:
@@ -215,7 +212,6 @@ def _grant_real_time(group: Path, budget_us: int) -> bool:
 
 
 def _move_to_group(pid: int, group: Path) -> None:
-    """Move the process into the control group whose directory is `group`."""
     (group / "cgroup.procs").write_text(str(pid), encoding="ascii")
 
 

@@ -115,7 +115,6 @@ def read_card_from_secrets(secrets: Path, name: str) -> Card:
 
 
 def write_shared_layer(layer: Path) -> None:
-    """Write the layer that all cards share."""
     write_settings(layer)
     write_readable_file(layer / "etc/resolv.conf", RESOLVER)
     shutil.copy(Path(__file__).parents[1] / "responder.py", _ensure_parent(layer / "usr/local/lib/responder.py"))
@@ -186,13 +185,11 @@ def _copy_key_pair(private_key: Path, target: Path) -> None:
 
 
 def _write_enabled_unit(root: Path, unit: str, text: str) -> None:
-    """Write a systemd unit into the system whose root directory is `root`, and enable it for every boot."""
     units = root / "etc/systemd/system"
     write_readable_file(units / unit, text)
     _ensure_parent(units / "multi-user.target.wants" / unit).symlink_to(f"/etc/systemd/system/{unit}")
 
 
 def _ensure_parent(path: Path) -> Path:
-    """Create the path's directory, and return the path."""
     path.parent.mkdir(parents=True, exist_ok=True)
     return path

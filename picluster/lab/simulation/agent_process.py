@@ -87,8 +87,7 @@ class Process:
     # ── from outside ────────────────────────────────────────────────────────────────────────────────────────────────
 
     def deliver(self, packet: Packet) -> None:
-        """Queue an arrived datagram and handle it when possible. Datagrams of an outdated run of the sender are dropped. The
-        sender's newest run is remembered for that."""
+        """Queue an arrived datagram and handle it when possible. Datagrams of an outdated run of the sender are dropped."""
         if packet.run >= self._newest_run.get(packet.sender, 0):
             self._newest_run[packet.sender] = packet.run
             self._inbox.append(packet)
@@ -107,7 +106,6 @@ class Process:
         self._timeline.call_at(self.frozen_until_ns, self._wake)
 
     def thaw(self) -> None:
-        """Resume a frozen process now."""
         self.frozen_until_ns = 0
         self._wake()
 
@@ -200,8 +198,6 @@ class Process:
             frames[-1] = [later for later in frames[-1] if isinstance(later, LetGo)]
 
     def _finish_turn(self) -> None:
-        """End the process if it has finished stopping. Otherwise check a standby, set the timer, and handle the next
-        message."""
         member = self.member
         if member.stopping and member.finished:
             self.end()
@@ -256,8 +252,8 @@ class Process:
             self._timeline.call_at(due_ns, self._on_timer, due_ns)
 
     def _on_timer(self, due_ns: int) -> None:
-        """Give the member a tick if its deadline has come, else set the timer again. A timer that was replaced is ignored.
-        That is recognised by `due_ns`, the time for which this timer was set. A dead process does nothing."""
+        """Give the member a tick if its deadline has come, else set the timer again. A timer that was replaced is
+        ignored."""
         if not self.alive or due_ns != self._timer_ns:
             return
         self._timer_ns = NEVER_NS
@@ -268,8 +264,7 @@ class Process:
         self._handle_inbox()
 
     def _send_heartbeats(self) -> None:
-        """Send a heartbeat to all peers, retry failed requests, report silent peers to the member, and schedule the next
-        round. A frozen process only schedules the next round, and a dead one does nothing."""
+        """A frozen process only schedules the next round, and a dead one does nothing."""
         if not self.alive:
             return
         self._timeline.call_later(self.member.configuration.timing.heartbeat_ns, self._send_heartbeats)
@@ -292,9 +287,8 @@ class Process:
             self.submit_order("silence", lambda member, local_ns: member.handle_silent_nodes(local_ns, silent))
 
     def _receive_heartbeat(self, local_ns: int, sender: str, beat: Beat) -> list[Effect]:
-        """Record a peer's heartbeat, pass its epoch and any changed state to the member, and return the effects. A newer
-        epoch is also reported to the simulation's `meet` callback. `local_ns` is the time of receipt on this machine's
-        clock."""
+        """Record a peer's heartbeat, pass its epoch and any changed state to the member, and return the effects. `local_ns`
+        is the time of receipt on this machine's clock."""
         if beat.epoch > self.member.configuration.epoch:
             self._shared.meet(self.host.name)
         effects = self.member.handle_peer_epoch(local_ns, beat.epoch)
@@ -305,16 +299,12 @@ class Process:
         )
 
     def _report_peers(self, member: Member, local_ns: int) -> list[Effect]:
-        """Give the member the current views of all peers, and return the effects. `local_ns` is the present time on this
-        machine's clock."""
         return member.update_peers(local_ns, self._peers.copy_views())
 
     def _write_transcript(self, text: str) -> None:
-        """Write a line about this node to the transcript, if one is kept and the text is not empty."""
         if self._shared.journal and text:
             self._shared.journal.write_line(self.host.name, text)
 
 
 def _tick(member: Member, local_ns: int) -> list[Effect]:
-    """Let the member do what is due at this local time, and return the effects."""
     return member.tick(local_ns)

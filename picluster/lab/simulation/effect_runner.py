@@ -105,9 +105,8 @@ class EffectRunner:
 
     def let_go(self, address: str, *, may_return: bool = False) -> bool:
         """Close the kernel's gate for the address and tell the executor. Return False if the kernel refuses; `retry` tries
-        again. A refusal marks the address as stuck, and is reported to the member. Success clears that mark, and forgets the
-        address's pending copy and stop request. With `may_return`, the executor is left to pause the services if they allow
-        it, and is not told to end them."""
+        again. With `may_return`, the executor is left to pause the services if they allow it, and is not told to end
+        them."""
         kernel = self._host.kernel
         if kernel.refuses_let_go and kernel.is_open(address, self._timeline.now_ns):
             self._write_transcript(f"◆ could not let go of {address}")
@@ -171,8 +170,7 @@ class EffectRunner:
 
     def _run_handover_step(self, effect: CopyData | StopServices | ResumeServices | EndRequests) -> None:
         """Start one step of a handover: draining requests, copying data, or stopping or resuming the address's services.
-        Each step but draining cancels the address's pending copy. A stop request is remembered as unanswered, and resuming
-        forgets it."""
+        Each step but draining cancels the address's pending copy."""
         address = effect.address
         executor = self._host.executor
         if isinstance(effect, EndRequests):
@@ -236,7 +234,6 @@ class EffectRunner:
             self._timeline.call_later(delay_ms * NS_PER_MS, self._report_requests_ended, address)
 
     def _report_requests_ended(self, address: str) -> None:
-        """Tell the member that the clients' requests to the address have ended."""
         self._order("requests ended", lambda member, local_ns: member.handle_requests_ended(local_ns, address))
 
     def _tasks_of(self, address: str) -> list[Task]:
@@ -256,7 +253,6 @@ class EffectRunner:
             self._timeline.call_later(network.weather.shortest_ns, self._report_foreign_claim, effect.address)
 
     def _report_gateway_answer(self, address: str, number: int) -> None:
-        """Tell the member that the gateway has answered its question with this number."""
         self._order("gateway answers", lambda member, local_ns: member.handle_gateway_answer(local_ns, address, number))
 
     def _report_foreign_claim(self, address: str) -> None:
@@ -284,6 +280,5 @@ class EffectRunner:
         return self._clock.local_ns(self._timeline.now_ns)
 
     def _write_transcript(self, text: str) -> None:
-        """Write a line about this node to the transcript, if one is kept."""
         if self._shared.journal:
             self._shared.journal.write_line(self._host.name, text)

@@ -88,9 +88,8 @@ class Faults:
         self._inject_next_fault()
 
     def end(self) -> None:
-        """End all faults now; faults that were about to begin are cancelled. Every machine that is not dead is booted, and
-        its agent is thawed, taken out of standby or started. An agent that is not settled is crashed first. Links are
-        mended, the network is calm, outlets are on, foreign machines are gone, and kernels refuse nothing any more."""
+        """End all faults now; faults that were about to begin are cancelled. Every machine that is not dead gets a running
+        agent; one that is not settled is crashed first."""
         self._has_ended = True
         self._shared.network.mend_all()
         self._shared.network.weather = self._plan.weather.calm
@@ -135,7 +134,6 @@ class Faults:
         self._timeline.call_later(self._draw_duration_ns(), self._run_unless_ended, undo)
 
     def _run_unless_ended(self, action: Callable[[], object]) -> None:
-        """Call the action, unless the time of faults has ended."""
         if not self._has_ended:
             action()
 
@@ -159,7 +157,7 @@ class Faults:
         return process is not None
 
     def _crash_agent(self) -> bool:
-        """Crash a random machine's agent, and schedule its restart. Return True."""
+        """Crash a random machine's agent, and schedule its restart."""
         machine = self._pick_machine()
         machine.crash()
         self._timeline.call_later(self._draw_duration_ns() // self._chance.choice((4, 100)), machine.start)
@@ -182,13 +180,12 @@ class Faults:
         return machine.running
 
     def _restart_executor(self) -> bool:
-        """Let a random machine's executor hang and restart. Return True."""
+        """Let a random machine's executor hang and restart."""
         self._pick_machine().executor.restart()
         return True
 
     def _make_kernel_refuse(self) -> bool:
-        """Make a random machine's kernel refuse to take addresses for a while. Return True. `last_refusal_ns` is set when
-        the fault begins, and again when it ends."""
+        """Make a random machine's kernel refuse to take addresses for a while."""
         machine = self._pick_machine()
 
         def end_refusal() -> None:
@@ -214,10 +211,7 @@ class Faults:
     # ── network ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _cut_links(self, links: Iterable[Link]) -> bool:
-        """Cut these directed links for a while, and return True.
-
-        Cuts last longer than other faults, so that those happen while nodes have different information.
-        """
+        """Cuts last longer than other faults, so that those happen while nodes have different information."""
         broken_links = list(links)
         self._shared.network.cut(broken_links)
         self._timeline.call_later(
@@ -228,11 +222,11 @@ class Faults:
         return True
 
     def _cut_one_way(self) -> bool:
-        """Cut one direction of the link between two random nodes for a while. Return True."""
+        """Cut one direction of the link between two random nodes for a while."""
         return self._cut_links([self._pick_link()])
 
     def _cut_both_ways(self) -> bool:
-        """Cut the link between two random nodes for a while; all others still reach both. Return True."""
+        """Cut the link between two random nodes for a while; all others still reach both."""
         first, second = self._pick_link()
         return self._cut_links([(first, second), (second, first)])
 
@@ -242,12 +236,12 @@ class Faults:
         return first, self._chance.choice([name for name in self._names if name != first])
 
     def _cut_random_links(self) -> bool:
-        """Cut a random share of all links for a while, each direction separately. Return True."""
+        """Cut a random share of all links for a while, each direction separately."""
         share = self._chance.uniform(0.1, 0.6)
         return self._cut_links(link for link in self._list_links() if self._chance.random() < share)
 
     def _partition(self) -> bool:
-        """Split the nodes for a while into two random groups without any link between them. Return True."""
+        """Split the nodes for a while into two random groups without any link between them."""
         side = set(self._chance.sample(self._names, self._chance.randint(1, len(self._names) - 1)))
         return self._cut_links((first, other) for first, other in self._list_links() if (first in side) != (other in side))
 
@@ -307,8 +301,7 @@ class Faults:
         return [(end, other) for end in self._endpoints for other in self._endpoints if end != other]
 
     def _add_foreign_machine(self) -> bool:
-        """Let a machine outside the cluster use a random floating address for a while. Return True. `last_refusal_ns` is set
-        when the fault begins, and again when it ends."""
+        """Let a machine outside the cluster use a random floating address for a while."""
         address = self._chance.choice(self._plan.configuration.addresses).name
 
         def remove_foreign_machine() -> None:
@@ -360,11 +353,8 @@ class Faults:
 
 
 def end_standby(member: Member, local_ns: int) -> list[Effect]:
-    """Take the member out of standby, and return the effects. `local_ns` is the present time on its machine's clock."""
     return member.set_standby(local_ns, standby=False)
 
 
 def clear_link_problem(member: Member, local_ns: int) -> list[Effect]:
-    """Tell the member that its network link works again, and return the effects. `local_ns` is the present time on its
-    machine's clock."""
     return member.set_problem(local_ns, "cable", "")

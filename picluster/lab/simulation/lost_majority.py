@@ -77,7 +77,7 @@ class LostMajority:
     def _recover(self, lease_ns: int) -> Iterator[int]:
         """Restart the survivors without the dead voters, at random times and in random order. Yield the ns to wait in
         between. Their configuration, with a recovery epoch and no tie-breaker, replaces the controller's newest and that on
-        their disks. `lease_ns`, the length of a lease, scales the waits."""
+        their disks."""
         old_configuration = self._controller.newest
         voters = tuple(voter for voter in old_configuration.voters if voter not in self._dead)
         new_configuration = replace(
@@ -129,7 +129,6 @@ class LostMajority:
             oracle.violations.append(Violation(Breach.STAYS_ON, now_ns, text))
 
     def _record_event(self, kind: str, nodes: list[str]) -> None:
-        """Count an event of this kind, and write it with its nodes to the transcript."""
         self._done[kind] += 1
         if self._shared.journal:
             self._shared.journal.write_line("", f"⚡ {kind}: {' '.join(nodes)}")

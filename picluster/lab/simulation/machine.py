@@ -69,7 +69,6 @@ class Machine:
         return self.clock.true_ns(self.process.votes_from_local_ns)
 
     def deliver(self, packet: Packet) -> None:
-        """Pass a datagram to the agent's process, or drop it if none runs."""
         if self.process is not None:
             self.process.deliver(packet)
 
@@ -186,6 +185,5 @@ class Machine:
         self._timeline.call_later(until_agent_ns, self.start)
 
     def _write_transcript(self, text: str) -> None:
-        """Write a line about this machine to the transcript, if one is kept."""
         if self._shared.journal:
             self._shared.journal.write_line(self.name, f"■ {text}")

@@ -52,7 +52,6 @@ class Network:
             self._cuts[link] = max(0, self._cuts.get(link, 0) - 1)
 
     def mend_all(self) -> None:
-        """Undo all cuts of all links."""
         self._cuts.clear()
 
     def draw_delays_ns(self, sender: str, receiver: str) -> tuple[int, ...]:

@@ -46,5 +46,4 @@ class PeerViews:
         return now_ns - self._heard_ns.get(node, -NEVER_NS) > heartbeat_ns * 5 // 2
 
     def copy_views(self) -> dict[str, PeerView]:
-        """Return a copy of the views of all peers, by name."""
         return dict(self._views)

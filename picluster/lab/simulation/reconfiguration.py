@@ -41,7 +41,7 @@ class Controller:
     def change_voters(self) -> bool:
         """Push the next epoch, with a random voter added or removed where possible, and return True. It may also change the
         lease, and give one more address a service. Return False, and push nothing, until a lease after the last step was
-        confirmed. A push keeps the replaced configuration as the previous one, and clears the confirmation."""
+        confirmed."""
         if not self._may_step():
             return False
         chance = self._chance
@@ -60,8 +60,7 @@ class Controller:
         return True
 
     def _publish(self, configuration: Configuration) -> None:
-        """Make this the newest configuration, and schedule its push to every machine. `longest_lease_ns` is raised to its
-        lease if that is longer."""
+        """Make this the newest configuration, and schedule its push to every machine."""
         self.newest = configuration
         self.longest_lease_ns = max(self.longest_lease_ns, configuration.timing.lease_ns)
         for machine in self._machines.values():
@@ -129,7 +128,6 @@ class Controller:
         return replace(configuration, addresses=addresses)
 
     def _push_soon(self, machine: Machine) -> None:
-        """Schedule a push of the newest configuration to the machine, after a random delay."""
         self._timeline.call_later(self._draw_delay_ns(), self._push_until_it_arrives, machine, self.newest)
 
     def _push_until_it_arrives(self, machine: Machine, configuration: Configuration) -> None:

@@ -269,7 +269,6 @@ class RecoveryCheck:
         return [name for name in floating.candidate_names if name in self._available_nodes]
 
     def _can_be_held(self, floating: FloatingAddress) -> bool:
-        """Return whether any candidate of the address is still available."""
         return bool(self._available_candidates_of(floating))
 
     def _holder_of(self, floating: FloatingAddress) -> str:

@@ -63,13 +63,12 @@ def outage_share_of(outcome: Outcome) -> float:
 
 
 def simulate_seed(seed: int, **kind: Unpack[SimulationKind]) -> Outcome:
-    """Run the simulation of one seed."""
     return World(seed, **kind).run()
 
 
 def simulate_with_transcript(seed: int, write: Callable[[str], None], **kind: Unpack[SimulationKind]) -> Outcome:
     """Run one simulation with a transcript. Each line has the true time in ms, the node, and its input (◀ from a peer, ◆
-    from its own machine) or output (▶). `write` is called with each line, and `seed` determines all random choices."""
+    from its own machine) or output (▶)."""
     return World(seed, write=write, **kind).run()
 
 
@@ -138,7 +137,6 @@ def replay_command(seed: int, **kind: Unpack[SimulationKind]) -> str:
 
 
 def _format_counts(title: str, counts: Counter[str]) -> list[str]:
-    """Return a heading with the total, and lines of three counts each, the most frequent first."""
     cells = [f"{name:<18}{count:>8}" for name, count in counts.most_common()]
     rows = [f"  {'    '.join(cells[start : start + 3])}" for start in range(0, len(cells), 3)]
     return [f"{title}: {counts.total()}", *rows]

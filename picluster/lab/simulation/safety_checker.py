@@ -127,8 +127,8 @@ class Oracle:
     # ── gates ───────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def record_gate_opened(self, now_ns: int, address: str, opening: Opening) -> None:
-        """Record that a kernel opened or extended a gate. Report a violation for a second holder or a missing majority. A
-        gate that was closed sets the address's time in `taken_ns`. Rivals may no longer resume its paused service."""
+        """Record that a kernel opened or extended a gate. Report a violation for a second holder or a missing majority.
+        Rivals may no longer resume its paused service."""
         openings = self._openings.setdefault(address, {})
         for other in openings.values():
             if self._are_rivals(other.node, opening.node) and now_ns < other.until_ns:
@@ -146,7 +146,6 @@ class Oracle:
         self._openings.get(address, {}).pop(node, None)
 
     def is_open(self, now_ns: int, address: str, node: str) -> bool:
-        """Return whether the node's gate for the address is open at this time."""
         opening = self._openings.get(address, {}).get(node)
         return opening is not None and now_ns < opening.until_ns
 
@@ -218,8 +217,7 @@ class Oracle:
             self.violations.append(Violation(Breach.SPOKE_TOO_SOON, now_ns, text))
 
     def check_standby(self, now_ns: int, node: str, open_addresses: tuple[str, ...]) -> None:
-        """Report a violation if a node on standby still answers for any address. `open_addresses` are those whose gate is
-        open in its kernel."""
+        """Report a violation if a node on standby still answers for any address."""
         if open_addresses:
             text = f"{node} is on standby, and answers for {', '.join(open_addresses)}"
             self.violations.append(Violation(Breach.STILL_THERE, now_ns, text))

@@ -242,8 +242,7 @@ class Executor:
 
     def _finish_start(self, name: str, program: Program, change_number: int) -> None:
         """Start the program, if this is its latest change and its permit allows it, as systemd's start condition checks.
-        `change_number` is the program's count of changes when the start was scheduled. The program gets a new PID, and may
-        by chance be one that survives SIGKILL. The safety checker is told."""
+        `change_number` is the program's count of changes when the start was scheduled."""
         if program.change != change_number or self._programs.get(name) is not program:
             return
         permit = self._permits.get(name)
@@ -258,8 +257,7 @@ class Executor:
         self._oracle.record_service_started(self._timeline.now_ns, name, self.name)
 
     def _finish_stop(self, name: str, program: Program, change_number: int) -> None:
-        """End the program, if this is its latest change and it is not one that survives SIGKILL. `change_number` is the
-        program's count of changes when the stop was scheduled."""
+        """End the program, if this is its latest change and it is not one that survives SIGKILL."""
         if program.change == change_number and not program.immortal:
             self._mark_ended(name, program)
 

@@ -30,7 +30,6 @@ class Timeline:
         self.call_at(self.now_ns + delay_ns, action, *arguments)
 
     def cancel(self, actions: Iterable[Callable[..., object]]) -> None:
-        """Cancel all events with these actions."""
         cancelled_actions = list(actions)
         self._heap = [event for event in self._heap if event[2] not in cancelled_actions]
         heapq.heapify(self._heap)
@@ -56,7 +55,6 @@ class Journal:
         self._write = write
 
     def write_line(self, node: str, text: str) -> None:
-        """Write a line with the true time, the node and the text to the transcript."""
         self._write(f"{self._timeline.now_ns / 1e6:12.3f}  {node:<6} {text}")
 
 

@@ -29,7 +29,6 @@ class Witnessed(Member):
             super()._update_holder_waits(now_ns, peers)
 
     def report_to(self, oracle: Oracle, timeline: Timeline, clock: DriftingClock) -> None:
-        """Set the safety checker that gets this member's votes, and the timeline and clock that give their true times."""
         self._oracle = oracle
         self._timeline = timeline
         self._clock = clock

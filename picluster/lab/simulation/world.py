@@ -140,7 +140,6 @@ class World:
             self.calm.check_rest()
 
     def _create_random(self, part: str) -> Random:
-        """Return a random generator for one part of the simulation, seeded by the seed and the part's name."""
         return Random(f"{self.seed} {part}")
 
     def start(self) -> None:
