@@ -69,12 +69,10 @@ class Board:
 
 
 def _make_red_green_lamps(*pins: tuple[int, int]) -> tuple[Lamp, ...]:
-    """Return a two-colour lamp for each pair of a red and a green pin."""
     return tuple({Colour.RED: red, Colour.GREEN: green} for red, green in pins)
 
 
 def _make_single_colour_lamps(colour: Colour, *pins: int) -> tuple[Lamp, ...]:
-    """Return a lamp of this colour for each pin."""
     return tuple({colour: pin} for pin in pins)
 
 

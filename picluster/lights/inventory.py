@@ -89,8 +89,7 @@ def _read_strip(lights: Table, board: Board) -> Strip | None:
 
 
 def _check_pins_distinct(lights: Table, lamps: Iterable[Lamp], strip: Strip | None, button: int | None) -> None:
-    """Add a mistake to `lights` for each GPIO pin that the lamps, the strip and the button name twice. `button` is the
-    button's pin, or None if there is none."""
+    """Add a mistake to `lights` for each GPIO pin that the lamps, the strip and the button name twice."""
     wires = [(pin, colour.value) for lamp in lamps for colour, pin in lamp.items()]
     wires += [(strip.data, "data"), (strip.clock, "clock")] if strip else []
     wires += [(button, "the button")] if button is not None else []

@@ -63,7 +63,6 @@ def _dim_lamps(line: Line, dark_patterns: Collection[Pattern]) -> Line:
 
 
 def word_style(state: NodeState) -> Style:
-    """Return the text style for the name of a node state."""
     return STATE_STYLES.get(state, PLAIN)
 
 
@@ -80,7 +79,6 @@ def draw_state_legend(frame: Frame) -> list[Line]:
 
 
 def _draw_legend_panel(_snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
-    """Draw the dashboard's legend of node states under a heading, in at most `height` lines."""
     return [frame.draw_heading("states"), *draw_state_legend(frame)][:height]
 
 

@@ -58,7 +58,6 @@ class Wire:
     """BCM number."""
 
     def __str__(self) -> str:
-        """Return a table row with the wire's label, purpose, GPIO number and physical pin."""
         return f"{self.mark:<3}{self.purpose:<9}GPIO {self.pin:<3} pin {PHYSICAL[self.pin]}"
 
 

@@ -49,7 +49,6 @@ class Pattern(enum.Enum):
 
     @property
     def blinks(self) -> bool:
-        """Whether the pattern alternates between on and off."""
         return self not in (Pattern.SOLID, Pattern.OFF)
 
 

@@ -72,7 +72,6 @@ def run(options: LightsOptions) -> int:
 
 
 def describe_wiring(node: str, wiring: Wiring) -> Iterator[str]:
-    """Yield the lines that show a node's wiring: the LED board's name, the pin header, and a list of the wires."""
     yield f"{node}: {BOARDS[wiring.board].title}"
     yield from (*draw_pin_header(wiring), *map(str, wires_of(wiring)), "")
 

@@ -92,8 +92,7 @@ def draw_boards(
 
 
 def print_boards(snapshot: ClusterSnapshot, wirings: Mapping[str, Wiring], glyphs: Glyphs) -> None:
-    """Print a still picture of all boards' lamps, with the terminal's width and colours. `wirings` says by node name which
-    lamps each has."""
+    """Print a still picture of all boards' lamps, with the terminal's width and colours."""
     console = Console(highlight=False)
     console.print(RenderableLines(draw_boards(snapshot, wirings, Frame(console.width, glyphs))), end="")
 
@@ -129,8 +128,7 @@ def _draw_board(
 
 
 def _describe_node(node: NodeView, width: int, frame: Frame) -> Iterator[Piece]:
-    """Yield styled lines with the node's state and its worst sensor reading, if one is not good. The reading is wrapped to
-    `width` columns."""
+    """Yield styled lines with the node's state and its worst sensor reading, if one is not good."""
     holds = node.state is NodeState.HOLDER
     state_text = f"holds {', '.join(node.holds)}" if holds else node.state.value
     yield "not heard yet" if node.heard_s is None else state_text, word_style(node.state)

@@ -31,8 +31,7 @@ def open_lights(
     """Open the node's LEDs and its button, if any, for a `with` block, and restore them afterwards. `run_dir` gets the saved
     state of onboard LEDs, and becomes the process's working directory if real pins are opened.
 
-    `on_button_change` is called whenever the button is pressed or released. `open_pins` opens the pins, by default those of
-    this machine. Raises PinError.
+    `open_pins` opens the pins, by default those of this machine. Raises PinError.
     """
     with ExitStack() as undo:
         if not wiring.needs_pins:

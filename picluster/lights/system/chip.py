@@ -22,7 +22,7 @@ _GET_CHIP_INFO = 0x2 << 30 | _CHIP_INFO.size << 16 | 0xB4 << 8 | 0x01
 
 
 def find_header(devices: Path = Path("/dev")) -> int:
-    """Return the number N of the /dev/gpiochipN that has the 40-pin header. `devices` is the directory that is searched.
+    """Return the number N of the /dev/gpiochipN that has the 40-pin header.
 
     Raises PinError if there is none, or it cannot be opened.
     """

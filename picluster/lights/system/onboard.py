@@ -27,8 +27,7 @@ ACTIVE_TRIGGER = re.compile(r"\[([^]]+)]")
 
 
 def find_onboard_leds(leds: Path = LEDS) -> dict[Colour, Path]:
-    """Return the sysfs directory of each onboard LED by colour, which is none unless this is a Raspberry Pi. `leds` is the
-    directory that is searched."""
+    """Return the sysfs directory of each onboard LED by colour, which is none unless this is a Raspberry Pi."""
     existing_paths = {colour: [leds / name for name in names if (leds / name).exists()] for colour, names in NAMES.items()}
     return {colour: paths[0] for colour, paths in existing_paths.items() if paths}
 

@@ -145,13 +145,11 @@ class PushButton:
         self._button.close()
 
     def _on_press(self) -> None:
-        """Record when the button went down, and call the change callback."""
         self._pressed_s = time.monotonic()
         self._changed()
 
     def _on_release(self) -> None:
-        """Queue the length of the press that has just ended, and call the change callback. The button no longer counts as
-        held. A press that began before the start is not queued."""
+        """A press that began before the start is not queued."""
         held_s = self.held_s
         self._pressed_s = None
         if held_s is not None:  # else it was pressed before the start

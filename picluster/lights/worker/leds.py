@@ -61,8 +61,7 @@ class LedController:
         shows_all: bool = False,
         shut_down: Callable[[], None] = lambda: None,
     ) -> None:
-        """Set up the controller. With `shows_all`, the lamps are a panel of the whole cluster. `shut_down` halts the board
-        cleanly."""
+        """With `shows_all`, the lamps are a panel of the whole cluster. `shut_down` halts the board cleanly."""
         self._watch = watch
         self._lamps = lamps
         self._button = button
@@ -73,7 +72,6 @@ class LedController:
         """When to look at the state again, without an event."""
 
     def work(self) -> None:
-        """Update the lamps and handle the button in a loop, until the companion ends."""
         has_event = True
         while not self._watch.ended:
             has_event = self._watch.wait(self.turn(time.monotonic_ns(), news=has_event))
@@ -112,8 +110,6 @@ class LedController:
         return [light_of(node, unwell=node is not None and unwell(node.vitals))] * count
 
     def _on_press(self, press: Press | None) -> None:
-        """Act on a button press: a short one toggles identify, a long one toggles standby, and a very long one shuts
-        down."""
         node = self._watch.get_node_view()
         match press:
             case Press.SHORT:
