@@ -29,7 +29,6 @@ class Availability:
     """How often the address moved, by cause, the most frequent first."""
 
     def total_us(self, state: State) -> int:
-        """Return the microseconds that the address spent in this state."""
         return sum(span.length_us for span in self.spans if span.state is state)
 
     @property

@@ -95,7 +95,6 @@ class LiveEventSorter:
         self._held: list[tuple[float, EventRecord]] = []
 
     def add_record(self, record: EventRecord, now_s: float) -> None:
-        """Hold back a record that arrived at `now_s`."""
         self._held.append((now_s, record))
 
     def pop_due(self, now_s: float) -> list[EventRecord]:
@@ -189,12 +188,10 @@ def _parse_event(message: str) -> Event | None:
 
 
 def _parse_milliseconds(text: str | None) -> float | None:
-    """Convert the text to a float, or return None if there is none."""
     return None if text is None else float(text)
 
 
 def _split_fields(assignments: Iterable[str]) -> Iterator[tuple[str, str]]:
-    """Yield the name and the value of each `name=value` string."""
     for assignment in assignments:
         name, _, value = assignment.partition("=")
         yield name, value

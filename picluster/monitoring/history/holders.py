@@ -143,10 +143,7 @@ def _find_held_until_us(takeover: Takeover, records: Sequence[EventRecord], end_
 
 
 def _has_holder_restarted(takeover: Takeover, records: Sequence[EventRecord], until_us: int) -> bool:
-    """Return whether the holder's agent restarted between the takeover and `until_us`.
-
-    After a restart it held nothing, whatever it claimed without success.
-    """
+    """A holder whose agent has restarted held nothing afterwards, whatever it claimed without success."""
     holder_records = (
         record for record in records if record.by == takeover.holder and takeover.at_us < record.at_us < until_us
     )
@@ -154,7 +151,6 @@ def _has_holder_restarted(takeover: Takeover, records: Sequence[EventRecord], un
 
 
 def _has_records_back_to(node: str, records: Sequence[EventRecord], since_us: int) -> bool:
-    """Return whether the node's records reach back to `since_us`."""
     return any(record.by == node and record.at_us <= since_us for record in records)
 
 

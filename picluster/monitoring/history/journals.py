@@ -60,7 +60,6 @@ class ReadJournalEvents(CommandRequest[tuple[str, ...]]):
     timeout_s = READ_HISTORY_S
 
     def command(self) -> str:
-        """Return the journalctl command that prints the agent's output as JSON."""
         return JOURNAL
 
     def read(self, reply: Reply) -> tuple[str, ...]:
@@ -79,7 +78,6 @@ class ReadStoredEvents(CommandRequest[tuple[str, ...]]):
     timeout_s = READ_HISTORY_S
 
     def command(self) -> str:
-        """Return the shell command that prints the node's history files."""
         return HISTORY
 
     def read(self, reply: Reply) -> tuple[str, ...]:
@@ -93,7 +91,6 @@ class GetBootClock(CommandRequest[tuple[str, int]]):
     timeout_s = READ_HISTORY_S
 
     def command(self) -> str:
-        """Return the shell command that prints the boot id and the uptime."""
         return CLOCK
 
     def read(self, reply: Reply) -> tuple[str, int]:

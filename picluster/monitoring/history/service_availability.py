@@ -136,7 +136,7 @@ def _find_last_heard_us(node: str, records: Iterable[EventRecord], after_us: int
 
 def _runs_to_spans(runs: Iterable[Run], unknown_periods: Iterable[Run], since_us: int, until_us: int) -> Iterator[Span]:
     """Convert a service's runs to spans that cover the whole period. Of overlapping runs, the one that started first counts.
-    The period is from `since_us` to `until_us`. Gaps are outages, except within `unknown_periods`."""
+    Gaps are outages, except within `unknown_periods`."""
     at_us = since_us
     unknown_periods = sorted(unknown_periods, key=lambda run: run.start_us)
     for run in runs:

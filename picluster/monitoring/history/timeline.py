@@ -108,8 +108,8 @@ def choose_time_ticks(since_us: int, until_us: int, max_ticks: int) -> list[tupl
 
 
 def _draw_row(marked_spans: Iterable[Span], all_spans: Sequence[Span], cells: int, marks: tuple[str, str]) -> str:
-    """Draw one row of the timeline, with `marked_spans` placed in the period that `all_spans` cover. The row is `cells`
-    characters wide. `marks` are the two characters for cells that the spans touch; other cells are blank.
+    """Draw one row of the timeline, with `marked_spans` placed in the period that `all_spans` cover. `marks` are the two
+    characters for cells that the spans touch; other cells are blank.
 
     A cell has the second mark if the spans fill at least half of it, and the first if they fill less.
     """
@@ -138,5 +138,4 @@ def _draw_time_axis(spans: Sequence[Span], cells: int) -> str:
 
 
 def _format_duration(length_us: float) -> str:
-    """Format a duration in microseconds for people."""
     return format_milliseconds(length_us / 1_000)

@@ -75,9 +75,7 @@ def _draw_address(availability: Availability, top: int) -> Iterator[str]:
 
 
 def _draw_span(span: Span, x: float, length: float, top_and_bottom: tuple[int, int]) -> str:
-    """Return the SVG rectangle for one span, with a tooltip. A bottom of 0 makes it a bar within one holder's row. `x` is
-    its left edge, `length` its width (raised to `MIN_BAR_WIDTH`), and `top_and_bottom` its vertical edges, all in the
-    picture's units."""
+    """Return the SVG rectangle for one span, with a tooltip. A bottom of 0 makes it a bar within one holder's row."""
     top, bottom = top_and_bottom
     height = bottom - top if bottom else ROW - 8
     state_text = f"held by {span.holder}" if span.holder else span.state.value

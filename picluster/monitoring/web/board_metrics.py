@@ -100,10 +100,7 @@ VERDICTS = {Verdict.GOOD: 0, Verdict.WARNING: 1, Verdict.BAD: 2}
 
 def build_board_metrics(nodes: Sequence[NodeView], slack_ms: float, make_labels: Callable[..., Labels]) -> Iterator[Family]:
     """Yield the Prometheus metrics for the nodes' sensor readings and their verdicts. `make_labels` turns keywords into a
-    sample's labels, and adds the cluster's name.
-
-    `slack_ms` is passed to `picluster.core.vitals.judge`.
-    """
+    sample's labels, and adds the cluster's name."""
     verdicts = tuple(
         (make_labels(node=node.name, reading=reading.name), float(VERDICTS[reading.verdict]))
         for node in nodes

@@ -36,7 +36,6 @@ class Count:
     """The last move that was seen, counted or not; its age is that of the last snapshot."""
 
     def __post_init__(self) -> None:
-        """Raise ValueError if a count is negative or implausibly large."""
         if not 0 <= self.moves < COUNT_LIMIT or not 0 <= self.outage_s < COUNT_LIMIT:
             raise ValueError("this cannot have been counted")
 
@@ -50,7 +49,6 @@ class ServiceCount:
     """Where it ran last; empty while that is not known."""
 
     def __post_init__(self) -> None:
-        """Raise ValueError if the count is negative or implausibly large."""
         if not 0 <= self.moves < COUNT_LIMIT:
             raise ValueError("this cannot have been counted")
 

@@ -39,18 +39,15 @@ def format_metrics(families: Iterable[Family]) -> str:
 
 
 def _format_family(family: Family) -> str:
-    """Return the HELP line, the TYPE line and the sample lines of one metric."""
     lines = [f"# HELP {family.name} {_escape(family.help)}", f"# TYPE {family.name} {family.kind.value}"]
     lines += [f"{family.name}{_format_labels(labels)} {value:.15g}" for labels, value in family.samples]
     return "\n".join(lines) + "\n"
 
 
 def _format_labels(labels: Labels) -> str:
-    """Format labels as `{name="value",…}`, or as an empty string if there are none."""
     pairs = ",".join('{}="{}"'.format(name, _escape(value).replace('"', r"\"")) for name, value in labels)
     return f"{{{pairs}}}" if pairs else ""
 
 
 def _escape(text: str) -> str:
-    """Escape backslashes and newlines."""
     return text.replace("\\", r"\\").replace("\n", r"\n")

@@ -167,8 +167,6 @@ def _lay_out_panels(panels: Sequence[Panel]) -> list[dict[str, Any]]:
 
 
 def _build_panel_json(panel: Panel, number: int, grid_position: dict[str, int]) -> dict[str, Any]:
-    """Return Grafana's JSON for one panel. `number` becomes its id, and `grid_position` its place and size on the
-    dashboard."""
     steps = [{"value": value, "color": colour} for value, colour in panel.steps]
     defaults = {"unit": panel.unit, "thresholds": {"mode": "absolute", "steps": steps}, **panel.more}
     targets = [

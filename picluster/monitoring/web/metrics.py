@@ -76,8 +76,6 @@ def build_cluster_metrics(snapshot: ClusterSnapshot, counters: MoveCounters) -> 
 def _build_address_metrics(
     snapshot: ClusterSnapshot, counters: MoveCounters, make_labels: Callable[..., Labels]
 ) -> Iterator[Family]:
-    """Yield the metrics of the floating addresses: holders, leases, moves and outages. `make_labels` turns keywords into a
-    sample's labels, and adds the cluster's name."""
     addresses = snapshot.addresses
     information = [(make_labels(address=floating.name, ip=floating.address), 1) for floating in addresses]
     yield _make_gauge("address_info", "Floating addresses: their names, and their IP addresses.", information)
@@ -104,8 +102,6 @@ def _build_address_metrics(
 def _build_service_metrics(
     services: Sequence[ServiceView], counters: MoveCounters, make_labels: Callable[..., Labels]
 ) -> Iterator[Family]:
-    """Yield the metrics of the services: where each runs, whether it was stopped, and how often it has moved. `make_labels`
-    turns keywords into a sample's labels, and adds the cluster's name."""
     up = [
         (make_labels(service=service.name, node=node.node), node.node in service.runs_on)
         for service in services
@@ -126,8 +122,6 @@ def _build_service_metrics(
 
 
 def _build_takeover_metrics(snapshot: ClusterSnapshot, make_labels: Callable[..., Labels]) -> Iterator[Family]:
-    """Yield the metrics of each app's takeover rehearsal: its result, its age, and how long the start took. `make_labels`
-    turns keywords into a sample's labels, and adds the cluster's name."""
     verdicts = {
         workload.name: workload.succession.verdict for workload in list_workloads(snapshot) if workload.succession.verdict
     }
@@ -149,8 +143,6 @@ def _build_takeover_metrics(snapshot: ClusterSnapshot, make_labels: Callable[...
 
 
 def _build_node_metrics(nodes: tuple[NodeView, ...], make_labels: Callable[..., Labels]) -> Iterator[Family]:
-    """Yield the metrics of the nodes: role, state, uptime, and the quality of their links. `make_labels` turns keywords into
-    a sample's labels, and adds the cluster's name."""
     information = [
         (make_labels(node=node.name, role=node.role.value, voter=str(node.voter).lower(), version=node.version), 1)
         for node in nodes
@@ -177,7 +169,6 @@ def _count_unheard_peers(links: Sequence[PathState]) -> int:
 
 
 def _make_labels(cluster: str, **labels: str) -> Labels:
-    """Return the label `cluster` followed by the given labels, as pairs of name and value."""
     return (("cluster", cluster), *labels.items())
 
 
@@ -188,8 +179,5 @@ def _make_gauge(suffix: str, help_text: str, values: Iterable[tuple[Labels, floa
 
 
 def _scale(value: float | None, unit: float) -> float | None:
-    """Multiply the value by `unit`, or return None if there is no value.
-
-    The result is rounded to 9 decimals: 55 hundredths would otherwise be 0.55000000000000004.
-    """
+    """Round to 9 decimals, since 55 hundredths would otherwise be 0.55000000000000004."""
     return None if value is None else round(value * unit, 9)

@@ -71,7 +71,6 @@ class Routes:
         self._move_counters.adopt_counts(peer_counts, self._now_s())
 
     def _snapshot_and_count(self) -> ClusterSnapshot:
-        """Take a snapshot of the cluster, update the move counters from it, and return it."""
         snapshot = self._take_snapshot()
         self._move_counters.count_moves(snapshot, self._now_s())
         return snapshot
@@ -104,13 +103,11 @@ class Routes:
         return Page(f"{floating.holder or 'nobody'}\n", status=HTTPStatus.OK if is_here else HTTPStatus.SERVICE_UNAVAILABLE)
 
     def _serve_status_json(self) -> Page:
-        """Return the cluster snapshot and the reporting node's name as a JSON page."""
         snapshot = self._snapshot_and_count()
         status = {"teller": self._reporter, **build_status_json(snapshot)}
         return _make_json_page(status)
 
     def _serve_metrics(self) -> Page:
-        """Return the page with the metrics for Prometheus."""
         return Page(format_metrics(build_cluster_metrics(self._snapshot_and_count(), self._move_counters)), CONTENT_TYPE)
 
     def _serve_counters(self) -> Page:

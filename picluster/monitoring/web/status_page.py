@@ -78,7 +78,6 @@ def lamp_styles() -> str:
 
 
 def _build_blink_css(pattern: Pattern) -> str:
-    """Return the CSS keyframes and the rule that make a lamp blink in this pattern."""
     name = pattern.name.lower()
     steps = "".join(f"{share:.4g}%{{opacity:{1 if lit else UNLIT}}}" for share, lit in _list_blink_phases(pattern))
     rule = f".lamp.{name}::before{{animation:{name} {pattern.period_ms}ms step-end infinite}}"
@@ -127,8 +126,6 @@ def render_main_element(snapshot: ClusterSnapshot, reporter: str) -> Markup:
 
 
 def render_agent_error(reporter: str, reason: str) -> Markup:
-    """Render an element `<main>` that says that the cluster's state is unknown because the agent does not answer. `reporter`
-    is this node's name, which may be empty, and `reason` is the error to show."""
     explanation = element("p", f"{reporter or 'This machine'} cannot report the cluster's state: {reason}")
     section = element(
         "section", element("div", element("h2", "UNKNOWN"), explanation, kind="verdict"), kind="outlook is-bad"
@@ -149,7 +146,6 @@ def _render_outlook(snapshot: ClusterSnapshot) -> Markup:
 
 
 def _render_voters(quorum: QuorumView) -> Markup:
-    """Render a dot for each voter, with the number of living voters as the label."""
     dots = (element("i", kind=None if voter in quorum.alive else "missing") for voter in quorum.voters)
     count = f"{spell_count(len(quorum.alive))} of {spell_count(len(quorum.voters))} voters are alive"
     return element("div", *dots, kind="voters", role="img", aria_label=count, title=count)
@@ -190,7 +186,6 @@ def _render_workload(workload: Workload) -> Markup:
 
 
 def _severity_class(level: Severity) -> str:
-    """Return the CSS class for text of this severity; mere information is `quiet`."""
     return "quiet" if level is Severity.INFO else SEVERITY_CLASSES[level]
 
 
@@ -257,8 +252,6 @@ def _describe_node_state(snapshot: ClusterSnapshot, node: NodeView) -> str:
 
 
 def _render_footer(reporter: str, notices: Sequence[str] = ()) -> Markup:
-    """Render the footer with the notices, the reporting node, and links to the metrics and the JSON. `reporter` is that
-    node's name, and is left out if empty."""
     text = f"Reported by {reporter}. " if reporter else None
     links = join_markup(element("a", "metrics", href="metrics"), " · ", element("a", "JSON", href="status.json"))
     return element("footer", *(element("p", notice) for notice in notices), text, links)

@@ -37,8 +37,8 @@ class CounterSync:
 
     def fetch_if_due(self, take_snapshot: Callable[[], ClusterSnapshot], adopt: Callable[[Plain], None]) -> None:
         """Fetch the other nodes' counters if this node has just started or taken an address, and pass each answer to
-        `adopt`. `take_snapshot` is called each time, to remember which addresses this node holds. A failed fetch uses up one
-        of the remaining tries, and a successful one clears them. ControlError is ignored."""
+        `adopt`. A failed fetch uses up one of the remaining tries, and a successful one clears them. ControlError is
+        ignored."""
         with suppress(ControlError):
             snapshot = take_snapshot()
             held = frozenset(floating.name for floating in snapshot.addresses if floating.holder == self._name)
