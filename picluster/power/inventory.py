@@ -17,7 +17,6 @@ WIRELESS_PREFIX = "wl"
 def apply_fence_keys(
     addresses: Sequence[FloatingAddress], sections: Mapping[str, Table], nodes: Mapping[str, Node]
 ) -> tuple[FloatingAddress, ...]:
-    """Return the floating addresses with `fence` set as their sections say."""
     return tuple(replace(floating, fence=_read_fence(floating, sections[floating.name], nodes)) for floating in addresses)
 
 

@@ -58,8 +58,7 @@ class SwitchTiming:
 
 
 def switch_outlet(outlet: Outlet, on: bool, pace: SwitchTiming) -> bool:
-    """Switch the outlet, wait until it reports the new state, and return whether that was a change. Raises PowerError. `on`
-    is the wanted state; an outlet that reports it already is not switched."""
+    """Switch the outlet, wait until it reports the new state, and return whether that was a change. Raises PowerError."""
     if outlet.is_on() is on:
         return False
     outlet.turn(on)
@@ -136,7 +135,6 @@ class TemporaryPowerCut:
 
     @property
     def _switch_on_advice(self) -> str:
-        """The sentence that tells the user how to switch the node on."""
         return f"Switch it on: picluster power {self._node} on; or by hand, at {self._outlet}"
 
     def _restore_power(self) -> str:

@@ -69,15 +69,12 @@ class UpdatePackages(RemoteRequest[PendingUpdates]):
         return _InspectUpdates() if self.action == "list" else None
 
     def read(self, answers: Iterable[Answer]) -> PendingUpdates:
-        """Return the pending updates from the node's last answer."""
         return from_plain(PendingUpdates, last_answer(answers, "updates")["updates"])
 
 
 class _InspectUpdates(SoftwareRequest[PendingUpdates | None]):
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments that make the node's software list its pending updates."""
         return ("updates",)
 
     def read(self, reply: Reply) -> PendingUpdates:
-        """Return the pending updates in the node's reply."""
         return reply.read(PendingUpdates)

@@ -29,11 +29,9 @@ class GetBootId(CommandRequest[str]):
     timeout_s = ANSWER_S
 
     def command(self) -> str:
-        """Return the shell command that prints the boot id."""
         return BOOT_ID
 
     def read(self, reply: Reply) -> str:
-        """Return the boot id from the reply."""
         return "".join(reply.lines).strip()
 
 
@@ -45,11 +43,9 @@ class ShutDown(CommandRequest[None]):
     verb: Literal["reboot", "poweroff"]
 
     def command(self) -> str:
-        """Return the `systemctl` command that reboots the node or powers it off."""
         return f"systemctl {self.verb} 2>&1"
 
     def read(self, reply: Reply) -> None:
-        """Raise ProvisionError if `systemctl` has failed."""
         if reply.code:
             raise ProvisionError(f"systemctl {self.verb} ended with {reply.code}: {' '.join(reply.lines)}")
 

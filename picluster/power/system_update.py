@@ -69,7 +69,6 @@ class MarkStandby(CommandRequest[None]):
     is_set: bool
 
     def command(self) -> str:
-        """Return the shell command that creates or removes the marker file of the standby."""
         return f"{'touch' if self.is_set else 'rm -f'} {STANDBY_MARK}"
 
 
@@ -90,8 +89,6 @@ class SystemUpdate:
         outcome is a failure if it is in maintenance, or if its updates lead to a new release of the system."""
 
         def survey_node(node: Node, shell: Shell) -> UpdateSurvey:
-            """List a node's pending updates. Raises ProvisionError if they are a new release, or the node is in
-            maintenance."""
             updates = send(shell, UpdatePackages("list", self._who))
             status = self._fetch_status(node)
             if updates.new_release:
@@ -104,10 +101,7 @@ class SystemUpdate:
         return self._pool.run_on_each(nodes, survey_node, math.inf, "looking for updates")
 
     def download(self, nodes: Sequence[Node]) -> dict[str, Outcome[PendingUpdates]]:
-        """Download the updates on all these nodes at once.
-
-        This happens before any node is on standby, so that a full card or a dead line interrupts nothing.
-        """
+        """Download before any node is on standby, so that a full card or a dead line interrupts nothing."""
 
         def download_on_node(node: Node, shell: Shell) -> PendingUpdates:
             return send(
@@ -130,11 +124,11 @@ class SystemUpdate:
 
     def _update_node(self, node: Node, shell: Shell, updates: PendingUpdates, *, may_reboot: bool) -> None:
         """Put a node on standby, install its updates, reboot it if needed and allowed, and wait until the cluster has
-        recovered. `may_reboot` allows the reboot. The cluster's problems before the first node are remembered as
-        preexisting; those that have gone by a later node's turn are dropped.
+        recovered. The cluster's problems before the first node are remembered as preexisting; those that have gone by a
+        later node's turn are dropped.
 
         After a reboot with new boot packages, old kernels are removed. A node that the owner has put on standby stays there.
-        The progress is recorded in `turns`. This runs in the node's thread.
+        This runs in the node's thread.
         """
         report = self._cluster.make_stage_reporter(node.name)
         progress = self.turns[node.name]
@@ -208,7 +202,6 @@ class SystemUpdate:
         self._end_standby(node)
 
     def _end_standby(self, node: Node) -> None:
-        """Make the node active again, and remove the marker of the update's standby."""
         self._cluster.ask(node.name, Activate())
         send(self._pool.get_shell(node), MarkStandby(is_set=False))
 
@@ -238,7 +231,6 @@ class SystemUpdate:
         self._wait_until_resolved(node, find_remaining_problems, RECOVERY_S, "it is updated")
 
     def _exclude_preexisting(self, current_problems: Mapping[str, str]) -> dict[str, str]:
-        """Return the problems without those that the cluster has had since before the update."""
         return {key: text for key, text in current_problems.items() if key not in (self._preexisting_problems or ())}
 
     def _wait_until_resolved(

@@ -79,8 +79,5 @@ def explain_why_node_is_needed(inventory: Inventory, cluster: ClusterSnapshot, n
 
 
 def _are_all_down(services: list[ServiceView]) -> bool:
-    """Return whether there are services and none of them runs.
-
-    Their address then has nothing to lose, and the update may be what they need.
-    """
+    """An address whose services are all down has nothing to lose, and the update may be what they need."""
     return bool(services) and not any(service.runs_on for service in services)

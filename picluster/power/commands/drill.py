@@ -239,7 +239,6 @@ class DrillRun:
 
     def run(self, floating: FloatingAddress, by: str | None, *, force: bool, dry_run: bool, yes: bool) -> int:
         """Plan the drill of an address, show the plan, and cut the holder once the user confirms. Return the exit code.
-        `yes` skips the confirmation.
 
         `by` is the way to cut it, as in `Drill.survey`. A dry run or a declined confirmation returns 0. Raises
         PiclusterError if the cluster has problems, even in a dry run, unless `force` is set.
@@ -366,7 +365,6 @@ class DrillRun:
         return outcomes[node.name].value or ServiceStartTimes()
 
     def _print_lines(self, lines: list[str]) -> None:
-        """Print lines for people, unless the output is JSON."""
         if not self._in_json:
             self._session.watcher.clear_display()
             print("\n".join(lines), flush=True)

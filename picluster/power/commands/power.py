@@ -133,9 +133,8 @@ def power_cycle_node(name: str, node_outlet: Outlet) -> bool:
 def print_outcomes(
     outlets: Mapping[str, Outlet], action: str, outcomes: Mapping[str, Outcome[bool]], *, in_json: bool
 ) -> int:
-    """Print the state or the result of switching for each node's outlet, and return the exit code. `action` is `status`,
-    `on`, `off` or `cycle`, and `in_json` selects JSON. Both mappings are by node name. The code is 0 if all succeeded, 2 if
-    none did, and otherwise 1."""
+    """Print the state or the result of switching for each node's outlet, and return the exit code. The code is 0 if all
+    succeeded, 2 if none did, and otherwise 1."""
     is_status = action == "status"
     if in_json:
         print(
@@ -165,8 +164,6 @@ def describe_outcome(value: bool | None, action: str, is_status: bool) -> str:
 
 
 def outcome_as_json(outcome: Outcome[bool], node_outlet: Outlet, is_status: bool) -> dict[str, Any]:
-    """Return the JSON for one outlet, with the time taken. The outcome's value is under `on` if `is_status` (the outlet was
-    only asked), and otherwise under `changed`. A failure has `error` instead."""
     common_fields: dict[str, Any] = {"by": str(node_outlet), "took_s": round(outcome.took_s, 1)}
     if not outcome.ok:
         return {**common_fields, "error": str(outcome.failure)}

@@ -31,7 +31,6 @@ class RebootOptions(NodeActionOptions):
 
 
 def run(options: RebootOptions) -> int:
-    """Run `picluster reboot`: reboot the chosen nodes after a confirmation, and return the exit code."""
     rolling = options.rolling
     return run_node_action(
         NodeAction("reboot", partial(format_confirmation, rolling), partial(reboot_nodes, rolling), "is back"), options
@@ -52,7 +51,6 @@ def format_confirmation(rolling: bool, inventory: Inventory, nodes: Sequence[Nod
 
 
 def reboot_nodes(rolling: bool, session: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
-    """Reboot the nodes, one after the other if `rolling`, and return the outcome for each."""
     cluster = Cluster(session.pool, session.inventory)
     return reboot_rolling(cluster, nodes) if rolling else reboot_all(cluster, nodes)
 

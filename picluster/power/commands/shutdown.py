@@ -23,7 +23,6 @@ from picluster.provision.nodes.pool import Outcome
 
 
 def run(options: NodeActionOptions) -> int:
-    """Run `picluster shutdown`: shut the chosen nodes down after a confirmation, and return the exit code."""
     return run_node_action(NodeAction("shutdown", format_confirmation, shut_down_nodes, "is down"), options)
 
 
@@ -38,7 +37,6 @@ def format_confirmation(_inventory: Inventory, nodes: Sequence[Node]) -> str:
 
 
 def shut_down_nodes(session: Session, nodes: Sequence[Node]) -> Mapping[str, Outcome[None]]:
-    """Shut the nodes down cleanly, and return the outcome for each."""
     return shut_down(Cluster(session.pool, session.inventory), nodes)
 
 

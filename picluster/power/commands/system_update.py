@@ -151,15 +151,13 @@ def needs_update(node: Node, updates: PendingUpdates, inventory: Inventory, *, m
 def download_and_install(
     update: SystemUpdate, due_nodes: Sequence[Node], results: Mapping[str, NodeResult], local_node: str, *, may_reboot: bool
 ) -> None:
-    """Download the updates, install them node by node until one fails, and record errors in `results`. With `may_reboot`,
-    nodes that need a reboot get one.
+    """Download the updates, install them node by node until one fails, and record errors in `results`.
 
     Nothing is installed if any download fails. `local_node` names this machine. It comes last, and is not rebooted, which
     would end the command.
     """
 
     def record_outcomes(outcomes: Mapping[str, Outcome[Any]]) -> bool:
-        """Record the error of each node in its result, and return whether all nodes succeeded."""
         for name, outcome in outcomes.items():
             results[name].error = "" if outcome.ok else str(outcome.failure)
         return all(outcome.ok for outcome in outcomes.values())
@@ -179,8 +177,8 @@ def download_and_install(
 
 
 def describe_pending_updates(results: Mapping[str, NodeResult]) -> Iterator[str]:
-    """Yield a line for each pending package update with its nodes, and then a summary of each node. `results` has each
-    node's updates or error by its name. An update that all nodes need names none."""
+    """Yield a line for each pending package update with its nodes, and then a summary of each node. An update that all nodes
+    need names none."""
     nodes_by_update: dict[tuple[str, str, str], list[str]] = {}
     for name, result in results.items():
         for package in result.updates.packages:
@@ -229,7 +227,6 @@ def describe_results(results: Mapping[str, NodeResult]) -> Iterator[str]:
 
 
 def describe_apt_warnings(name: str, updates: PendingUpdates) -> Iterator[str]:
-    """Yield warnings for the named node about stale package lists and packages that apt holds back."""
     if updates.stale_lists:
         yield f"! {name}  more updates may wait, since {updates.stale_lists}"
     if updates.held_back:

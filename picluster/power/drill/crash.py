@@ -38,11 +38,9 @@ class SyncFiles(CommandRequest[int]):
     timeout_s = CUT_S
 
     def command(self) -> str:
-        """Return the shell command that syncs all files, with a time limit."""
         return SYNC
 
     def read(self, reply: Reply) -> int:
-        """Return the exit code of `sync`."""
         return reply.code
 
 
@@ -58,6 +56,5 @@ class CrashNode(CommandRequest[None]):
         return CUT
 
     def read(self, reply: Reply) -> None:
-        """Raise ProvisionError if the command to crash the node has failed."""
         if reply.code:
             raise ProvisionError(f"{self.node} was not cut: {' '.join(reply.lines) or reply.problem}")

@@ -76,11 +76,8 @@ class Drill:
         outlet_of: Callable[[Node], Outlet | None] = lambda _node: None,
         emit: Callable[[str], None] = lambda _text: None,
     ) -> None:
-        """Prepare a drill.
-
-        `own_boot_id` identifies this machine, which must not be cut while it measures. `outlet_of` returns the outlet of a
-        node. `emit` gets messages about the node's power if the drill is interrupted.
-        """
+        """`own_boot_id` identifies this machine, which must not be cut while it measures. `outlet_of` returns the outlet of
+        a node. `emit` gets messages about the node's power if the drill is interrupted."""
         self._inventory = inventory
         self._pool = pool
         self._own_boot_id = own_boot_id
@@ -132,7 +129,6 @@ class Drill:
         return DrillPlan(floating, holder, successors, boot_id, longest_ms, troubles, outlet, on_same_outlet)
 
     def _timing_of(self, floating: FloatingAddress) -> Timing:
-        """Return the lease timing of an address: its own, or else the cluster's."""
         return floating.timing or self._inventory.configuration.timing
 
     def _choose_outlet(self, holder: Node, by: str | None) -> Outlet | None:
@@ -213,8 +209,6 @@ class Drill:
         return trip_ms
 
     def _sync_files(self, holder: Node) -> None:
-        """Sync the holder's files to its card, and close the connection."""
-
         def send_sync(_node: Node, shell: Shell) -> int:
             return send(shell, SyncFiles())
 

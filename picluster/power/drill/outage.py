@@ -57,7 +57,6 @@ class Verdict:
 
     @property
     def word(self) -> str:
-        """The verdict as text: `met`, `not met` or `unclear`."""
         return {True: "met", False: "not met", None: "unclear"}[self.met]
 
 

@@ -224,8 +224,8 @@ def analyze_service_outage(
 def _list_phase_ends(
     service: Service, start: ServiceStartTimes, began_ns: int, moved_ns: int | None, ended_ns: int
 ) -> Iterator[tuple[OutagePhase, int]]:
-    """Yield each phase of an outage with its end on the drill's clock. `moved_ns` is the first answer of the address. The
-    outage lasts from `began_ns` to `ended_ns`. Nothing is yielded if the time of the takeover is unknown."""
+    """Yield each phase of an outage with its end on the drill's clock. `moved_ns` is the first answer of the address.
+    Nothing is yielded if the time of the takeover is unknown."""
     offset_ns = _refine_clock_offset_ns(start, began_ns, moved_ns)
     took_ns = None if offset_ns is None or start.took_ns is None else start.took_ns + offset_ns
     if took_ns is None or not began_ns < took_ns <= ended_ns:

@@ -114,11 +114,9 @@ class PrintClock(CommandRequest[bool]):
     timeout_s = ANSWER_S
 
     def command(self) -> str:
-        """Return the shell command that prints the node's monotonic clock four times."""
         return f"python3 -c {shlex.quote(PRINT_CLOCK_PROGRAM)}"
 
     def read(self, reply: Reply) -> bool:
-        """Return whether the command that prints the clock has succeeded."""
         return reply.code == 0
 
 
@@ -150,7 +148,6 @@ class GetUnitTimes(CommandRequest[tuple[int | None, int | None]]):
     unit: str
 
     def command(self) -> str:
-        """Return the `systemctl show` command for the unit's state and timestamps."""
         return f"{SHOW_UNIT_TIMES} {shlex.quote(self.unit)}"
 
     def read(self, reply: Reply) -> tuple[int | None, int | None]:
@@ -171,7 +168,6 @@ class GetUnitCommands(CommandRequest[list[list[_UnitCommand]]]):
     unit: str
 
     def command(self) -> str:
-        """Return the `busctl` command that prints the unit's commands with their times."""
         # The unit's name is escaped as in sd_bus_path_encode(3).
         label = re.sub(r"^[0-9]|[^A-Za-z0-9]", lambda match: f"_{ord(match.group()):02x}", self.unit)
         bus_object = f"org.freedesktop.systemd1 /org/freedesktop/systemd1/unit/{label} org.freedesktop.systemd1.Service"

@@ -208,10 +208,8 @@ def _wrap_with_command(text: str, width: int, command: str = "") -> list[str]:
 
 
 def _format_seconds(length_ms: float) -> str:
-    """Format a duration in milliseconds as seconds, such as `1.25 s`."""
     return f"{length_ms / 1_000:.2f} s"
 
 
 def _round_ms(length_ms: float | None) -> float | None:
-    """Round to a tenth of a millisecond; None stays None."""
     return None if length_ms is None else round(length_ms, 1)

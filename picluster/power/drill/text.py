@@ -78,7 +78,6 @@ def describe_timeline(plan: DrillPlan, measurement: DrillMeasurement, *, with_le
 
 
 def _describe_cut(plan: DrillPlan) -> str:
-    """Return the first event of the timeline: the holder is told to reboot, or its power is switched off."""
     holder = plan.holder.name
     if plan.outlet is None:
         return f"{holder} is told to reboot at once, in {CUT_DELAY_S * 1_000:.0f} ms"
@@ -142,8 +141,7 @@ def drill_result_as_json(
 
 
 def describe_past_drills(entries: Iterable[Mapping[str, object]]) -> list[str]:
-    """Return a line for each past drill, and another for its service if it measured one. `entries` are the history's
-    records, oldest first."""
+    """Return a line for each past drill, and another for its service if it measured one."""
     return [
         line
         for drill in entries

@@ -21,8 +21,7 @@ SHORT_SECRET_LENGTH = 4
 
 
 def parse_secret_options(secret: str, source: str) -> tuple[str, ...]:
-    """Return the lines `name=value` of a fence agent's secret, without blanks around the `=`. `source` names the secret in
-    error messages.
+    """Return the lines `name=value` of a fence agent's secret, without blanks around the `=`.
 
     Raises PowerError for any other line, without showing it.
     """

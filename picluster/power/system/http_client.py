@@ -76,8 +76,7 @@ class HttpDevice:
         )
 
     def _parse_json(self, body: bytes, purpose: str) -> dict[str, Any]:
-        """Return the JSON object in the body of a response. Raises PowerError for anything else. `purpose` completes "when
-        asked …" in that error."""
+        """Return the JSON object in the body of a response. Raises PowerError for anything else."""
         try:
             answer = json.loads(body)
         except ValueError:
@@ -113,8 +112,7 @@ class HttpDevice:
         return response.status, response.headers.get("WWW-Authenticate", ""), body
 
     def _build_authorization(self, challenge: str, path: str, purpose: str) -> str:
-        """Return the header `Authorization` for a Basic or Digest challenge. Raises PowerError for any other. `purpose`
-        completes "when asked …" in that error."""
+        """Return the header `Authorization` for a Basic or Digest challenge. Raises PowerError for any other."""
         scheme = challenge.partition(" ")[0].lower()
         if scheme == "basic":
             return f"Basic {self._encode_basic_credentials()}"
@@ -135,7 +133,6 @@ class HttpDevice:
         return redact_device_secrets(text, [self.password, self._encode_basic_credentials()])
 
     def _encode_basic_credentials(self) -> str:
-        """Return `user:password` in base64, as Basic authentication sends it."""
         return b64encode(f"{self.user}:{self.password}".encode()).decode("ascii")
 
     def __str__(self) -> str:
@@ -175,7 +172,6 @@ def build_digest_header(challenge: str, user: str, password: str, path: str, cli
 
 
 def _hash_fields(*parts: str) -> str:
-    """Return the hexadecimal SHA-256 of the parts, joined by colons."""
     return hashlib.sha256(":".join(parts).encode()).hexdigest()
 
 
@@ -190,12 +186,10 @@ class _SocketDeadline:
         self._timer.daemon = True
 
     def __enter__(self) -> Self:
-        """Start the timer that shuts the socket down."""
         self._timer.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Cancel the timer, and raise TimeoutError if it had run out."""
         self._timer.cancel()
         if self.ran_out:
             raise TimeoutError

@@ -41,7 +41,6 @@ class Shelly:
         self._generation: int | None = None
 
     def turn(self, on: bool) -> None:
-        """Tell the Shelly to switch the outlet on if `on` is true, and otherwise off."""
         self._send_switch_request(on)
 
     def turn_off_for(self, seconds: int) -> None:
@@ -49,8 +48,6 @@ class Shelly:
         self._send_switch_request(False, f"&timer={seconds}" if self._is_first_generation() else f"&toggle_after={seconds}")
 
     def _send_switch_request(self, on: bool, extra_query: str = "") -> None:
-        """Send the request that switches the outlet, in the form for this generation, with `extra_query` appended. `on` is
-        the wanted state."""
         outlet = self._plug.outlet
         state = _format_on_off(on)
         relay_path = f"/relay/{outlet}?turn={state}"
@@ -96,7 +93,6 @@ class Tasmota:
         self._http = device
 
     def turn(self, on: bool) -> None:
-        """Tell the device to switch the relay on if `on` is true, and otherwise off."""
         self._send_checked_command(
             f"{self._relay} {_format_on_off(on)}", f"to switch outlet {self._plug.outlet} {_format_on_off(on)}"
         )
@@ -138,8 +134,8 @@ class Tasmota:
             raise PowerError(f"{error}. {fix}") from error
 
     def _send_checked_command(self, command: str, purpose: str) -> dict[str, Any]:
-        """Send a command and return the JSON answer. Raises PowerError if the answer warns of a missing or wrong password.
-        `purpose`, such as "to switch outlet 1 on", is only for error messages."""
+        """Send a command and return the JSON answer. Raises PowerError if the answer warns of a missing or wrong
+        password."""
         answer = self._send_command(command, purpose)
         if WARNING in answer:
             warning = self._http.redact_password(str(answer[WARNING]))[:LONGEST_EXCERPT]

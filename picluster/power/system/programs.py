@@ -63,7 +63,6 @@ class FenceOutlet:
             raise self._build_error(action, process)
 
     def is_on(self) -> bool:
-        """Ask the fence agent whether the outlet is on."""
         process = self._run_fence_agent("status")
         if process.code not in {ON, OFF}:
             raise self._build_error("status", process)
@@ -77,7 +76,6 @@ class FenceOutlet:
         )
 
     def _build_error(self, action: str, process: PowerProgramResult) -> PowerError:
-        """Return the error for a failed action of the fence agent, with its exit code and last output."""
         return PowerError(
             f"{self} failed at {action} with exit code {process.code}: {process.summarize_output(self._secrets)}"
         )
@@ -95,8 +93,7 @@ class CommandOutlet:
         self._longest_s = longest_s
 
     def turn(self, on: bool) -> None:
-        """Run the user's command that switches the outlet on if `on` is true, and otherwise the one for off. Raises
-        PowerError."""
+        """Raises PowerError."""
         self._run_command(self._power.on if on else self._power.off, "on" if on else "off")
 
     def is_on(self) -> bool:
@@ -111,8 +108,7 @@ class CommandOutlet:
         return output.lower() == "on"
 
     def _run_command(self, command: Sequence[str], action: str) -> PowerProgramResult:
-        """Run one of the user's commands, and return its result. Raises PowerError if it fails. `action`, such as `on`, only
-        appears in the message of a timeout."""
+        """Run one of the user's commands, and return its result. Raises PowerError if it fails."""
         process = run_power_program(command, "", f"the command {' '.join(command)}", action, self._longest_s)
         if process.code:
             raise PowerError(
