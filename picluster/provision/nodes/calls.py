@@ -58,10 +58,9 @@ def send_each(
     pool: NodePool, nodes: Iterable[Node], request: NodeRequest[Value], silence_s: float = math.inf
 ) -> dict[str, Outcome[Value]]:
     """Send a request to nodes side by side. The pool's watcher gets their lines of text, and their failures. A node fails
-    after `silence_s` without progress. The outcomes are returned by node name."""
+    after `silence_s` without progress."""
 
     def send_to_node(node: Node, shell: Shell) -> Value:
-        """Send the request to one node, and pass its lines of text to the pool's watcher."""
         return send(shell, request, lambda line: pool.prompts.emit(Progress(node.name, ProgressKind.OUTPUT, line)))
 
     return pool.run_on_each(nodes, send_to_node, silence_s)
@@ -70,8 +69,7 @@ def send_each(
 def send_quietly(
     pool: NodePool, nodes: Iterable[Node], request: NodeRequest[Value], silence_s: float = math.inf
 ) -> dict[str, Outcome[Value]]:
-    """Send a request to nodes side by side, and show nothing. A node fails after `silence_s` without progress. The outcomes
-    are returned by node name."""
+    """Send a request to nodes side by side, and show nothing. A node fails after `silence_s` without progress."""
     return pool.run_on_each(nodes, lambda _node, shell: send(shell, request), silence_s, quietly=True)
 
 
@@ -134,7 +132,6 @@ def _run_command(shell: Shell, request: CommandRequest[Value], on_line: Report) 
     lines: list[str] = []
 
     def handle_line(line: str) -> None:
-        """Pass on a line of output, and keep it for the reply unless the request is a stream."""
         on_line(line)
         if not request.is_stream:
             lines.append(line)
@@ -168,8 +165,7 @@ class _OutputParser:
 
     def parse_line(self, line: str) -> None:
         """Take the next line of output. A complete JSON object is reported as progress or stored as the result; plain text
-        is stored and passed to `on_line`. From a lone `{` on, lines are collected in `unfinished` until the object is
-        complete. A later result replaces an earlier one."""
+        is stored and passed to `on_line`. A later result replaces an earlier one."""
         if is_multiline_json := bool(self.unfinished) or line == "{":
             self.unfinished.append(line)
         with suppress(ValueError):
@@ -189,7 +185,6 @@ class _OutputParser:
 
 
 def _build_reply(code: int, output: _OutputParser) -> Reply:
-    """Combine a program's exit code and its parsed output into a `Reply`."""
     return Reply(code, output.result, (*output.lines, *output.unfinished[-1:]))
 
 

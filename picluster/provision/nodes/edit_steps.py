@@ -29,7 +29,6 @@ class EditStep(RemoteRequest[None]):
     """The node names this controller to others while it holds the lock."""
 
     def message(self) -> Mapping[str, object]:
-        """Return the JSON fields for the node: the name of the step, and the request's own fields."""
         return {"step": self.step, **super().message()}
 
 
@@ -48,8 +47,6 @@ class AwaitRestores(EditStep):
     released: Sequence[Service] = ()
 
     def message(self) -> Mapping[str, object]:
-        """Return the JSON fields for the node: the services to hold, with their units and drop-ins, the script that these
-        call, and the services to release."""
         return {
             "step": self.step,
             "who": self.who,

@@ -55,11 +55,9 @@ class GetFacts(RemoteRequest[Facts]):
     question: FactsQuery
 
     def message(self) -> Mapping[str, object]:
-        """Return the JSON fields for the node, which list the facts to report."""
         return {"question": asdict(self.question)}
 
     def read(self, answers: Iterable[Answer]) -> Facts:
-        """Parse the facts from the node's answers."""
         return read_facts(last_answer(answers, "facts")["facts"])
 
 
@@ -78,7 +76,6 @@ class Examine(RemoteRequest[Examination]):
         return _InspectNode(self)
 
     def read(self, answers: Iterable[Answer]) -> Examination:
-        """Return the facts and the evidence for `picluster doctor` from the node's answers."""
         received = list(answers)
         return read_facts(last_answer(received, "facts")["facts"]), last_answer(received, "signs")["signs"]
 
@@ -111,11 +108,9 @@ class _StepsRequest(RemoteRequest[StepCounts]):
     listener: _StepListener
 
     def message(self) -> Mapping[str, object]:
-        """Return the JSON fields for the node, which name the controller that takes the lock."""
         return {"who": self.who}
 
     def read(self, answers: Iterable[Answer]) -> StepCounts:
-        """Pass each of the node's answers to the listener, and return how many steps were done and changed something."""
         for answer in answers:
             self.listener.handle_answer(answer)
         return self.listener.require_completion()
@@ -147,7 +142,6 @@ class _UndoEverything(_StepsRequest):
 
 
 def label_steps(changes: Iterable[Change]) -> tuple[LabelledStep, ...]:
-    """Return the steps of all changes in order, each with the label of its change."""
     return tuple(LabelledStep(step, change.what) for change in changes for step in change.steps)
 
 
@@ -224,8 +218,7 @@ class _StepListener:
         self.changed = 0
 
     def handle_answer(self, answer: Answer) -> None:
-        """Report the start or the output of a step, or count the step as done. Raises ProvisionError if it has failed. A
-        start sets the current label, and a step that has changed something is also counted in `changed`."""
+        """Report the start or the output of a step, or count the step as done. Raises ProvisionError if it has failed."""
         text = str(answer.get("text", ""))
         match answer.get("kind"):
             case "begin":
@@ -240,7 +233,6 @@ class _StepListener:
                 raise ProvisionError(self._describe_failure(answer))
 
     def report_wait(self, text: str) -> None:
-        """Report what the current step is waiting for."""
         self._report_progress(ProgressKind.WAIT, text)
 
     def require_completion(self) -> StepCounts:
@@ -258,10 +250,8 @@ class _StepListener:
         return self._labels[index] if isinstance(index, int) and 0 <= index < len(self._labels) else ""
 
     def _describe_failure(self, answer: Answer) -> str:
-        """Return the error message for a failed step, with its label, its number and the node's reason."""
         step_number = f" (step {self.done + 1} of {len(self._labels)})" if self._labels else ""
         return f"{self._current_label}{step_number}: {answer.get('error', 'no reason was given')}"
 
     def _report_progress(self, kind: ProgressKind, text: str) -> None:
-        """Emit a progress message for the node, with the number of steps done so far."""
         self._emit(Progress(self._node, kind, text, self.done, len(self._labels)))

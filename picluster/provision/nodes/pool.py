@@ -46,7 +46,6 @@ class Outcome(Generic[Value]):
 
     @property
     def ok(self) -> bool:
-        """Whether the task ended on this node without an exception."""
         return self.failure is None
 
 
@@ -148,11 +147,9 @@ class NodePool:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        """Close all connections."""
         self.close()
 
     def _refuse_if_closed(self) -> None:
-        """Raise AccessError if the pool has been closed."""
         if self._closed:
             raise AccessError("the program ended before it was connected to the node")
 
@@ -225,8 +222,6 @@ class _Round(Generic[Value]):
         self._prompts.put(_TaskEnded(self, Outcome(node.name, self._pool.working_s() - started_s, value, failure)))
 
     def _handle_next_message(self, timeout_s: float) -> None:
-        """Wait for one message from the worker threads, handle it, and redraw the display. It is progress, a question for
-        the user, or an outcome."""
         message = self._prompts.take_next(timeout_s)
         if isinstance(message, Progress):
             if message.node in self._last_heard_s:
@@ -241,8 +236,7 @@ class _Round(Generic[Value]):
         self._prompts.watcher.tick()
 
     def _record_outcome(self, outcome: Outcome[Value]) -> None:
-        """Store a node's outcome, and show it unless the round is quiet. It is ignored if the node has already timed out.
-        The node is no longer watched for silence."""
+        """Store a node's outcome, and show it unless the round is quiet. It is ignored if the node has already timed out."""
         if self._last_heard_s.pop(outcome.node, None) is None:
             return  # it had timed out
         self._outcomes[outcome.node] = outcome

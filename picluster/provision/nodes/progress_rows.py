@@ -29,7 +29,6 @@ class ProgressView(LiveProgressLines):
 
 
 def render_progress_rows(table: ProgressTable, frame: Frame) -> list[Line]:
-    """Return a line of the live display for each node."""
     name_width = max((len(name) for name in table.rows), default=0)
     has_bars = any(row.of for row in table.rows.values())
     return [_render_row(row, frame, name_width, table.now_s(), has_bars=has_bars) for row in table.rows.values()]
@@ -45,8 +44,6 @@ def _render_waiting_line(table: ProgressTable, frame: Frame) -> list[Line]:
 
 
 def _render_row(row: ProgressRow, frame: Frame, name_width: int, now_s: float, *, has_bars: bool) -> Line:
-    """Return one node's line: its status symbol, name, progress bar, activity and elapsed time. The name is padded to
-    `name_width`. Without `has_bars`, the bar is left out."""
     bar = _render_bar(row, frame) if has_bars else ()
     used_width = 2 + name_width + 2 + sum(len(text) for text, _ in bar)
     width = max(0, frame.inner_width - used_width - TIME_CELLS)
@@ -69,7 +66,6 @@ def _render_row(row: ProgressRow, frame: Frame, name_width: int, now_s: float, *
 
 
 def _render_status_symbol(row: ProgressRow, frame: Frame) -> Piece:
-    """Return the styled symbol for a node that has failed, has finished or is working."""
     glyphs = frame.glyphs
     if row.kind is ProgressKind.FAILED:
         return f"{glyphs.bad} ", BAD

@@ -26,7 +26,6 @@ class ProgressRow:
 
     @property
     def is_running(self) -> bool:
-        """Whether the node's work has neither ended nor failed."""
         return self.kind not in {ProgressKind.ENDED, ProgressKind.FAILED}
 
     def elapsed_s(self, now_s: float) -> float:
@@ -43,9 +42,7 @@ class ProgressTable:
         self.rows = {node: ProgressRow(node, began_s) for node in nodes}
 
     def record(self, progress: Progress) -> None:
-        """Update a node's row from its progress message. Messages of nodes without a row are ignored. Output, a wait or a
-        failure becomes the row's note. A stage or step replaces its activity and counts, and clears the note. An end or
-        failure stops the row's clock, and any other message lets it run again."""
+        """Messages of nodes without a row are ignored."""
         row = self.rows.get(progress.node)
         if row is None:
             return  # another node, which was only asked for its state

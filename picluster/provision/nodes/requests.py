@@ -79,7 +79,6 @@ class NodeRequest(ABC, Generic[Value]):
     __dataclass_fields__: ClassVar[dict[str, Any]]
 
     def __init_subclass__(cls) -> None:
-        """Make every subclass a frozen dataclass."""
         super().__init_subclass__()
         dataclass(cls, frozen=True)
 

@@ -19,18 +19,14 @@ def run_everywhere(
     root: bool = False,
     timeout_s: float | None = None,
 ) -> dict[str, Outcome[int]]:
-    """Run a shell line on the nodes in parallel, and return their outcomes, whose values are exit codes. With `root`, it
-    runs as root.
+    """Run a shell line on the nodes in parallel, and return their outcomes, whose values are exit codes.
 
     The pool's watcher gets each line of output. A command may be silent for all of `timeout_s`, since a lost connection is
     detected anyway.
     """
 
     def run_on_node(node: Node, shell: Shell) -> int:
-        """Run the command on one node, and return its exit code."""
-
         def emit(line: str) -> None:
-            """Pass a line of the node's output to the pool's watcher."""
             pool.prompts.emit(Progress(node.name, ProgressKind.OUTPUT, line))
 
         return shell.run(command, emit, root=root, timeout_s=timeout_s)

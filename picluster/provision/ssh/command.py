@@ -67,7 +67,6 @@ class SshCommand:
                 self._channel.sendall(data[start : start + CHUNK_BYTES])
 
     def close_input(self) -> None:
-        """Close the command's standard input."""
         self._channel.shutdown_write()
 
     def wait_for_exit_code(self, deadline_s: float | None = None) -> int:
@@ -100,24 +99,16 @@ class SshCommand:
         return self._errors.decode(errors="replace").strip()
 
     def close(self) -> None:
-        """Close the command's SSH channel."""
         self._channel.close()
 
     def _wait_for_output(self, deadline_s: float | None) -> None:
-        """Wait until the channel has something to read. Raises `CommandTimeoutError` at the deadline.
-
-        `deadline_s` is a time of `time.monotonic`, or None for no limit.
-        """
         remaining_s = _seconds_until(deadline_s)
         if remaining_s == 0 or not self._selector.select(remaining_s):
             raise CommandTimeoutError
 
 
 def _seconds_until(deadline_s: float | None) -> float | None:
-    """Return the seconds that remain until the deadline, at least 0, or None if there is no deadline.
-
-    `deadline_s` is a time of `time.monotonic`.
-    """
+    """`deadline_s` is a time of `time.monotonic`, or None for no limit."""
     return None if deadline_s is None else max(0.0, deadline_s - time.monotonic())
 
 
@@ -139,11 +130,8 @@ class Sudo:
 
     def answer_prompts(self, errors: bytes, write: Callable[[bytes], None]) -> bool:
         """Look for sudo's prompt in new error output, and `write` a password for it. Returns whether there was a prompt.
-        Raises AccessError after too many wrong passwords, or if the user gives none.
-
-        `errors` is the new output. It is buffered, so a prompt may arrive in pieces. Each password is remembered as tried,
-        and the user is asked when no untried one is known.
-        """
+        Raises AccessError after too many wrong passwords, or if the user gives none. A prompt may arrive in pieces. The user
+        is asked when no untried password is known."""
         self._error_output += errors
         has_prompt = self._prompt.encode() in self._error_output
         while self._prompt.encode() in self._error_output:
@@ -163,10 +151,6 @@ class Sudo:
             self._credentials.sudo_asked.add(self._node)
 
     def explain_failure(self, code: int, error_output: str) -> str:
-        """Return the message that says why sudo did not start the command: a wrong password, no sudo, or another refusal.
-
-        `code` and `error_output` are sudo's exit code and standard error.
-        """
         message = error_output.replace(self._prompt, "").strip()
         if "incorrect" in message:
             return self.wrong_password_message
@@ -176,7 +160,6 @@ class Sudo:
 
     @property
     def wrong_password_message(self) -> str:
-        """The message that sudo has refused the user's password."""
         return f"sudo refused the password of {self._account_label}"
 
 
@@ -209,8 +192,6 @@ def wait_for_start(
 
 
 def _explain_failed_start(command: SshCommand, sudo: Sudo | None) -> str:
-    """Return the message that says why a command ended before it had started properly, such as a missing python3 or a
-    refusal of sudo."""
     try:
         code = command.wait_for_exit_code(time.monotonic() + 1.0)
     except CommandTimeoutError:

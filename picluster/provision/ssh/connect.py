@@ -89,8 +89,7 @@ class RouteConnector:
     ) -> tuple[Connection, ExitStack]:
         """Log in to a node or jump host by keys, or else by password. Returns the connection, and the stack that closes it.
 
-        It connects again if the server has disconnected while the user was asked a question. `depth` counts the nested jump
-        hosts so far; a further one at `MAX_JUMP_DEPTH` raises AccessError.
+        It connects again if the server has disconnected while the user was asked a question.
         """
         login_class: type[LoginByKeys | LoginByPassword] = LoginByKeys
         for _ in range(MAX_CONNECTIONS):
@@ -115,10 +114,7 @@ class RouteConnector:
         self, cleanup: ExitStack, route: Route, key_check: _HostKeyCheck, login: LoginByKeys | LoginByPassword, depth: int
     ) -> Connection:
         """Make one attempt to connect, verify the host key and log in. Everything that has to be closed is added to
-        `cleanup`.
-
-        `depth` counts the nested jump hosts so far; a further one at `MAX_JUMP_DEPTH` raises AccessError.
-        """
+        `cleanup`."""
         carrier = self._open_carrier(cleanup, route, depth)
         transport = partial(WatchedTransport, kinds=key_check.kinds, patience=self._timeouts)
         connection = Connection(
@@ -143,8 +139,6 @@ class RouteConnector:
         return connection
 
     def _explain_failure(self, route: Route, connection: Connection, carrier: _Carrier, error: Exception) -> str:
-        """Return the message for a connection that ended before the login, with the ProxyCommand's error if there is
-        one."""
         transport = connection.client.get_transport()
         if carrier.gateway is not None and transport is None:  # the jump host did not connect
             return login_errors.describe_jump_failure(route, carrier.gateway.transport, error, self._timeouts)
@@ -154,10 +148,7 @@ class RouteConnector:
 
     def _open_carrier(self, cleanup: ExitStack, route: Route, depth: int) -> _Carrier:
         """Open what carries the SSH connection: a login on a jump host, a ProxyCommand or a TCP socket. It is added to
-        `cleanup`.
-
-        `depth` counts the nested jump hosts so far; a further one at `MAX_JUMP_DEPTH` raises AccessError.
-        """
+        `cleanup`."""
         if route.jumps:
             return _Carrier(gateway=self._log_in_to_jump_host(cleanup, route, depth))
         if route.command:

@@ -15,7 +15,6 @@ from picluster.provision.trust.user_known_hosts import KeyMatch, list_known_key_
 
 
 def host_key_of(key: paramiko.PKey) -> HostKey:
-    """Convert one of paramiko's keys into a `HostKey`."""
     return HostKey(key.get_name(), key.asbytes())
 
 
@@ -75,7 +74,6 @@ class UserPolicy(paramiko.MissingHostKeyPolicy):
 
 
 def _abbreviate_home(file: Path) -> str:
-    """Return a path for messages, with `~` for the home directory."""
     return f"~/{file.relative_to(Path.home())}" if file.is_relative_to(Path.home()) else str(file)
 
 

@@ -100,7 +100,6 @@ class HostKeyVerifier:
         self._clear_pending(node)
 
     def _clear_pending(self, node: str) -> None:
-        """Stop waiting for this node's host key, and wake the threads that wait for pending keys."""
         with self._pending_changed:
             self._pending_nodes.discard(node)
             self._pending_changed.notify_all()
@@ -138,7 +137,6 @@ class HostKeyVerifier:
         return decode(content, str(self.known_hosts), lenient=True).text.splitlines()
 
     def _add_key(self, node: str, key: HostKey) -> None:
-        """Take the lock, and add the node's key to the known_hosts file."""
         with self._lock:
             self._add_key_locked(node, key)
 

@@ -15,7 +15,7 @@ def make_key_pair(comment: str) -> tuple[str, str]:
     """Generate an Ed25519 key pair. Returns the text of the private file, which must get mode 0600, and the public key's
     line. Both end with a newline.
 
-    `comment` is the last field of the public line. The private key is not encrypted.
+    The private key is not encrypted.
     """
     key = Ed25519PrivateKey.generate()
     private = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).decode()

@@ -50,7 +50,6 @@ class Password:
         self._text = text
 
     def reveal(self) -> str:
-        """Return the password as plain text."""
         return self._text
 
     def __eq__(self, other: object) -> bool:
@@ -93,7 +92,7 @@ class Credentials:
         """Return a password typed earlier that is not in `refused`, or else ask the user and remember the answer. `account`
         is a text such as `pi on pi3`. Raises AccessError without an answer.
 
-        Each prompt is counted in `questions`. Passwords that were typed for other accounts are reused too.
+        Passwords that were typed for other accounts are reused too.
         """
         with self._prompt_lock:
             if untried_password := next(
@@ -176,8 +175,7 @@ class _Login(AuthStrategy):
         """Make one authentication attempt, note which methods the server still accepts, and return whether the login is
         complete. Errors that end the connection are raised.
 
-        `authenticate` makes the attempt, and returns the methods with which to go on; these replace `accepted`. A wrong key
-        or password gives False, and leaves `accepted` unchanged.
+        `authenticate` makes the attempt, and returns the methods with which to go on; these replace `accepted`.
         """
         try:
             further_methods = authenticate()
@@ -280,7 +278,6 @@ class LoginByPassword(_Login):
         raise AccessError(self._describe_lockout())
 
     def _try_password(self, transport: paramiko.Transport, password: Password) -> bool:
-        """Send one password to the server, and return whether it has completed the login."""
         return self._try_method(transport, lambda: transport.auth_password(self._route.user, password.reveal()))
 
     def _describe_lockout(self) -> str:

@@ -35,10 +35,6 @@ LOCAL_NETWORK = "allow your terminal program in System Settings, Privacy & Secur
 
 
 def describe_connect_failure(route: Route, error: OSError, timeouts: SshTimeouts, system: str = NAME) -> str:
-    """Return the message for a TCP connection that failed: a timeout, a refusal, an unknown name or no route.
-
-    `system` is this computer's operating system. On macOS, an unreachable host gets a hint on access to the local network.
-    """
     endpoint = _format_endpoint(route)
     if isinstance(error, TimeoutError):
         return (
@@ -66,8 +62,6 @@ def describe_jump_failure(route: Route, gateway: WatchedTransport, error: Except
 
 
 def describe_login_failure(route: Route, transport: WatchedTransport, error: Exception, timeouts: SshTimeouts) -> str:
-    """Return the message for a connection that was opened, but failed in the greeting, the key exchange or the
-    authentication."""
     if not transport.remote_version:
         return _describe_missing_greeting(route, transport, timeouts)
     if isinstance(error, IncompatiblePeer):
@@ -111,10 +105,7 @@ def _describe_missing_greeting(route: Route, transport: WatchedTransport, timeou
 def _describe_key_exchange_failure(
     endpoint: str, transport: WatchedTransport, error: Exception, timeouts: SshTimeouts
 ) -> str:
-    """Return the message for a key exchange that timed out, was cut off, or violated the protocol.
-
-    `endpoint` is what the message calls the server.
-    """
+    """Return the message for a key exchange that timed out, was cut off, or violated the protocol."""
     if isinstance(transport.ending, TimeoutError):
         return f"{endpoint} exchanged no keys within {timeouts.handshake_s:g} s: {HANG_ADVICE}"
     has_disconnected = isinstance(transport.ending, EOFError | OSError) or transport.farewell is not None
@@ -153,7 +144,6 @@ def _describe_disconnect(transport: WatchedTransport) -> str:
 
 
 def _format_endpoint(route: Route) -> str:
-    """Return `HOST port PORT` for messages."""
     return f"{route.host} port {route.port}"
 
 
@@ -163,10 +153,7 @@ def _quote_server_reason(transport: WatchedTransport) -> str:
 
 
 def _find_first_other_line(greeting: bytes) -> str:
-    """Return the first line from the server that is not its SSH version, made safe to print, or an empty string.
-
-    `greeting` is what the server has sent at the start of the connection.
-    """
+    """Return the first line from the server that is not its SSH version, made safe to print, or an empty string."""
     lines = (_sanitise_text(line) for line in greeting.decode(errors="replace").splitlines())
     return next((line for line in lines if line and not line.startswith("SSH-")), "")
 

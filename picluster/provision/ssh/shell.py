@@ -87,8 +87,7 @@ class OpenCommand:
         early_output: tuple[bytes, bytes],
         translate_errors: Callable[[], AbstractContextManager[None]],
     ) -> None:
-        """Wrap a started command. `early_output` is what has already been read from its standard output and standard
-        error."""
+        """`early_output` is what has already been read from its standard output and standard error."""
         self._command = command
         self._pieces = chain((early_output,), command.read_outputs())
         self._translate_errors = translate_errors
@@ -186,8 +185,7 @@ class SshShell:
         """Send a line to a command that answers each line with a JSON object, and pass its output to `emit`.
 
         The command is started as by `run`, and stays running for the next call. Returns 0 after the answer, or the command's
-        exit code if it ends first. With `root`, the command runs through sudo unless the login is root's, and the user may
-        be asked for a password. One process is kept for each pair of `command` and `root`.
+        exit code if it ends first. One process is kept for each pair of `command` and `root`.
         """
         timeout_message = f"no answer within {timeout_s} s"
         by_sudo = root and self._route.user != ROOT
@@ -251,7 +249,6 @@ class SshShell:
 
     @property
     def is_open(self) -> bool:
-        """Whether the SSH connection is still active."""
         return bool(self._login.transport.is_active())
 
     def _finish_command(
@@ -262,12 +259,8 @@ class SshShell:
         deadline_s: float | None,
         timeout_message: str,
     ) -> int:
-        """Pass each output line of a started command to `emit`, close its channel, and return its exit code. Raises
-        AccessError at the deadline.
-
-        `early_output` is the standard output and standard error that were read already; it comes first. `deadline_s` is a
-        time of `time.monotonic`, or None for no limit. `timeout_message` is the error's text.
-        """
+        """Raises AccessError at `deadline_s`, a time of `time.monotonic`. `early_output` is the standard output and standard
+        error that were read already; it comes first."""
         try:
             for line in self._read_lines(process, early_output, deadline_s, timeout_message, LONGEST_LINE_BYTES):
                 emit(line)
@@ -291,8 +284,6 @@ class SshShell:
         return self._program
 
     def _start_without_sudo(self, command: str) -> tuple[SshCommand, tuple[bytes, bytes]]:
-        """Start a shell command as the login user, with its input closed. Returns the command, and its two outputs so far,
-        which are empty."""
         process = self._start_command(command)
         process.close_input()
         return process, (b"", b"")
@@ -330,8 +321,8 @@ class SshShell:
         """Yield the lines of a command's standard output and standard error as they arrive, beginning with `early_output`.
         Raises AccessError at the deadline.
 
-        `deadline_s` is a time of `time.monotonic`, or None for no limit. `timeout_message` is the error's text. An
-        unfinished line is yielded once it exceeds `longest_bytes`.
+        `deadline_s` is a time of `time.monotonic`, or None for no limit. An unfinished line is yielded once it exceeds
+        `longest_bytes`.
         """
         splitters = LineSplitter(longest_bytes), LineSplitter(longest_bytes)
         with self._translate_errors(timeout_message):
@@ -341,7 +332,6 @@ class SshShell:
         yield from (_decode_line(rest) for splitter in splitters if (rest := splitter.take_rest()))
 
     def _start_command(self, line: str) -> SshCommand:
-        """Start a shell line on a new channel of this login."""
         return SshCommand(self._login.transport.open_session(), line)
 
     def _prepare_sudo(self) -> Sudo:
@@ -350,10 +340,7 @@ class SshShell:
 
     @contextmanager
     def _translate_errors(self, timeout_message: str = "") -> Iterator[None]:
-        """Turn connection errors and timeouts in the block into an AccessError with a message for the user.
-
-        `timeout_message` is the message for a command that has timed out.
-        """
+        """Turn connection errors and timeouts in the block into an AccessError with a message for the user."""
         try:
             yield
         except AccessError:
@@ -365,5 +352,4 @@ class SshShell:
 
 
 def _decode_line(line: bytes) -> str:
-    """Decode a line of output, and remove a trailing carriage return."""
     return line.decode(errors="replace").removesuffix("\r")

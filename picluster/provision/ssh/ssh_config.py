@@ -56,7 +56,6 @@ def split_arguments(text: str) -> list[str]:
 
 
 def _unquote(piece: re.Match[str]) -> str:
-    """Return the literal text of a quoted piece, or of an escaped character."""
     return piece["escaped"] or ESCAPED.sub(r"\1", piece["quoted"])
 
 
@@ -260,11 +259,7 @@ class SshConfig:
 
 
 def _parse_file(file: Path, directory: Path, outer_conditions: tuple[Host | Match, ...], depth: int) -> Iterator[Section]:
-    """Yield the sections of a configuration file, or none if it cannot be read.
-
-    It includes files from `directory`, unless `depth`, the number of nested includes so far, has reached `DEEPEST_INCLUDE`.
-    Each section inherits `outer_conditions`.
-    """
+    """A file that cannot be read has no sections."""
     try:
         text = decode(file.read_bytes(), str(file), lenient=True).text
     except OSError:

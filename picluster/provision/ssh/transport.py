@@ -157,10 +157,7 @@ class _WatchedPacketizer(Packetizer):
         return data
 
     def start_handshake(self, timeout: float) -> None:
-        """Set the deadline of the key exchange, instead of starting paramiko's timer thread.
-
-        The deadline is `timeout` seconds from now.
-        """
+        """Set the deadline of the key exchange, instead of starting paramiko's timer thread."""
         self._key_exchange_deadline_s = time.monotonic() + timeout
 
     def handshake_timed_out(self) -> bool:
@@ -186,8 +183,7 @@ class _WatchedPacketizer(Packetizer):
     def read_all(self, n: int, check_rekey: bool = False) -> bytes:
         """Read `n` bytes from the server, and record when they arrived.
 
-        The time goes into `heard_s`. With `check_rekey`, paramiko may end an idle wait with NeedRekeyException when new keys
-        are due.
+        With `check_rekey`, paramiko may end an idle wait with NeedRekeyException when new keys are due.
         """
         data = super().read_all(n, check_rekey)
         self.heard_s = time.monotonic()

@@ -184,15 +184,11 @@ def _parse_port(text: str, name: str) -> int:
 
 
 def _drop_none_keyword(value: str | None) -> str:
-    """Return an option's value, or an empty string if it is missing or is the keyword `none`."""
     return value if value and value.lower() != NONE_KEYWORD else ""
 
 
 def _expand_identity_files(files: Sequence[str] | None, tokens: Mapping[str, str]) -> tuple[str, ...] | None:
-    """Return the expanded paths of the `IdentityFile` options, without `none`. Returns None if there is no such option.
-
-    `files` are the options' values, and `tokens` has the replacements for placeholders such as `%h`.
-    """
+    """Return the expanded paths of the `IdentityFile` options, without `none`. Returns None if there is no such option."""
     return None if files is None else tuple(_expand_path(file, tokens) for file in files if file.lower() != NONE_KEYWORD)
 
 
