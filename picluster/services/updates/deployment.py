@@ -46,7 +46,6 @@ class CleanUp:
     """If the node cannot get the whole inventory since one app has failed, these bring it the apps that have succeeded."""
 
     def carry_out(self, rollout: Rollout, node: Node, shell: Shell) -> None:
-        """Send the node the containers of the updated apps, and apply the changes that remove what is no longer used."""
         for request in self.containers:
             rollout.send(node, shell, request)
         if self.changes:
@@ -94,7 +93,6 @@ class Deployment:
         """Return the plan of each node as the user sees it, with the warnings of its updates added to its notes."""
 
         def list_update_notes(node: str) -> list[str]:
-            """Return the warnings of all updates in which the node takes part."""
             return [note for update in self._list_updates_on(node) for note in update.describe()]
 
         return tuple(replace(node, notes=(*node.notes, *list_update_notes(node.node))) for node in self.nodes)
@@ -185,16 +183,13 @@ class Deployment:
             yield Change("services", "the list of files", "", (Listing(entries),))
 
     def _plan_containers(self, held: HeldInventory, failed_apps: Collection[str]) -> Iterator[SetContainers]:
-        """Yield a request for each held-back app whose update has succeeded, to put its new containers into the inventory.
-
-        `failed_apps` names the Compose apps whose update has failed. They get no request.
-        """
+        """Yield a request for each held-back app whose update has succeeded, to put its new containers into the
+        inventory."""
         for update in self.updates:
             if update.compose_app in held.apps and update.compose_app not in failed_apps:
                 yield SetContainers(update.group.name, update.compose_app, held.wanted)
 
     def _list_updates_on(self, node: str) -> list[Update]:
-        """Return the updates in which the node takes part."""
         return [update for update in self.updates if node in update.changes]
 
     def _find_deferred_image_removals(self, node: NodePlan) -> list[Change]:

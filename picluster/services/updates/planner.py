@@ -165,8 +165,7 @@ def _strip_unit_settings(services: Iterable[Service]) -> set[Service]:
 def _add_removals(update: Update, nodes: Iterable[NodePlan], held: Mapping[str, HeldInventory]) -> Update:
     """Return the update with each node's changes that remove the containers which the new version lacks.
 
-    `held` has the interim inventories, by node. Only a node whose interim inventory holds back the update's app gets
-    removals.
+    Only a node whose interim inventory holds back the update's app gets removals.
     """
     removals = {}
     for node in nodes:

@@ -193,7 +193,6 @@ class TrialOptions:
 
     @classmethod
     def from_arguments(cls, arguments: tuple[str, ...]) -> TrialOptions:
-        """Return the options in which each is set whose name is among the arguments."""
         return cls(*(name in arguments for name in cls.__match_args__))
 
 

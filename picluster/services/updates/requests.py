@@ -39,7 +39,6 @@ class StageUpdate(UpdateRequest[None]):
     group: str
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments that make the node's program stage the group's update."""
         return "stage", self.group
 
 
@@ -52,7 +51,6 @@ class StageRollback(UpdateRequest[None]):
     with_data: bool
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments that make the node's program stage a rollback, with or without the earlier data."""
         return "stage-rollback", self.group, self.id, *(["data"] if self.with_data else []), str(self.number)
 
 
@@ -64,11 +62,9 @@ class TryUpdate(UpdateRequest[TrialResult]):
     options: TrialOptions
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments that make the node's program try this update."""
         return "try", self.group, *self.options.as_arguments(), f"id={self.id}"
 
     def read_result(self, result: Any) -> TrialResult:
-        """Convert the node's JSON to the result of the trial."""
         return from_plain(TrialResult, result)
 
 
@@ -80,7 +76,6 @@ class FinishUpdate(UpdateRequest[bool]):
     conclusion: Conclusion
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments that make the node's program conclude this update."""
         return "finish", self.group, self.conclusion.value, f"id={self.id}"
 
 
@@ -92,7 +87,6 @@ class SetContainers(UpdateRequest[None]):
     source: StoredInventory
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments that make the node's program replace the app's sections in its inventory."""
         return "sections", self.group, self.app, self.source.extract_app(self.app).to_text()
 
 
@@ -104,7 +98,6 @@ class IsAtWork(UpdateRequest[bool]):
     paths: tuple[str, ...]
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments that ask the node's program whether the unit's start makes progress."""
         return "at-work", self.unit, str(self.within_s), *self.paths
 
 
@@ -115,11 +108,9 @@ class GetLastUpdate(UpdateRequest[LastUpdate | None]):
     services: tuple[str, ...]
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments that ask the node's program for the last update of the services."""
         return "previous", self.group, *self.services
 
     def only_reads(self) -> bool:
-        """Return True, since this request changes nothing on the node."""
         return True
 
     def read_result(self, result: Any) -> LastUpdate | None:

@@ -65,7 +65,6 @@ class UpdateOutcome:
 
     @property
     def subject(self) -> str:
-        """The name by which messages call the updated services: the title, or else their names joined by "and"."""
         return self.title or " and ".join(self.names)
 
     def describe(self) -> str:
@@ -104,8 +103,7 @@ class Rollout:
         rehearses: bool,
         at_once: bool = False,
     ) -> None:
-        """Stage the update in `offers` on each node, try it, and conclude it. The result, also a failure, is noted in
-        `outcome`.
+        """Stage the update in `offers` on each node, try it, and conclude it.
 
         With `at_once`, the trial begins while the other nodes are still staging. With `rehearses`, the new version is
         rehearsed before its trial, unless that begins at once. A ProvisionError is not raised, but becomes
@@ -140,8 +138,7 @@ class Rollout:
         have passed keep the new version. After a success, services may be restarted on the nodes that had no trial.
 
         With `follows`, the update brings other data: so it needs a trial, and the other nodes change when that data has
-        reached them. `digests` are those of the staged version. `tried` has the result by node, if the trial was made
-        already. With `rehearses`, a node is asked to rehearse the new version before its trial.
+        reached them. `tried` has the result by node, if the trial was made already.
         """
         trial_nodes = list(tried or self._find_trial_nodes(group, nodes)[0])
         untried_nodes = list(nodes)
@@ -197,9 +194,9 @@ class Rollout:
     ) -> None:
         """Try the update on `trial_node` while the other nodes stage it, and then conclude it. `outcome` gets the result.
 
-        A node that fails to stage is like one that is off: it does not start on the data of the new version. `offers` has
-        the update to stage, by node, and `digests` identify the staged version. There is no rehearsal. An error on
-        `trial_node` raises ProvisionError; one on another node becomes a note and a failure in `outcome`.
+        A node that fails to stage is like one that is off: it does not start on the data of the new version. There is no
+        rehearsal. An error on `trial_node` raises ProvisionError; one on another node becomes a note and a failure in
+        `outcome`.
         """
         trial_results: dict[str, TrialResult] = {}
 
@@ -230,10 +227,7 @@ class Rollout:
         self.send(node, shell, StageUpdate(offer.name))
 
     def _upload_offer(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
-        """Store the offered update in a stamp file on the node.
-
-        An offer may contain secrets, so it travels as a step, and not in a command line.
-        """
+        """An offer may contain secrets, so it travels as a step, and not in a command line."""
         step = Stamp(offer_stamp_name(offer.name), offer.serialize())
         self.apply(node, shell, [Change("services", f"the new version of {offer.name}", "", (step,))])
 
@@ -278,7 +272,6 @@ class Rollout:
         values: dict[str, Value] = {}
 
         def run_and_store(node: Node, shell: Shell) -> None:
-            """Run the task on the node, and store its value under the node's name."""
             values[node.name] = task(node, shell)
 
         _raise_failures(self.try_on_nodes(names, run_and_store, silence_s))
@@ -320,10 +313,6 @@ class Rollout:
         return None
 
     def _run_trial(self, group: ServiceGroup, node_name: str, outcome: UpdateOutcome, options: TrialOptions) -> TrialResult:
-        """Have the node try the staged update, and return the result.
-
-        If the group runs everywhere, the cluster is first prepared for its restart or reload on that node.
-        """
         request = TryUpdate(group.name, outcome.id, replace(options, first=not outcome.updated))
         if group.run is RunMode.EVERYWHERE and outcome.reloads:
             self.cluster.prepare_reload(node_name, group.services)
@@ -377,7 +366,6 @@ class Rollout:
 
 
 def _raise_failures(failures: Mapping[str, str]) -> None:
-    """Raise one ProvisionError that names each node with its failure, if there are any."""
     if failures:
         raise ProvisionError("; ".join(f"{node}: {failure}" for node, failure in failures.items()))
 

@@ -38,7 +38,6 @@ class UnitState:
 
     @property
     def is_active(self) -> bool:
-        """Whether systemd reports the unit as active or reloading."""
         return self.active in ("active", "reloading")
 
     @property
@@ -159,8 +158,7 @@ class Trial:
         """Note that an app's container has exited. Return why that fails the trial, or an empty string if it is excused.
 
         A container without clients passes if it exits with 0, since its work is done. `code` is the exit code, and
-        `invocation` is systemd's ID of the run that has ended. After any other exit, `has_passed` and the start time are
-        cleared, and the trial waits for the next run.
+        `invocation` is systemd's ID of the run that has ended.
         """
         self._is_done = code == 0 and not self.service.is_used_by_clients
         self.has_passed = self._is_done
@@ -190,8 +188,7 @@ class Trial:
 
         Returns why the trial has failed if the service is too late or has stopped answering; otherwise an empty string.
         `problem` is the check's result, and is empty for a good answer. The time for the first answer counts from
-        `active_s`, when the unit became active. A good answer ends a period of silence, and sets `answers_s` if it is the
-        first.
+        `active_s`, when the unit became active.
         """
         service = self.service
         if not problem:
@@ -212,9 +209,8 @@ class Trial:
     def _check_deadline(self, waited_s: float, limit_s: int, template: str, detail: str = "") -> str:
         """Return a failure message made from `template` if the wait is over its limit; otherwise an empty string.
 
-        The limit is first extended if the service is still making progress. `waited_s` is compared with `limit_s` plus all
-        extensions. Each extension adds `limit_s`, and is kept for later calls. The total fills the `{}` of `template`, and
-        `detail` follows it.
+        The limit is first extended if the service is still making progress. Each extension adds `limit_s`, and is kept for
+        later calls.
         """
         if waited_s > limit_s + self._extra_s and self.is_working(waited_s, limit_s):
             self._extra_s += limit_s

@@ -56,7 +56,6 @@ class Update:
 
     @property
     def subject(self) -> str:
-        """The names of the changed apps or services, joined by "and", for messages."""
         return " and ".join(dict.fromkeys(service.app_name for service in self.changed))
 
     @property
@@ -67,7 +66,6 @@ class Update:
 
     @property
     def has_new_image(self) -> bool:
-        """Whether the update loads a container image on any node."""
         return any(isinstance(step, LoadImage) for step in self.list_steps())
 
     @property
@@ -168,7 +166,7 @@ class Update:
     def _make_offer(self, node: str, update_id: str) -> UpdateRecord:
         """Return the record that is sent to the node to stage this update, with the new version's files, images and stamps.
 
-        `update_id` becomes the ID of the record and of its version stamp. Volumes that untouched services use are left out.
+        Volumes that untouched services use are left out.
         """
         group = self.restarted_group
         in_use = {volume for service in self.untouched_services for volume in service.volumes}
@@ -214,7 +212,7 @@ class Update:
         """Pin the old images again after an undo. Return whether that keeps the next run from repeating the update.
 
         Nothing is pinned if a node has kept the new version. An image whose tag is also used outside the group is left out.
-        `facts` has each node's state from before the update. The old images are those of the first changed node.
+        The old images are those of the first changed node.
         """
         if outcome.updated:
             return False
@@ -252,7 +250,6 @@ def _make_items(steps: Iterable[Step]) -> Iterator[Item]:
 
 
 def _join_names(services: Iterable[Service]) -> str:
-    """Return the names of the services, joined by "and"."""
     return " and ".join(service.name for service in services)
 
 

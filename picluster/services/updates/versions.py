@@ -116,8 +116,6 @@ class GroupVersion:
     def _build_new_version(
         self, parts: tuple[VersionPart, ...], recorded: Version, replaced: Iterable[Version]
     ) -> AppVersion:
-        """Return the version that consists of these parts, with a higher number than the recorded one, and the new
-        inventory."""
         earlier = tuple(part for part in dict.fromkeys((*recorded.parts, *recorded.earlier)) if part not in parts)
         # A node that cannot get an image has another digest than the others, and must not count as ahead of them.
         has_all_images = all(self.contents[service.name].image for service in self.group.services if service.container)
@@ -159,8 +157,6 @@ class GroupVersion:
         return unit_entry(service.unit) in get_installed_entries(self.context.facts)
 
     def _make_wanted_parts(self, service: Service) -> frozenset[VersionPart]:
-        """Return the parts of the version that the service should have: digests of its placement, settings, image and
-        files."""
         content = self.contents[service.name]
         files = {file.path: (hashlib.sha256(file.content).hexdigest(), file.mode) for file in content.files}
         return _make_parts(service, content.release, files)
@@ -209,7 +205,6 @@ def can_exchange_containers(old: Sequence[Service], new: Sequence[Service]) -> b
     """
 
     def collect_requirements(services: Sequence[Service]) -> object:
-        """Return the services' volume names, run modes and addresses, as a value to compare."""
         volumes = {volume.name for service in services for volume in service.volumes}
         return volumes, {(service.run, service.address) for service in services}
 
@@ -238,10 +233,6 @@ def _collect_layout(services: Sequence[Service]) -> object:
 
 
 def _describe_risks(goes_back: Sequence[str], untried: Collection[VersionPart]) -> Iterator[str]:
-    """Yield the warnings about parts that go back to an earlier state, and about new images that get no trial.
-
-    `goes_back` names the former, and `untried` has the latter. Each gives one warning, unless it is empty.
-    """
     if goes_back:
         yield f"{', '.join(goes_back)} goes back to what it had before. If another computer has newer files, copy those"
     if untried:
@@ -275,10 +266,8 @@ def _select_image_parts(parts: Iterable[VersionPart]) -> set[VersionPart]:
 
 
 def _sort_parts(by_service: Mapping[str, Iterable[VersionPart]]) -> tuple[VersionPart, ...]:
-    """Return the parts of all services in one tuple, sorted by their stored form."""
     return tuple(sorted((part for parts in by_service.values() for part in parts), key=VersionPart.to_stored))
 
 
 def compute_part_digest(value: object) -> str:
-    """Return the first 16 hexadecimal digits of the SHA-256 of the value's `repr`."""
     return hashlib.sha256(repr(value).encode()).hexdigest()[:16]

@@ -63,8 +63,7 @@ def _print_json(message: Plain) -> None:
 def _run_systemd_hook(files: UpdateFiles, action: str, arguments: tuple[str, ...]) -> int:
     """Run "prepare" before a unit starts, or "recover" after a trial's process has ended. Return the exit code for systemd.
 
-    `action` is one of these two words, and `arguments` go to "prepare". The code is `SKIPPED` if the unit is not to start,
-    and `FAILED` after an error, which is printed.
+    The code is `SKIPPED` if the unit is not to start, and `FAILED` after an error, which is printed.
     """
     try:
         if action == "prepare":
@@ -160,8 +159,8 @@ def _summarize_last_update(files: UpdateFiles, services: Sequence[str]) -> LastU
 def build_rollback_update(files: UpdateFiles, new_id: str, number: str, *, with_data: bool) -> UpdateRecord:
     """Return the update that takes the last one back; `with_data` also brings the earlier data back.
 
-    A version of picluster 0.3.0 has no known parts. Raises ProvisionError if the node knows no earlier version. `new_id`
-    becomes the ID of the rollback. `number` is the version number, in digits, that the restored version gets.
+    A version of picluster 0.3.0 has no known parts. Raises ProvisionError if the node knows no earlier version. `number` is
+    the version number, in digits, that the restored version gets.
     """
     if (last := files.find_previous_update()) is None:
         raise ProvisionError(f"this node knows no earlier version of {files.name}")

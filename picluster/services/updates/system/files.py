@@ -109,7 +109,6 @@ class UpdateFiles:
         return installed_version(update.changed[0], self._node.state_path("stamps"))
 
     def save_record(self, update: UpdateRecord) -> UpdateRecord:
-        """Write the record as the group's open update, and return it."""
         ensure_state_directory(self._node, "updates")
         put_file(ensure_state_directory(self._node, f"updates/{self.name}") / OPEN, update.serialize().encode(), 0o600)
         return update
@@ -318,7 +317,6 @@ class UpdateFiles:
         return any(volume.name == name and volume.is_copied for service in services for volume in service.volumes)
 
     def _read_installed_services(self) -> tuple[Service, ...]:
-        """Return the services in the node's present inventory."""
         text = self._node.read_text(INVENTORY)
         return load_installed(text).services if text else ()
 

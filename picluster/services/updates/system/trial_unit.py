@@ -36,7 +36,6 @@ def run_trial(name: str, arguments: tuple[str, ...]) -> int:
 
 
 def refuse_second_trial(name: str) -> None:
-    """Raise ProvisionError if a trial of the group with this name is running."""
     if _is_trial_running(name):
         raise ProvisionError(f"an earlier update of {name} is still being tried. Run this again when it has ended")
 
@@ -63,16 +62,12 @@ def _relay_progress(name: str, progress: Path) -> None:
 
 
 def _is_trial_running(name: str) -> bool:
-    """Return whether the systemd unit of the group's trial is still running."""
     state = _run_command("systemctl", "show", "--property=ActiveState", "--value", "--", _unit_name(name))
     return state.strip() not in ("inactive", "failed")
 
 
 def _run_command(*command: str) -> str:
-    """Run the command, and return its output. Raises ProvisionError if it fails.
-
-    `picluster.core.system.programs` is not used, since its imports would delay the restart.
-    """
+    """Raises ProvisionError. `picluster.core.system.programs` is not used, since its imports would delay the restart."""
     result = capture(command, SYSTEMD_S)
     if result.code != 0:
         raise ProvisionError(f"{command[0]} failed: {result.reason}")

@@ -138,7 +138,6 @@ def create_trials(
             return ask(service, check) or (ask(service, page) if page else "")
 
         def is_listening(port: Check | None = port, find_problem: Callable[[Check], str] = find_problem) -> bool:
-            """Return whether the service has a port to check, and answers there."""
             return port is not None and not find_problem(port)
 
         state = read_unit_state(service.unit)

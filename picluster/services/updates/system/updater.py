@@ -70,7 +70,7 @@ class Updater:
     """Tries, keeps and undoes the updates of one group of services on this node. Methods raise one of `ERRORS`."""
 
     def __init__(self, files: UpdateFiles, place: Path = PLACE, agent: Path = AGENT) -> None:
-        """Set up the updater. `place` is the folder of the copied volumes, and `agent` the agent's runtime folder."""
+        """`place` is the folder of the copied volumes, and `agent` the agent's runtime folder."""
         self._files = files
         self._list_volume_data = partial(list_volume_data, place=place)
         self._agent = agent
@@ -78,7 +78,7 @@ class Updater:
     def _announce_outcome(self, update: UpdateRecord, outcome: str, *, is_undone: bool = False) -> None:
         """Tell the agent how the update has ended, for its events. `outcome` completes the sentence "the update of NAME …".
 
-        With `is_undone`, the event is a warning that the update was undone. An agent that does not answer is ignored.
+        An agent that does not answer is ignored.
         """
         text = f"the {'rollback' if update.rolls_back else 'update'} of {_describe_subject(update)} {outcome}"
         with suppress(ControlError):
@@ -179,8 +179,6 @@ class Updater:
         Data that is too large to copy is backed up first, unless `options.unsaved` is set. There is no trial if the services
         do not run here (`IDLE`), the rehearsal fails (`REFUSED`) or that backup fails (`UNSAVED`). Raises ProvisionError if
         the update is not staged, a rollback has no room for the present data, or the trial has no verdict.
-
-        A staged update with another ID than `update_id` also raises ProvisionError.
         """
         update = self._files.read_open_update(update_id)
         if update is None or update.phase is not Phase.STAGED:
@@ -321,11 +319,6 @@ class Updater:
     def _begin_trial(
         self, update: UpdateRecord, services: Sequence[Service], options: TrialOptions, *, reloads: bool
     ) -> None:
-        """Record that the trial has begun, and add the start hooks unless a reload is enough.
-
-        For a reload, or if only settings change, the new files are put in place at once. `reloads` means that the services
-        will be reloaded instead of restarted.
-        """
         with self._files.hold_lock():
             self._files.save_record(update)
             if not reloads:
@@ -447,7 +440,6 @@ def _list_earlier_services(update: UpdateRecord, services: Sequence[Service]) ->
 
 
 def _exclude_services(services: Sequence[Service], names: Collection[str]) -> list[Service]:
-    """Return the services whose names are not among `names`."""
     return [service for service in services if service.name not in names]
 
 
@@ -491,12 +483,10 @@ def _judge_bystanders(bystanders: Sequence[Service], services: Sequence[Service]
 
 
 def _exclude_stopped(services: Sequence[Service], views: Sequence[ServiceView]) -> list[Service]:
-    """Return the services without those that the owner has stopped."""
     return _exclude_services(services, {view.name for view in views if view.stopped})
 
 
 def _describe_subject(update: UpdateRecord) -> str:
-    """Return the names of the apps or services that the update changes, joined by "and", for messages."""
     inventory = read_installed(update.inventory)
     apps = {service.name: service.app_name for service in inventory.services} if inventory else {}
     return update.app or " and ".join(dict.fromkeys(apps.get(name, name) for name in update.changed))
