@@ -32,6 +32,11 @@ from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.pauses import KillCause
 from picluster.services.rules.unit_view import GONE
 
+REST_FACTOR = 5
+"""After a pass the executor rests so many times as long. With its real-time priority, it would otherwise take the processor
+from the many starts and stops that it waits for."""
+LONGEST_REST_NS = 250_000_000
+
 
 class Executor:
     """Starts, stops, pauses and kills this node's services as their leases require.
@@ -59,6 +64,7 @@ class Executor:
         """Whether the agent has named all services. The agent would consider those missing that a report lacks."""
         self._maintenance = False
         self._due_ns = 0
+        self._rested_ns = 0
         self.pause_s = 0.0
 
     def catch_up(self) -> None:
@@ -95,11 +101,14 @@ class Executor:
         for request in requests:
             has_news = has_news or not self._is_renewal(request)
             self._carry_out(self._handle_request(request))
-        if not has_news and (remaining_ns := self._due_ns - world.now_ns()) > 0:
+        if has_news:
+            self._due_ns = min(self._due_ns, self._rested_ns)
+        if (remaining_ns := self._due_ns - world.now_ns()) > 0:
             # systemd also sends signals about units that a query made it load. To query again after each signal would be an
             # endless loop, in a process with real-time priority.
             self.pause_s = remaining_ns / 1e9
             return
+        began_ns = world.now_ns()
         views = self._monitor.observe_services([drain.unit for drain in self._draining.values()])
         now_ns = world.now_ns()
         self._carry_out(self._lifecycle.follow_leases(world.leases()))  # Read after the clock, as this process may stall.
@@ -117,12 +126,19 @@ class Executor:
         watched = {task.name: views[task.name] for task in guarded}
         now_ns = world.now_ns()
         pause_ns = min(self._lifecycle.compute_tick_delay_ns(now_ns, watched), ASK_NS if self._draining else STATUS_NS)
+        rest_ns = min(REST_FACTOR * (now_ns - began_ns), LONGEST_REST_NS)
+        if self._lifecycle.has_deadline_before(now_ns + 2 * LONGEST_REST_NS, watched):
+            rest_ns = 0
+        pause_ns = max(pause_ns, rest_ns)
+        self._rested_ns = now_ns + rest_ns
         self._due_ns = now_ns + pause_ns
         self.pause_s = pause_ns / 1e9
 
     def _is_renewal(self, request: Request) -> bool:
         """Tell whether the request only prolongs a lease. Each address has several a second, which need no look at
         services."""
+        if isinstance(request, Extend):
+            return True
         if not isinstance(request, Hold) or request.maintenance != self._maintenance:
             return False
         return self._lifecycle.is_renewal(request.address, request.tasks)

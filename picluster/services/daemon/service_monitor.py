@@ -25,6 +25,7 @@ ASK_NS = 40_000_000
 """Shortest time between two queries to systemd: its answers wake the executor up, too."""
 STATUS_NS = 2_000_000_000
 """Interval of status reports to the agent while nothing changes."""
+ABSENT_VIEW_NS = 400_000_000
 PODMAN_KILL_MARGIN_S = 2
 """Podman kills a container this long before its `stop_s` is over."""
 FULL_CARD = Reason(Code.CARD_FULL)
@@ -49,6 +50,7 @@ class ServiceMonitor:
         """The reason for each service's last failure."""
         self.steady_views: dict[str, tuple[UnitView, int]] = {}
         """The cached view of each service whose state does not change, and the time until which it is used."""
+        self._last_views: dict[str, tuple[Task, UnitView, int]] = {}
         self._shares = ShareWatch(world.systemd, world.file_system)
         self._end_notes: dict[str, str] = {}
         """The last end note that has been dealt with, for each container of an app that should run."""
@@ -110,7 +112,24 @@ class ServiceMonitor:
         safely_leased = self._lifecycle.list_safely_leased_services(now_ns)
         queued = self._lifecycle.get_queue_reasons()
         usual_states = {name: "inactive" if name in queued else "active" for name in safely_leased}
-        return {name: self._observe_with_cache(task, now_ns, usual_states.get(name)) for name, task in self._tasks.items()}
+        views = self._reuse_absent_views(now_ns)
+        for name, task in self._tasks.items():
+            if name not in views:
+                views[name] = self._observe_with_cache(task, now_ns, usual_states.get(name))
+                self._last_views[name] = task, views[name], now_ns
+        return views
+
+    def _reuse_absent_views(self, now_ns: int) -> dict[str, UnitView]:
+        """Return the recent views of the containers that run elsewhere. Their notes are read no more often while other
+        services start than while nothing happens. The kernel is still asked for their processes in each turn."""
+        held = self._lifecycle.list_held_services()
+        return {
+            name: view
+            for name, (task, view, seen_ns) in self._last_views.items()
+            if task.restart and name not in held and now_ns < seen_ns + ABSENT_VIEW_NS and task == self._tasks[name]
+            if view.state == self._world.systemd.state(task.unit) == "inactive"
+            and not (view.pids or view.frozen or self._world.processes.pids(name))
+        }
 
     def _observe_with_cache(self, task: Task, now_ns: int, usual_state: str | None) -> UnitView:
         """Return the service's view, which is cached for two seconds while an app's container stays in its `usual_state`.

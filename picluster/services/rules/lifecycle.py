@@ -15,7 +15,7 @@ it has to carry out in their order.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.core.conditions.reasons import Code, Reason
@@ -327,12 +327,21 @@ class ServiceLifecycle:
 
     def list_safely_leased_services(self, now_ns: int) -> set[str]:
         """Return the services that should run, and whose lease is far from its end."""
-        safe_addresses = (
-            held_address
+        return {
+            task.name
             for held_address in self._addresses.values()
-            if not held_address.leaving and now_ns + IDLE_NS < self._compute_life_end_ns(held_address)
-        )
-        return {task.name for held_address in safe_addresses for task in held_address.tasks if not task.stopped}
+            if now_ns + IDLE_NS < self._compute_life_end_ns(held_address)
+            for task in held_address.tasks
+            if not task.stopped and (not held_address.leaving or task.name in self._stop_queue.waiting)
+        }
+
+    def has_deadline_before(self, time_ns: int, views: Mapping[str, UnitView]) -> bool:
+        """Tell whether a lease ends by then, or a process has no permit that lasts so long."""
+        ends_ns = [self._life_ends_ns.get(name, 0) for name, view in views.items() if view.has_processes]
+        return any(end_ns < time_ns for end_ns in (*ends_ns, *map(self._compute_life_end_ns, self._addresses.values())))
+
+    def list_held_services(self) -> Collection[str]:
+        return self._map_services_to_addresses().keys()
 
     def compute_tick_delay_ns(self, now_ns: int, views: Mapping[str, UnitView]) -> int:
         """Return how long the next `tick` can wait. That is short while services start or stop, or a lease nears its end."""
@@ -389,6 +398,8 @@ class ServiceLifecycle:
         """
         if self.pauses.is_ending(task.name):
             return ServiceState.STOPPING
+        if task.name in self._stop_queue.waiting and view.state == "active" and not (task.stopped or view.crashing):
+            return ServiceState.RUNNING
         is_inherited = held_address is None and view.has_processes and now_ns < self._life_ends_ns.get(task.name, 0)
         is_maintained = self._maintenance and held_address is not None and not held_address.leaving and not view.resting
         if is_inherited or is_maintained:

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.core.model.services import ServiceState
 from picluster.services.rules.effects import Kill, Stop
 from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.start_queue import StartQueue
@@ -34,6 +35,10 @@ def leave(addresses, work_s=lambda _name: 2.0):
                 asked_s.setdefault(effect.task.name, now_s)
             elif isinstance(effect, Kill):
                 killed.add(effect.task.name)
+        if not now_s:
+            states = {report.service: report.state for report in lifecycle.build_reports(0, tasks, views)}
+            begun = {task.app for task in tasks if task.name in asked_s}
+            assert ServiceState.RUNNING in {states[task.name] for task in tasks if task.app not in begun}
         stopping = left_s.keys() & asked_s.keys()
         for name in stopping:
             left_s[name] -= STEP_S * min(1, CORES / len(stopping))
