@@ -24,13 +24,13 @@ from picluster.core.model.executor_messages import (
     Task,
 )
 from picluster.core.model.service_notes import end_note_name
-from picluster.services.daemon.service_monitor import ASK_NS, STATUS_NS, UNKNOWN, ServiceMonitor
+from picluster.services.daemon.service_monitor import ASK_NS, STATUS_NS, ServiceMonitor
 from picluster.services.daemon.status_reporter import StatusReporter
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.effects import Effect, Freeze, Kill, Permit, Reset, Start, Stop, Thaw
 from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.pauses import KillCause
-from picluster.services.rules.unit_view import GONE
+from picluster.services.rules.unit_view import GONE, UNKNOWN
 
 REST_FACTOR = 5
 """After a pass the executor rests so many times as long. With its real-time priority, it would otherwise take the processor
@@ -253,6 +253,8 @@ class Executor:
                     self._monitor.record_start(task.name, last_end_note)
                     self._reporter.forget_kill(task.name)
                 case Stop(task=task):
+                    if self._monitor.has_started(task.name) and world.systemd.state(task.unit) in ("", "inactive"):
+                        world.systemd.forget(task.unit)  # Its start may have begun since the last query.
                     self._monitor.record_stop(task.name)
                     self._write_start_record(task, None)
                     world.emit(f"stops {task.name} ({task.unit})")

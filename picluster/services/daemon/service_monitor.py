@@ -19,7 +19,7 @@ from picluster.services.rules.crash_loops import CrashHistory, build_failure_rea
 from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.restarts import RestartState
 from picluster.services.rules.start_blockers import Obstacles
-from picluster.services.rules.unit_view import GONE, UnitView
+from picluster.services.rules.unit_view import GONE, UNKNOWN, UnitView
 
 ASK_NS = 40_000_000
 """Shortest time between two queries to systemd: its answers wake the executor up, too."""
@@ -30,8 +30,6 @@ PODMAN_KILL_MARGIN_S = 2
 """Podman kills a container this long before its `stop_s` is over."""
 FULL_CARD = Reason(Code.CARD_FULL)
 CRASHES = Reason(Code.KEEPS_CRASHING)
-UNKNOWN = "unknown"
-"""The state of a unit until systemd has answered."""
 
 
 class ServiceMonitor:
@@ -69,6 +67,9 @@ class ServiceMonitor:
         """Remember that this executor has started the service. An end note other than `last_end_note` then shows an exit."""
         self._end_notes[service] = last_end_note
         self._started.add(service)
+
+    def has_started(self, service: str) -> bool:
+        return service in self._started
 
     def record_stop(self, service: str) -> None:
         """Remember that the service is stopped on purpose, so that its exit does not count for its restart policy."""

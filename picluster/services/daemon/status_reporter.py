@@ -15,12 +15,12 @@ from picluster.core.model.executor_messages import (
 from picluster.core.model.service_notes import layer_note_name
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.volume_notes import wear_note_name
-from picluster.services.daemon.service_monitor import STATUS_NS, UNKNOWN, ServiceMonitor
+from picluster.services.daemon.service_monitor import STATUS_NS, ServiceMonitor
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.effects import Kill
 from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.pauses import KillCause
-from picluster.services.rules.unit_view import UnitView
+from picluster.services.rules.unit_view import UNKNOWN, UnitView
 
 MOST_DEVICES = 4
 KILL_NOTE_NS = 30_000_000_000

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from picluster.core.model.executor_messages import Task
 from picluster.services.rules.crash_loops import LONG_RUN_NS
 from picluster.services.rules.effects import Effect, Start, Stop
-from picluster.services.rules.unit_view import GONE, UnitView
+from picluster.services.rules.unit_view import GONE, UNKNOWN, UnitView
 
 REPEAT_REQUEST_NS = 3_000_000_000
 """A request to systemd is repeated after it has had no effect for this long."""
@@ -67,6 +67,10 @@ class HeldAddress:
             due_ns = now_ns + pause_ns
         self.retries[service] = (UNSET if now_ns >= due_ns else due_ns, pause_ns)
         return now_ns >= due_ns
+
+    def may_be_starting(self, service: str, view: UnitView) -> bool:
+        """Tell whether systemd may still launch a process of the service, although it may have none now."""
+        return service in self.asked and (view.state in (UNKNOWN, "activating") or view.has_job or view.may_have_job)
 
     def measure_stop_ns(self, service: str, now_ns: int) -> int:
         """Return how long ago systemd was first asked to stop the service, or 0 if the last request was no stop."""

@@ -493,6 +493,10 @@ class ServiceLifecycle:
         """
         alive = [task for task in held_address.tasks if views.get(task.name, GONE).has_processes]
         if not alive:
+            starting = [
+                task for task in held_address.tasks if held_address.may_be_starting(task.name, views.get(task.name, GONE))
+            ]
+            yield from request_from_systemd(held_address, Stop, starting, now_ns)
             del self._addresses[address]
             yield from (self._issue_permit(task, 0, 0) for task in held_address.tasks)
             yield Left(address, held_address.leaving)
@@ -513,7 +517,11 @@ class ServiceLifecycle:
         Once all have stopped and their data is sent, their permits are withdrawn and the address is given up. A process that
         survives its kill leads to a reset of the board.
         """
-        running = [task for task in held_address.tasks if views.get(task.name, GONE).is_running_or_changing]
+        running = [
+            task
+            for task in held_address.tasks
+            if (view := views.get(task.name, GONE)).is_running_or_changing or held_address.may_be_starting(task.name, view)
+        ]
         if not running and not any(views.get(task.name, GONE).sending for task in held_address.tasks):
             del self._addresses[address]
             yield from (self._issue_permit(task, 0, 0) for task in held_address.tasks)

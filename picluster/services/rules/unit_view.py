@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+UNKNOWN = "unknown"
+"""The state of a unit until systemd has answered."""
+
 
 @dataclass(frozen=True, slots=True)
 class UnitView:

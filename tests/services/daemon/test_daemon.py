@@ -7,7 +7,7 @@ import pytest
 
 from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import Code, Reason, make_reason
-from picluster.core.model.executor_messages import Drain, Drained, Guard, Hold, Leave, Restart, Status, Task
+from picluster.core.model.executor_messages import Drain, Drained, Guard, Hold, Leave, Left, Restart, Status, Task
 from picluster.core.model.service_notes import start_note_name
 from picluster.core.model.services import ServiceState
 from picluster.core.model.volume_notes import format_opening_note, opening_note_name
@@ -313,6 +313,31 @@ def test_a_start_has_not_failed_while_a_busy_systemd_owes_its_answer(board):
     board.details["Job"] = "0"
     board.holds(HOME, 1)
     assert board.report()[0] is ServiceState.FAILED
+
+
+@pytest.mark.parametrize(("state", "job"), [("", ""), ("inactive", None), ("inactive", "41")])
+def test_an_address_stays_until_a_busy_systemd_has_cancelled_a_start(board, state, job):
+    """The start may have passed the check of its permit, and be between two of its commands."""
+    systemd = board.systemd
+    board.starts_end_in(state)
+    board.details["Job"] = job
+    board.holds(HOME, 1)
+    systemd.stop = lambda unit: systemd.asked.append(("stop", unit))
+    systemd.forget = lambda unit: systemd.states.update({unit: ""})
+    assert board.hears(Leave("home", 1, board.now_ns + 9 * S, (HOME,))) == [("stop", HOME.unit)]
+    assert Left("home", 1) not in board.said
+    systemd.states[HOME.unit] = "inactive"
+    board.hears()
+    assert Left("home", 1) in board.said
+
+
+@pytest.mark.parametrize(("state", "job"), [("", ""), ("inactive", None), ("inactive", "41"), ("activating", "")])
+def test_a_start_without_a_process_is_cancelled_at_the_end_of_the_lease(board, state, job):
+    board.starts_end_in(state)
+    board.details["Job"] = job
+    board.holds(HOME, 1)
+    board.now_ns += 9 * S
+    assert board.hears() == [("stop", HOME.unit)]
 
 
 def test_a_node_whose_start_was_refused_becomes_a_successor_again_by_itself(board):
