@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from rich.console import Console
 
+from picluster.core.conditions.cluster import list_cluster_problems
+from picluster.core.conditions.reasons import Code
 from picluster.core.console.canvas import Frame, Line, RenderableLines
+from picluster.core.console.palette import STRONG
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.dashboard.panels import cluster_notices, headline, nodes, services, trouble
 
 PIPE_WIDTH = 80
 MIN_WIDTH = 40
+ASK_THE_DOCTOR = "Next: To learn what these readings mean, and what helps: picluster doctor"
 BLOCKS = ((services.PANEL,), (nodes.PANEL,), (cluster_notices.PANEL,), (headline.PANEL, trouble.PANEL))
 
 
@@ -21,6 +25,8 @@ def render_overview(snapshot: ClusterSnapshot) -> str:
     for panels in BLOCKS:
         block = [line for panel in panels for line in panel.draw(snapshot, frame, panel.heights(snapshot, frame)[-1])]
         lines += [frame.draw_blank_row(), *block] if lines and block else block
+    if any(reason.code is Code.READING for problem in list_cluster_problems(snapshot) for reason in problem.reasons):
+        lines += [frame.draw_row((text, STRONG)) for text in frame.wrap(ASK_THE_DOCTOR, frame.inner_width)]
     if not console.is_terminal:
         return "".join("".join(segment.text for segment in line).rstrip() + "\n" for line in lines)
     with console.capture() as captured:

@@ -3,6 +3,7 @@
 import pytest
 
 from picluster.core.model.snapshot import NodeState
+from picluster.core.model.vitals import Vitals
 from picluster.dashboard.status_text import render_overview
 from picluster.dashboard.summary import summarize_cluster
 from tests.core.conditions.snapshots import cluster
@@ -21,3 +22,9 @@ def test_ten_apps_fit_24_lines_of_80_columns_also_on_a_node(render):
 
 def test_a_pi_that_is_off_comes_last():
     assert "pi3 does not answer" in render_overview(cluster(*PARTS, pi3={"state": NodeState.SILENT})).splitlines()[-1]
+
+
+def test_a_warning_of_a_sensor_ends_with_the_command_that_explains_it():
+    busy = cluster(*PARTS, pi3={"vitals": Vitals(load_percent=837)})
+    assert render_overview(busy).splitlines()[-1].endswith("picluster doctor")
+    assert "doctor" not in render_overview(cluster(*PARTS))

@@ -8,6 +8,7 @@ from picluster.core.app_marks import describe_absence
 from picluster.core.conditions.fitness import judge_fitness
 from picluster.core.conditions.reasons import LAYER_CODES, Code
 from picluster.core.conditions.successors import Succession, predict_service_succession
+from picluster.core.model.messages import Cause
 from picluster.core.model.serialization import Plain
 from picluster.core.model.services import RehearsalOutcome, RunMode, ServiceState
 from picluster.core.model.snapshot import STATE_PHRASES, ClusterSnapshot, ServiceNodeView, ServiceView
@@ -78,7 +79,10 @@ def describe_reason(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     move = floating.last_move
     if move is None or not move.previous:
         return f"{subject} is held by {floating.holder}"
-    return f"{subject} moved to {floating.holder} {format_duration(move.ago_s)} ago because {describe_cause(move)}"
+    cause = describe_cause(move)
+    if move.cause == Cause.UNFIT.value and predict_service_succession(snapshot, service).successor == move.previous:
+        cause = f"{move.previous} was not ready for it then; now it is"
+    return f"{subject} moved to {floating.holder} {format_duration(move.ago_s)} ago because {cause}"
 
 
 def describe_failover(snapshot: ClusterSnapshot, service: ServiceView) -> str:

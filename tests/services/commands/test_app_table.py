@@ -5,8 +5,9 @@ from dataclasses import replace
 import pytest
 
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.model.messages import Cause
 from picluster.core.model.services import Rehearsal, RehearsalOutcome, ServiceState
-from picluster.core.model.snapshot import DataView, NodeState
+from picluster.core.model.snapshot import DataView, MoveView, NodeState
 from picluster.core.texts.services import describe_reason
 from picluster.services.commands.service_lines import describe_overview, describe_service_states
 from tests.core.conditions.snapshots import RUNNING, cluster, once
@@ -69,3 +70,13 @@ def test_an_address_that_is_named_after_another_app_is_called_by_its_number():
         "web is held by pi1",
         "its address 192.0.2.50 is held by pi1",
     ]
+
+
+def test_the_cause_of_a_move_says_when_it_is_over():
+    def describe(**fields):
+        snapshot = cluster(app("photos"), **fields)
+        moved = replace(snapshot.addresses[0], last_move=MoveView("pi2", "pi1", Cause.UNFIT.value, 20.0, 120.0))
+        return describe_reason(replace(snapshot, addresses=(moved,)), snapshot.services[0])
+
+    assert describe().endswith("because pi2 was not ready for it then; now it is")
+    assert describe(successors=(), pi2={"state": NodeState.SILENT}).endswith("because pi2 could no longer hold it")
