@@ -165,12 +165,19 @@ def _run_in_namespaces(function: Callable[[], int]) -> int:
 
     # Process 1 of a PID namespace cannot be stopped from within. If Ctrl-Z stopped only the outer process, the shell and the
     # lab would both use the terminal; so Ctrl-Z is ignored.
-    with handle_signals(forward_signal, signal.SIGTERM, signal.SIGHUP), handle_signals(signal.SIG_IGN, signal.SIGTSTP):
+    with _handle_signals(forward_signal, signal.SIGTERM, signal.SIGHUP), _handle_signals(signal.SIG_IGN, signal.SIGTSTP):
         try:
             return run_isolated(run_in_child)
         finally:
             os.close(read_fd)
             os.close(write_fd)
+
+
+@contextmanager
+def exit_at_once_on_interrupt() -> Iterator[None]:
+    """For slow imports, which may swallow or change a KeyboardInterrupt. Nothing is cleaned up."""
+    with _handle_signals(lambda number, _frame: os._exit(128 + number), signal.SIGINT):
+        yield
 
 
 @contextmanager
@@ -180,12 +187,12 @@ def _exit_cleanly_on_signals() -> Iterator[None]:
     def raise_system_exit(number: int, _frame: FrameType | None) -> None:
         sys.exit(128 + number)
 
-    with handle_signals(raise_system_exit, signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    with _handle_signals(raise_system_exit, signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         yield
 
 
 @contextmanager
-def handle_signals(
+def _handle_signals(
     new_handler: Callable[[int, FrameType | None], None] | signal.Handlers, *signal_numbers: int
 ) -> Iterator[None]:
     """Install a handler for the given signals within the context, and restore the previous handlers afterwards.

@@ -12,8 +12,6 @@ Exit code 0: all went well; 1: two Pis answered at once, or none took over.
 
 from __future__ import annotations
 
-import os
-import signal
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -25,7 +23,7 @@ from picluster.core.console.options import Options, flag, option
 from picluster.core.portable.terminal import Terminal
 from picluster.dashboard.asciicast import Recording
 from picluster.errors import PiclusterError
-from picluster.lab.backend import Mode, ModeChoice, choose_mode, handle_signals, run_lab
+from picluster.lab.backend import Mode, ModeChoice, choose_mode, exit_at_once_on_interrupt, run_lab
 from picluster.lab.cluster_files import FEWEST_PIS, MOST_PIS, Stack
 
 if TYPE_CHECKING:
@@ -69,8 +67,7 @@ def run(options: DemoOptions) -> int:
     `--picture` or the lack of a terminal imply the script. A PiclusterError during the demo is printed with the ends of the
     logs, and gives 1. Pictures, a recording and copies of the logs are written if the options ask for them."""
     stack = Stack(options.nodes, diary=True)
-    # An import may swallow or change a KeyboardInterrupt, and there is nothing to clean up yet.
-    with handle_signals(lambda number, _frame: os._exit(128 + number), signal.SIGINT):
+    with exit_at_once_on_interrupt():
         print(f"starting {stack.size} virtual Pis …", file=sys.stderr if options.json else sys.stdout, flush=True)
         from picluster.lab.commands import demo_players  # noqa: PLC0415  takes seconds on a busy computer
         from picluster.lab.demo import report as demo_report  # noqa: PLC0415  as above
