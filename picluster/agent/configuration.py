@@ -22,10 +22,11 @@ import enum
 import hashlib
 import ipaddress
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import field, fields
 from pathlib import Path
 from typing import TypeVar
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.text_encoding import decode
 from picluster.core.portable.permissions import is_private, suggest_make_private_command
@@ -56,7 +57,7 @@ class Mode(enum.Enum):
     """A UDP port on 127.0.0.1 that only the holder binds: for tests and demos without privileges."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeSettings:
     """This machine's node and inventory, and how its programs reach each other."""
 
@@ -77,7 +78,7 @@ class NodeSettings:
     """The directory of the configuration file."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AgentConfiguration(NodeSettings):
     """The whole configuration of an agent."""
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from random import Random
 
 from picluster import __version__
@@ -43,6 +43,7 @@ from picluster.agent.observation.snapshot_builder import (
 from picluster.agent.peer_review import PeerReview
 from picluster.agent.service_publisher import ServicePublisher
 from picluster.agent.silent_holders import SilentHolders
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import (
     ALL_DESCRIPTORS,
     AddressKeeper,
@@ -72,7 +73,7 @@ URGENT_EVENTS = (EventKind.TOOK, EventKind.LOST, EventKind.RELEASED, EventKind.S
 """The events after which peers get a heartbeat soon, and not at the regular time."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Ports:
     """The interfaces through which the agent reaches the operating system, the network and the executor."""
 

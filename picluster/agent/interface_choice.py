@@ -11,10 +11,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import chain
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import AddressKeeper
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import AUTO, FORMER_INTERFACE, FloatingAddress, Inventory, IPAddress
@@ -27,7 +28,7 @@ CHECK_INTERVAL_NS = 10_000_000_000
 """Interval of checks without a reported change, since new addresses are not reported."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class InterfaceChoice:
     """The interface that was chosen for a floating address."""
 

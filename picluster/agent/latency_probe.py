@@ -25,6 +25,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from picluster.agent.messenger import Messenger
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import Clock
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Configuration, Inventory
@@ -48,7 +49,7 @@ Listener = Callable[[dict[str, Plain]], bool]
 """Receives progress and results; returns False when it no longer wants them."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MeasurementPlan:
     """Which voters to ask about which address, and how many of their answers make a majority."""
 

@@ -12,10 +12,10 @@ A switch that drops packets for everybody leaves no such pair, and addresses sta
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from itertools import combinations
 
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.messages import Hearing, Heartbeat, Held
@@ -35,7 +35,7 @@ MOST_DOUBLINGS = 8
 """The pause between two handovers of an address doubles, since a handover can fail, or the address can come back."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Suspicion:
     """A period in which this node's link has seemed to lose packets."""
 

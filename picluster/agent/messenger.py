@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from random import Random
 
 from picluster import __version__
 from picluster.agent.observation.peer_events import PeerEvents
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import ALL_DESCRIPTORS, Datagrams
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
@@ -44,7 +45,7 @@ ADVICE = {
 """What to look for where a node is never heard, by what is wrong with the datagrams that come."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Identity:
     """The sender of datagrams: a node in one incarnation."""
 

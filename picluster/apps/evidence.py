@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 from picluster.apps.links.system.own_files import read_own_files
 from picluster.apps.links.tasks import OwnFile
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
@@ -24,7 +25,7 @@ if TYPE_CHECKING:  # it loads paramiko
 LIST_CLIENTS = f"PATH=$PATH:/usr/sbin; nft --numeric list set {TABLE} clients 2>/dev/null || :"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OldSide:
     """What a node's Docker still has of the apps that the Pis run."""
 
@@ -38,7 +39,7 @@ class OldSide:
     """The devices that have used a moved app at this node's own address within a day, each as `ADDRESS at port N`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OwnFiles:
     files: tuple[OwnFile, ...]
 

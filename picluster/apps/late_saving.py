@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.inventory.images.known_images import find_known_image, program_of
 
 LONGEST_SAVE_INTERVAL_S = 60
@@ -18,7 +18,7 @@ FLAG_VARIABLES = ("_ARGS", "_EXTRA_FLAGS")
 """The endings of the variables from which the images of Redis and its forks take options."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ProgramSettings:
     """The image and the settings of a container, which tell how often its program saves."""
 

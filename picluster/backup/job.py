@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.backup.job_dependencies import JobDependencies, Message
 from picluster.backup.places import DOWNLOAD_FOLDER
@@ -30,6 +30,7 @@ from picluster.backup.versions import (
     read_service_tag,
     read_versions,
 )
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.backup import Backup
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import RunMode, Service
@@ -39,7 +40,7 @@ PAUSE_S = 10
 """The longest time for which a backup pauses a service. Health checks tolerate more."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class BackupResult:
     """The outcome of the backup of one service."""
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from picluster.backup.versions import (
@@ -13,6 +12,7 @@ from picluster.backup.versions import (
     Version,
     VolumeContent,
 )
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import Service
 
@@ -169,7 +169,7 @@ class Stamps(Protocol):
         `known_versions`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class JobDependencies:
     """Dependencies of a backup job."""
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from picluster.backup.places import ACCOUNT, CACHE, KEY, KNOWN_HOSTS, REPOSITORY
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.backup import Backup
 from picluster.core.model.inventory import Inventory
 from picluster.errors import BackupError, DamagedRepositoryError, NoRepositoryError, RepositoryBusyError
@@ -90,7 +91,7 @@ ERRORS = (
 """The errors of restic that picluster explains: a pattern, the exception, the problem, and the advice."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Repository:
     """The environment variables and options with which restic reaches one repository."""
 

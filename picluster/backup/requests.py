@@ -6,11 +6,12 @@ systemd runs the work there, so it is completed if the connection is lost.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from typing import Any, TypeVar
 
 from picluster.backup.versions import Record, Version
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain
 from picluster.provision.nodes.requests import PICLUSTER, Reply, SoftwareRequest
 
@@ -18,7 +19,7 @@ RUN = ("systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--property=Ni
 Value = TypeVar("Value")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class BackupListing:
     """What one node knows of the backups in one repository."""
 
@@ -54,7 +55,7 @@ def read_backup_listing(answer: Mapping[str, Any]) -> BackupListing:
     )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class BackupReport:
     """A node's answer to a request to back up."""
 
@@ -65,7 +66,7 @@ class BackupReport:
     damage: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RepairReport:
     """A node's answer to one step of a repair: what failed, and which versions lack data."""
 
@@ -73,7 +74,7 @@ class RepairReport:
     lost: tuple[Version, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RestoreReport:
     """A node's answer to a restore or a rehearsal."""
 

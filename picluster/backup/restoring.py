@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from picluster.backup.job import BackupJob
 from picluster.backup.job_dependencies import JobDependencies
 from picluster.backup.versions import Version, VolumeContent
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
 from picluster.core.texts.volume_status import advise_on_room
@@ -24,7 +25,7 @@ ROOM_SHARE = 0.9
 """The share of the free space that a version may take beside the data. The file system and the service need some too."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RestorePlan:
     """The room that a version needs and where it goes, by the paths that its volumes had."""
 

@@ -12,10 +12,10 @@ import gzip
 import io
 import tarfile
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 from picluster.backup.places import MOST_PARTS
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.text_encoding import decode
 from picluster.core.portable.host import WINDOWS
@@ -35,7 +35,7 @@ NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "known_hosts.o
 """Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SecretMakers:
     """The functions that generate, write and encrypt secrets, which this module may not do itself."""
 

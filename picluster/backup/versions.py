@@ -8,18 +8,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime
 from typing import Any
 from urllib.parse import quote, unquote
 
 from picluster.backup.places import CLUSTER_FILES
 from picluster.backup.repository import TAG, UNDO_DAYS
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.errors import BackupError
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VolumeContent:
     """The size and stamp that a volume had when a version was made."""
 
@@ -39,7 +40,7 @@ class VolumeContent:
     earlier_images: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Version:
     """One backup of a service, which is a snapshot of restic."""
 
@@ -87,7 +88,7 @@ class Version:
         return (*(["before a restore"] if self.before_restore else []), *self.doubts)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PlaceRecord:
     """A node's record of a place where it has seen a repository. A time of 0 means never."""
 
@@ -98,7 +99,7 @@ class PlaceRecord:
     """A sentence that says what is wrong with the repository and how to cure it, or an empty string."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Record:
     """A node's record of a service's last backup and rehearsal. A time of 0 means never."""
 

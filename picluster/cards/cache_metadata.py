@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import datetime
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from typing import Any
 
 from picluster.cards.catalogue import DIGEST, Release
+from picluster.core.frozen import frozen_dataclass
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CacheRecord:
     """The record of a cached image whose file and content match the list of images."""
 

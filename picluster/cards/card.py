@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, IPAddress, Node
 from picluster.errors import ImageError
 
@@ -33,7 +34,7 @@ PASSPHRASE = re.compile(r"[\x20-\x7e]{8,63}|[0-9A-Fa-f]{64}")
 IPInterface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KeyPair:
     """An SSH key pair."""
 
@@ -43,7 +44,7 @@ class KeyPair:
     """One line: `ssh-ed25519 AAAA… comment`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Wifi:
     """A Wi-Fi network."""
 
@@ -65,7 +66,7 @@ class Wifi:
             )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class StaticAddress:
     """A fixed address of the Ethernet interface."""
 
@@ -75,7 +76,7 @@ class StaticAddress:
     name_servers: tuple[IPAddress, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Card:
     """The settings of one node's card. Its host name is the node's name."""
 
@@ -118,7 +119,7 @@ class Card:
             raise ImageError("Wi-Fi stays off on a Pi without a country. Set wifi_country in [system]")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class BootFile:
     """A file on the boot partition."""
 

@@ -19,11 +19,11 @@ import datetime
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any, NoReturn
 from urllib.parse import unquote, urlsplit
 
 from picluster.cards.recipe import Recipe
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import ImageError
 
 LARGEST_LIST = 16_000_000
@@ -44,7 +44,7 @@ Download = Callable[[str], bytes]
 """Downloads an address. Raises ImageError."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Release:
     """One image in the list."""
 
@@ -66,7 +66,7 @@ class Release:
         return extract_file_name(self.url)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Catalogue:
     """A list that was read: its images, not checked yet, and the addresses of further lists."""
 

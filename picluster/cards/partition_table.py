@@ -9,8 +9,8 @@ MiB since (pi-gen, export-image/prerun.sh).
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import ImageError
 
 SECTOR = 512
@@ -23,7 +23,7 @@ GPT_PROTECTIVE_TYPE = 0xEE
 """The entry that covers the whole disk if there is a GPT."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class BootPartition:
     """The offset and size of a boot partition, in bytes."""
 

@@ -6,7 +6,8 @@ They may still be part of the passphrase, so the user is asked before they are r
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 LABEL = re.compile(
     r"\s*(?P<label>(?:wifi-sec\.|wpa[-_])?(?:psk|passphrase|password|key))\s*[=:]\s*(?P<rest>\S.*)", re.IGNORECASE
@@ -15,7 +16,7 @@ LABEL = re.compile(
 QUOTES = ('""', "''", "``", "“”", "„“", "„”", "‘’", "«»", "””")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class StrayCharacters:
     """Characters that probably do not belong to the passphrase."""
 

@@ -18,10 +18,10 @@ import datetime
 import fnmatch
 import tomllib
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from picluster.cards.first_boot_kind import Mechanism, describe_boot_files, detect_mechanism
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import ImageError
 
 OFFICIAL_LIST_URL = "https://downloads.raspberrypi.com/os_list_imagingutility_v4.json"
@@ -41,7 +41,7 @@ REQUIRED = {"title": str, "mechanism": str, "architecture": str, "boards": list,
 OPTIONAL = {"since": str}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Recipe:
     """A supported system image: how to find its releases, how it is customised, and which models boot it."""
 

@@ -15,9 +15,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
 from picluster.errors import ImageError
 
@@ -70,7 +70,7 @@ CHIP_PARTS = ("boot0", "boot1", "rpmb")
 Entry = Mapping[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Part:
     """A device on a disk: a partition, or a volume inside a partition."""
 
@@ -82,7 +82,7 @@ class Part:
     mounts: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Disk:
     """A whole disk or card, and whether it may be written."""
 
@@ -150,7 +150,7 @@ def require_writable_disk(all_disks: Collection[Disk], path: str) -> Disk:
 # ── reading ─────────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Machine:
     """Facts about all disks that the rules need."""
 

@@ -12,7 +12,8 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 
 class AppPlace(enum.Enum):
@@ -42,7 +43,7 @@ class AppPlace(enum.Enum):
 MARK_LINE = re.compile(rf"([0-9]{{1,18}}) ({'|'.join(place.value for place in AppPlace)}) (\S+) (\S*)")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AppMark:
     """The record of where one app belongs."""
 

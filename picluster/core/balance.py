@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
-from dataclasses import dataclass
 
 from picluster.core.conditions.fitness import ServiceFitness, judge_fitness
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof, judge_takeover_rehearsal
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView, ServiceView
 from picluster.core.placement import DEFAULT_APP_MEMORY_MB, NodeLoad, rank_nodes
@@ -21,7 +21,7 @@ BALANCE_COMMAND = "picluster move --balance"
 UNSETTLED_CODES = (Code.ONE_COPY, Code.COPY_UNDER_WAY, Code.HANDOVER)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PlannedMove:
     """The move of a floating address, with its apps, from one node to another."""
 

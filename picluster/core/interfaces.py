@@ -8,10 +8,10 @@ returns what has happened. No port blocks, except where its docstring says for h
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 from picluster.core.app_marks import AppMark
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.executor_messages import Answer, Request
@@ -69,14 +69,14 @@ class Beacon(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AddressRemoved:
     """Another program removed a held address from its interface."""
 
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ForeignClaim:
     """Another machine's ARP or neighbour advertisement claims a floating address, held or probed."""
 
@@ -84,7 +84,7 @@ class ForeignClaim:
     mac: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LinkChanged:
     """An interface that carries floating addresses lost or regained its carrier, or is gone."""
 
@@ -92,14 +92,14 @@ class LinkChanged:
     up: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class GatewayAnswered:
     """The gateway answered the ARP request that was sent with this number."""
 
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class GateRestored:
     """Another program had removed the nftables rules that end a lease in the kernel; they are restored."""
 

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Role
 
 DEFAULT_APP_MEMORY_MB = 200
 """The memory that is assumed for an app that was not measured."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeLoad:
     memory_mb: int = 0
     """The memory that the apps on the node use."""

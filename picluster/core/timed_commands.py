@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from picluster.core.frozen import frozen_dataclass
 
 TIMEOUT_S = 43_200
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TimedCommand:
     app: str
     name: str
@@ -46,7 +48,7 @@ class RunEnding(enum.Enum):
         return cls.INTERRUPTED
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TimedRun:
     """The result of a timed command. It leaves its node, so it has nothing of the command's words or output."""
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Protocol
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, NodeView
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_refusal
@@ -57,7 +58,7 @@ class ChildCommand(Protocol):
 CommandStarter = Callable[[CommandArguments], ChildCommand]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Confirmation:
     """A question before a command is started."""
 

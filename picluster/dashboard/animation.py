@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from html import escape
 
 from rich.cells import cell_len
 from rich.style import Style
 
 from picluster.core.console.canvas import Line
+from picluster.core.frozen import frozen_dataclass
 from picluster.dashboard.export import FONTS, THEME
 
 CELL_WIDTH = 9
@@ -25,7 +25,7 @@ PHRASE = re.compile(r"\S+(?: \S+)*")
 """Words with single spaces between them. Each phrase is placed by its column, so alignment does not depend on the font."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Frame:
     """One screen of the animation, and the time at which it appears."""
 

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
+
+from picluster.core.frozen import frozen_dataclass
 
 HELP_SECTIONS = ("keys", "lamps", "columns")
 
@@ -27,7 +29,7 @@ def row_key(name: str) -> str:
     return f"row:{name}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Navigation:
     """The visible page, the selection and the filter of the dashboard."""
 

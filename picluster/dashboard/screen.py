@@ -8,13 +8,14 @@ the events, gets the rest. From `TWO_COLUMNS` cells on, quorum and links are bes
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 
 from picluster.core.console.canvas import Frame, Line, Panel, RenderableLines, combine_panels
 from picluster.core.console.glyphs import UNICODE, Glyphs
 from picluster.core.console.recent_history import RecentHistory
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.workloads import list_workloads
 from picluster.dashboard.navigation import Navigation, Page, row_key
@@ -63,7 +64,7 @@ PRINTED_PANELS = (
 BESIDE_EVENTS = (demo_client.PANEL, quorum.PANEL, links.PANEL)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class View:
     """The settings of the screen, and the user's selection."""
 

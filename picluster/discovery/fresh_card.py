@@ -14,8 +14,8 @@ person as a proposal.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.discovery.records import LONGEST_TEXT, decode_text, encode_text
 
 FRESH_KIND = "_picluster-fresh._tcp"
@@ -27,7 +27,7 @@ _PRINTABLE = re.compile(r"[\w .,:+/()-]{1,64}", re.ASCII)
 _SERIAL = re.compile(r"[0-9a-z._:-]{1,64}")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FreshCard:
     """What the card announces about itself and its board."""
 

@@ -20,8 +20,8 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import IPAddress, Role
@@ -43,7 +43,7 @@ _ZONE = re.compile(r"[A-Za-z0-9_.:@-]{1,15}")
 """A Linux interface name: at most 15 bytes."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Announcement:
     """What one run of an agent announces."""
 

@@ -11,10 +11,10 @@ run that was not sighted for `FORGET_NS` is dropped, since a machine that loses 
 from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Iterable
-from dataclasses import dataclass
 from itertools import chain, islice
 from typing import TypeVar
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
@@ -34,7 +34,7 @@ Key = TypeVar("Key", bound=Hashable)
 Value = TypeVar("Value")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Run:
     """One run of an agent: its latest sighting, and the numbers of its first and its latest one in the order of all."""
 

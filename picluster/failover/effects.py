@@ -4,14 +4,13 @@ stops answering for an address before it sends the release, and safety depends o
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Event
 from picluster.core.model.messages import Claim, FencingMessage, LeaseMessage
 from picluster.failover.voter import Holder
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Send:
     """Send a datagram to a peer, once; it may be lost. A release goes to this node itself as well, since it ends the node's
     own vote: pass that one to `Member.receive` when its turn comes."""
@@ -20,7 +19,7 @@ class Send:
     message: LeaseMessage | FencingMessage
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Answer:
     """Pass this claim to `Member.receive`, now that the effects before it are done."""
 
@@ -28,7 +27,7 @@ class Answer:
     claim: Claim
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Prepare:
     """Prepare to answer for the address, without answering yet: it is claimed, and the votes have not arrived. `Hold` or
     `LetGo` follows. Errors need not be reported, since `Hold` will meet them again."""
@@ -36,7 +35,7 @@ class Prepare:
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Hold:
     """Answer for the address until `until_ns` and no longer, or continue to do so.
     If that fails, call the member's `handle_hold_failure`."""
@@ -48,7 +47,7 @@ class Hold:
     twice."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LetGo:
     """Stop answering for the address now. If that fails, skip all later effects of the same list, and call the member's
     `handle_let_go_failure`."""
@@ -58,7 +57,7 @@ class LetGo:
     """Whether the address is lost by a fault while its services run, so that a pause may save them."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class StopServices:
     """Stop the services of the address, in order, and call the member's `handle_services_stopped` when all have ended. The
     address is held until then."""
@@ -66,7 +65,7 @@ class StopServices:
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CopyData:
     """Send the data of the address's services to the successor, and call the member's `handle_data_copied`: when little is
     left if they run, and when the successor has everything if they have stopped. It replaces an earlier request for this
@@ -76,14 +75,14 @@ class CopyData:
     successor: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ResumeServices:
     """The handover is cancelled: forget `StopServices` and `CopyData`, and let the services of the address run again."""
 
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class EndRequests:
     """Let requests to the address end, and call the member's `handle_requests_ended`. The address is held until then, and
     new requests wait for the next holder."""
@@ -91,7 +90,7 @@ class EndRequests:
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Announce:
     """Announce the address to the network, unless `until_ns` has passed."""
 
@@ -99,7 +98,7 @@ class Announce:
     until_ns: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Probe:
     """Probe the network for a machine outside the cluster with this address; call the member's `handle_foreign_claim` if one
     answers."""
@@ -107,7 +106,7 @@ class Probe:
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AskGateway:
     """Ask the gateway for its hardware address on this address's interface; call the member's `handle_gateway_answer` when
     it does."""
@@ -116,7 +115,7 @@ class AskGateway:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RememberTerm:
     """Record, for a restart within this boot, that grants for this address may have this length; then call
     `handle_term_remembered`."""
@@ -125,7 +124,7 @@ class RememberTerm:
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Emit:
     """Report an event to users."""
 

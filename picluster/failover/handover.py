@@ -13,15 +13,14 @@ in time, the holder releases the address first, and the successor claims it afte
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.messages import Cause
 
 OFFER_TIMEOUT_NS = 20_000_000
 """How long the holder waits for the claim. It answers for the address until then."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Handover:
     """A handover that is under way: to which node, why, and when its present step times out."""
 

@@ -8,9 +8,10 @@ claim was *sent*. A voter that has restarted grants nothing until all that it ma
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import NamedTuple
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.messages import Claim, Grant, Refusal, RefusalReason, Release
 from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
@@ -33,7 +34,7 @@ def quarantine_ns(longest_term_us: int | None, uptime_ns: int) -> int:
     return max(before_power_on_ns, grant_length_ns(longest_term_us * 1_000))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RememberedTerm:
     """What a voter has recorded for a restart, about one address or about all that have no term of their own."""
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Service
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class App:
     name: str
     parts: tuple[Service, ...]

@@ -8,8 +8,9 @@ import posixpath
 import re
 import zlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.timed_commands import TimedCommand
@@ -35,7 +36,7 @@ class Weight(enum.IntEnum):
     DOES_NOT_WORK = 3
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DataFolder:
     """One mount of a Compose file that has data."""
 
@@ -48,7 +49,7 @@ class DataFolder:
     """Whether the owner has said that it continues no earlier folder."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OptionalFiles:
     """What tells whether this computer lacks a file of an app. Paths are as its Compose file would write them."""
 
@@ -60,7 +61,7 @@ class OptionalFiles:
     """Each service with each of its variables whose value may come from `.env`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AppSource:
     """`[apps.NAME]`, after its Compose file was read. Nodes get only the sections that it stands for."""
 

@@ -7,13 +7,13 @@ data in a database that is another service.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import RunMode, Service
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceGroup:
     """Services whose data belongs together, and which are updated, backed up and restored as one."""
 

@@ -6,10 +6,10 @@ other. Only a text that is not valid TOML ends it early.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import lru_cache
 
 from picluster import features
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.errors import Mistake
 from picluster.features import load_feature_parts
@@ -52,7 +52,7 @@ def list_inventory_warnings(text: str, source: str) -> list[Mistake]:
     return load_with_details(text, source).warnings
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LoadedInventory:
     """An inventory together with its warnings, and with what is needed to write its text for the nodes."""
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import AUTO, DEFAULT_PORT, IPAddress, IPNetwork
 from picluster.inventory.value_reader import Table, quote_value
 
@@ -20,7 +21,7 @@ EXAMPLE_HOST = "192.168.1.11"
 EXAMPLE_SUBNET = '"192.168.1.0/24"'
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Network:
     """The values of the section `[network]`."""
 

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import Mistake
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import Schema, Table
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Expansion:
     """An inventory whose apps were replaced by the sections that they stand for."""
 
@@ -24,7 +25,7 @@ class Expansion:
     warnings: tuple[Mistake, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Section:
     """What a feature adds to the inventory: its keys, and the functions that read and export them."""
 

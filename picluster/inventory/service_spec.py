@@ -6,15 +6,16 @@ The inventory's reader makes one from a section, and the translator from a servi
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Container, Port, Seed
 from picluster.core.model.services import STOP_S, Check, RunMode
 
 START_S = 60
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MountSpec:
     """A folder or file that a service uses."""
 
@@ -36,7 +37,7 @@ class MountSpec:
         return replace(self, volume=volume, path="/".join(part for part in (folder, self.path) if part))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceSpec:
     """The keys of one service, before they are checked. A field means the same as the field of that name in `Service`."""
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from copy import deepcopy
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import lru_cache
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError
 from picluster.inventory.apps import (
@@ -24,7 +25,7 @@ SOURCE = "the inventory of the Pis"
 Table = Mapping[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class StoredInventory:
     """The tables of an inventory, or of a part of one. They keep the owner's keys, which earlier releases can read."""
 

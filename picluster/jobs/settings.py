@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from picluster.core.frozen import frozen_dataclass
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class JobSettings:
     jobs: str = "100%"
     """The number of pieces that run at once on each node, in the notation of GNU parallel."""

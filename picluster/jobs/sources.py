@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import reduce
+
+from picluster.core.frozen import frozen_dataclass
 
 MARKS = (":::", ":::+", "::::", "::::+")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Source:
     """One list of inputs, such as those after one `:::`."""
 
@@ -18,7 +19,7 @@ class Source:
     """Whether its values go with those of the source before, one by one, instead of with each of them."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Task:
     """What GNU parallel gets to do, in the directory `here`."""
 

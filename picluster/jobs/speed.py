@@ -7,12 +7,13 @@ needs no time for copies. Nodes of the same model count together. Where models d
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 MIN_RUN_S = 1.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Share:
     """What one node has done."""
 

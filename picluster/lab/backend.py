@@ -16,11 +16,11 @@ import signal
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import LabError
 from picluster.lab.cluster_files import Stack
 
@@ -39,7 +39,7 @@ class Mode(enum.Enum):
     LOOPBACK = "loopback"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ModeChoice:
     """The chosen mode and the reason for it, which is worded as the end of a sentence."""
 

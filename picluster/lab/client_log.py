@@ -17,6 +17,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
+from picluster.core.frozen import frozen_dataclass
+
 RATE = 1_000
 """The number of requests per second."""
 PERIOD_NS = 1_000_000_000 // RATE
@@ -50,7 +52,7 @@ class Request:
     answered_ns: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Outage:
     """The longest time without answers after some point in time, and all requests lost since then."""
 

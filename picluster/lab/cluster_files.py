@@ -8,9 +8,9 @@ from __future__ import annotations
 import secrets
 import sys
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import LabError
 
 FEWEST_PIS = 3
@@ -26,7 +26,7 @@ PIS_FOR_TWO_ADDRESSES = 5
 MAX_LAB_VOTERS = 5
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VirtualPi:
     """One virtual Pi. Its addresses follow from `number`, which counts from 1."""
 
@@ -47,7 +47,7 @@ class VirtualPi:
         return f"10.77.0.{10 + self.number}/24", f"fd77::{10 + self.number}/64"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Stack:
     """All virtual Pis of a lab."""
 

@@ -21,9 +21,9 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import DEFAULT_PORT
 from picluster.core.system.realtime import take_priority
@@ -43,7 +43,7 @@ protocol in its IP header."""
 UDP = 17
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Flaws:
     """The faults of a cable."""
 

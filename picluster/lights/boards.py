@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TypeAlias
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Node
 
 HIGHEST_PIN = 27
@@ -35,7 +36,7 @@ Lamp: TypeAlias = Mapping[Colour, int]
 """LEDs that show one node together: BCM numbers by colour."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Strip:
     """Pixels in a row that share two wires: APA102, also sold as DotStar."""
 
@@ -54,7 +55,7 @@ class Pins(enum.Enum):
     STRIP = "{ data = 23, clock = 24 }"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Board:
     """One kind of board."""
 
@@ -98,7 +99,7 @@ BOARDS: Mapping[str, Board] = {
 """The values that `lights.board` of a node may have."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Wiring:
     """The complete wiring of a node, including the fixed pins of ready-made boards."""
 

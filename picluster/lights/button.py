@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.lights.boards import Colour
 from picluster.lights.state_colours import IDENTIFYING, Light, Pattern
 
@@ -19,7 +19,7 @@ class Press(enum.Enum):
     VERY_LONG = "very long"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Stage:
     """A range of press lengths, and its action."""
 

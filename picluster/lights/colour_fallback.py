@@ -11,8 +11,8 @@ On a lamp of a single colour only the pattern carries information: red, which me
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import NodeState, NodeView
 from picluster.lights.boards import Colour
 from picluster.lights.state_colours import LIGHTS, LOST, Light, Pattern, is_lit_at, light_of
@@ -30,7 +30,7 @@ CALM_FIRST: Sequence[Pattern] = (
 """Among nodes of equal colour, a shared lamp shows the one whose pattern comes last here."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Glow:
     """What one lamp does: it lights these colours together, in this pattern."""
 

@@ -6,8 +6,8 @@ The view is from above, with the card's end at the left: the even pins are the r
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.lights.boards import Wiring
 
 PHYSICAL: Mapping[int, int] = {
@@ -47,7 +47,7 @@ FREE = "·"
 GROUND = "–"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Wire:
     """One pin that is in use."""
 

@@ -22,8 +22,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.snapshot import NodeState, NodeView
 from picluster.lights.boards import Colour
@@ -52,7 +53,7 @@ class Pattern(enum.Enum):
         return self not in (Pattern.SOLID, Pattern.OFF)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Light:
     """What a node shows."""
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from datetime import UTC, datetime
 from urllib.parse import unquote, urlsplit
 
 from picluster import __version__
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.notifications.rules.ledger import Message
 from picluster.notifications.rules.sender_choice import combine_messages
@@ -21,7 +22,7 @@ NTFY = {Severity.INFO: (3, "white_check_mark"), Severity.WARNING: (3, "warning")
 """Priority and tag; the apps show these tags as emojis (https://docs.ntfy.sh/publish/)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Request:
     secure: bool
     host: str

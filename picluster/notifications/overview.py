@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.layout import format_table
@@ -13,7 +13,7 @@ from picluster.notifications.settings import Kind, Receiver, Settings
 from picluster.notifications.status import Status
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Row:
     """The state of one receiver or node."""
 
@@ -22,7 +22,7 @@ class Row:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Overview:
     receivers: tuple[Row, ...]
     nodes: tuple[Row, ...]

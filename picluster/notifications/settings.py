@@ -6,9 +6,10 @@ from __future__ import annotations
 import enum
 import json
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from urllib.parse import urlsplit
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.errors import PiclusterError
 
@@ -26,7 +27,7 @@ class Kind(enum.Enum):
     """A URL that gets no messages but a request every minute, and raises an alarm when the requests stop."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Receiver:
     name: str
     kind: Kind
@@ -42,7 +43,7 @@ class Receiver:
         return f"{self.url.partition(':')[0]}://…" if self.kind is Kind.APPRISE else urlsplit(self.url).hostname or ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Expiry:
     """When a certificate ends. `picluster up` adds these to the nodes' copy of the settings."""
 
@@ -51,7 +52,7 @@ class Expiry:
     begins_s: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Settings:
     key: str = field(repr=False)
     """The key that authenticates the datagrams between notifiers."""

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.notifications.rules.notifier import Notifier
 from picluster.notifications.settings import Kind
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ReceiverStatus:
     id: str
     is_ping: bool
@@ -29,7 +29,7 @@ class ReceiverStatus:
         return tried if self.is_ping else not self.waiting or (tried and bool(self.error))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Status:
     leading: bool
     hears: tuple[str, ...]

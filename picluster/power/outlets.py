@@ -11,12 +11,12 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
 from typing import Protocol, Self, TypeVar
 
 from picluster.agent.clients.waiting import Wait
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.permissions import require_private, suggest_write_secret_command
 from picluster.core.secret_files import decode_password_file
@@ -43,7 +43,7 @@ class Outlet(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SwitchTiming:
     """The time limits for switching an outlet, in seconds."""
 

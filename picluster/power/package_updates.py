@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Literal
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain
 from picluster.provision.nodes.requests import RemoteRequest, Reply, SoftwareRequest, last_answer
 from picluster.provision.nodes.shell import Answer
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Package:
     """The pending update of one Debian package."""
 
@@ -25,7 +25,7 @@ class Package:
     """Whether it takes effect only at a boot: a kernel, or firmware."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PendingUpdates:
     """The state of a node's package updates, as `picluster.provision.remote.updates` found it."""
 

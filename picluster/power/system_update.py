@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from picluster.agent.clients.agents import list_held_addresses
 from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
 from picluster.agent.requests import Activate, Standby
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
@@ -43,7 +44,7 @@ FAILED_S = 20
 """A service that is failed for so long is not waited for."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UpdateSurvey:
     """The state of one node before the update."""
 

@@ -7,12 +7,13 @@ value of the wrong type is an error that names it.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import field, fields
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.answer_reader import AnswerReader
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FactsQuery:
     """Everything to ask a node, beyond the facts that it always reports."""
 
@@ -49,7 +50,7 @@ class FactsQuery:
     """Numbers of TCP ports, or `all`; the answer has the programs that listen there."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FileFact:
     """An existing file."""
 
@@ -62,7 +63,7 @@ class FileFact:
     """None if it was not requested, or is too long."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UnitFact:
     """A systemd unit."""
 
@@ -74,7 +75,7 @@ class UnitFact:
     """`active`, `inactive`, `failed`, `activating` …"""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class InterfaceFact:
     name: str
     mac: str
@@ -84,7 +85,7 @@ class InterfaceFact:
     up: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DiskFact:
     """A disk with a serial number."""
 
@@ -99,7 +100,7 @@ class DiskFact:
     """Why it must not be formatted, such as `mounted at /mnt`; empty if it may be."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ListenerFact:
     """A program that listens at a TCP port."""
 
@@ -111,7 +112,7 @@ class ListenerFact:
     """The name of Docker's container that gets the connections."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AgentFact:
     """The status of the agent that runs on the node."""
 
@@ -128,7 +129,7 @@ class AgentFact:
     """Whether the gateway breaks ties."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Facts:
     """The state of a node when it answered."""
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import Dependency, Resource
@@ -15,7 +15,7 @@ def _need_nothing(*_: object) -> tuple[()]:
     return ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AgentFiles:
     """What other daemons share with the agent, and may have to restart for."""
 
@@ -25,7 +25,7 @@ class AgentFiles:
     inventory: Dependency
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Needs:
     """The hooks by which a feature tells `picluster up` what to install on a node."""
 

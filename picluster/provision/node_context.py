@@ -6,9 +6,10 @@ The kind of machine is read from its facts and not from the inventory: whether i
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TypeVar
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node, Role
 from picluster.core.model.services import Service
 from picluster.provision.facts import Facts, FactsQuery
@@ -36,7 +37,7 @@ CONTEXT_QUERY = FactsQuery(
 """The facts that decide which resources a node gets."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SourceFile:
     """A file beside the inventory, which is copied to nodes."""
 
@@ -44,7 +45,7 @@ class SourceFile:
     mode: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class BackupMaterial:
     """What nodes need to make backups; all empty where nothing is backed up."""
 
@@ -64,7 +65,7 @@ class BackupMaterial:
     """The public key by which a new controller reads `cluster` from the node with the repository."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Material:
     """The controller's files for a node."""
 
@@ -104,7 +105,7 @@ class Material:
         return next((supply for supply in self.supplies if isinstance(supply, kind)), None)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Account:
     """The account with which the controller logs in."""
 
@@ -114,7 +115,7 @@ class Account:
     """`user:group`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeContext:
     """Everything from which the wanted state of one node is derived."""
 
@@ -215,7 +216,7 @@ def file_text_of(facts: Facts, path: str) -> str:
     return (file.content or b"").decode(errors="replace") if file else ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeImage:
     """The variant of an image for one node."""
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Collection, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.steps import (
     ChangeUnit,
     LoadImage,
@@ -41,7 +42,7 @@ class TargetKind(enum.Enum):
     OTHER = enum.auto()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ChangeTarget:
     """The thing on a node that a change acts on."""
 
@@ -50,7 +51,7 @@ class ChangeTarget:
     """The path of a file, the name of a unit, or the service that has the image or version."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Change:
     """One difference between a node's present and its wanted state."""
 
@@ -97,7 +98,7 @@ class Change:
         return ChangeTarget(TargetKind.OTHER)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodePlan:
     """The changes of one node."""
 
@@ -121,7 +122,7 @@ class NodePlan:
         return any(change.reboot for change in self.changes)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Refusal:
     """An edit of the inventory that would lose data, or stop a service for good."""
 
@@ -133,7 +134,7 @@ class Refusal:
     """What the user can do instead."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Plan:
     """The changes of all nodes of a cluster."""
 

@@ -15,9 +15,10 @@ from __future__ import annotations
 import difflib
 import hashlib
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Protocol
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import ProvisionError
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery, FileFact
@@ -52,7 +53,7 @@ class Dependency(Resource, Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TextFile:
     """A file that belongs to picluster."""
 
@@ -100,7 +101,7 @@ class TextFile:
         return build_unified_diff(self.path, b"" if file is None else file.content or b"", self.content)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LineInFile:
     """A line in a file of another program. An existing file keeps its owner and mode, unless they are given."""
 
@@ -158,7 +159,7 @@ class LineInFile:
         return _describe_wrong_permissions(file, file.mode if self.mode is None else self.mode, self.owner or file.owner)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KernelParameters:
     """Words of the kernel's command line (cmdline.txt): missing ones are added to its only line, and the others stay, since
     they belong to other programs."""
@@ -206,7 +207,7 @@ class KernelParameters:
         yield Change(self.part, self.path, reason, (step,), diff, reboot=not self.in_force)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Directory:
     """A directory that must exist with this mode and owner."""
 
@@ -228,7 +229,7 @@ class Directory:
             yield Change(self.part, self.path, reason, (steps.MakeDirectory(self.path, mode=self.mode, owner=self.owner),))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Link:
     """A symbolic link."""
 
@@ -249,7 +250,7 @@ class Link:
             yield Change(self.part, self.path, reason, (steps.MakeLink(self.path, self.target),))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AbsentFile:
     """A file of picluster that is no longer needed."""
 

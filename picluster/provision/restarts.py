@@ -14,9 +14,9 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Protocol
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery, UnitFact
 from picluster.provision.plan import Change
@@ -38,7 +38,7 @@ class Handler(Resource, Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Effect:
     """Steps that must follow a change of the dependencies."""
 
@@ -67,7 +67,7 @@ class Effect:
             yield Change(self.part, self.what, self.reason, (*self.steps, steps.Stamp(self.stamp, digest)))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Service:
     """A unit that must run, now and after each boot, with the present files."""
 
@@ -152,7 +152,7 @@ def hash_dependencies(dependencies: tuple[Dependency, ...]) -> str:
     return hashlib.sha256("\n".join(resource.mark for resource in dependencies).encode()).hexdigest()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RetiredUnit:
     """A unit of picluster that is no longer needed."""
 

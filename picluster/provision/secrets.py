@@ -16,9 +16,9 @@ files are enough to control the cluster, so files that others may read are refus
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.text_encoding import Document, decode
 from picluster.core.portable.permissions import make_private_directory, require_private
 from picluster.errors import PiclusterError
@@ -30,7 +30,7 @@ SUFFIX = ".secrets"
 PRIVATE = 0o600
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Secrets:
     """An existing directory of secrets that others cannot read."""
 

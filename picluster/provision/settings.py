@@ -6,8 +6,8 @@ Where the node has a running state, it is compared: the kernel's host name, its 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import ProvisionError
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery
@@ -28,7 +28,7 @@ SAME_ZONES = {"Etc/UTC": "UTC", "": "UTC"}
 """A node without /etc/localtime uses UTC (man 5 localtime)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Clock:
     """Sets the clock. Before the Pi 5, no Pi has a clock that runs without power."""
 
@@ -52,7 +52,7 @@ class Clock:
             )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class HostName:
     """The node's host name, in the kernel, /etc/hostname and /etc/hosts."""
 
@@ -91,7 +91,7 @@ class HostName:
         return "" if is_listed else "is not in /etc/hosts, so every sudo asks a name server"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TimeZone:
     part: str
     zone: str
@@ -125,7 +125,7 @@ class TimeZone:
         yield steps.MakeLink("/etc/localtime", self.zone_file)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Locale:
     """The locale is generated first and set last, so a node never uses a missing one."""
 
@@ -155,7 +155,7 @@ class Locale:
         yield Change(self.part, "locale", reason, (*enable_steps, steps.Run("locale-gen"), set_default), diff)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Packages:
     """Missing packages of the distribution, all in one call, since each call of apt takes long."""
 
@@ -196,7 +196,7 @@ class Packages:
         return steps.InstallPackages(names, tuple(name for name in names if name in self.wished))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Sysctl:
     """A setting of the running kernel. One that the kernel does not have is ignored."""
 
@@ -218,7 +218,7 @@ class Sysctl:
             )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class User:
     """A system user, as described by a file of sysusers.d(5), which must exist."""
 
@@ -239,7 +239,7 @@ class User:
             yield Change(self.part, f"user {self.name}", "missing", (create_user,))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class GroupMembership:
     """The groups of a user, as described by a file of sysusers.d(5), which must exist."""
 
@@ -265,7 +265,7 @@ class GroupMembership:
             )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Software:
     """The agent's virtual environment: built in a directory named by its digest, then activated by a link."""
 
@@ -338,7 +338,7 @@ class Software:
         return f"{old} → {new}" if old != new else f"is another build of {new}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OldSoftware:
     """Environments that the link no longer leads to. They are removed after the restart, since the agent runs in one until
     then."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 import enum
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, cast
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.model.services import Service
 
@@ -29,7 +30,7 @@ class PartKind(enum.Enum):
     FILE = "file"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VersionPart:
     """One thing that the owner has chosen for a service, identified by its digest."""
 
@@ -56,7 +57,7 @@ class VersionPart:
         return cls(service, digest, PartKind.FILE, name) if name.startswith("/") else cls(service, digest, PartKind(name))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Version:
     """What a node records of a version, in one stamp for each service."""
 
@@ -142,7 +143,7 @@ class Version:
             return cls()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AppVersion:
     """One version of an app on a node: its containers, files and images.
 
@@ -169,7 +170,7 @@ class AppVersion:
         return tuple(service for service in self.services if service.app == app)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VersionChange:
     """How the version that a node should have differs from the installed one."""
 

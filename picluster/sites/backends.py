@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, IPAddress, Node
 from picluster.core.model.services import RunMode, Service
 from picluster.sites.settings import Site
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Server:
     name: str
     host: str

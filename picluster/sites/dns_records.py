@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.services.name_service.name_records import add_dnsmasq_file
 from picluster.sites.settings import Sites
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ResolvedSiteNames:
     """The addresses to which the names of the sites resolve."""
 

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from picluster.core.frozen import frozen_dataclass
 from picluster.inventory.site_paths import EXACT
 from picluster.sites.acme.settings import Domain
 
@@ -16,7 +15,7 @@ GUARDS_CONFIRMED = "/run/picluster/guards-confirmed"
 """The file without which the front door does not start (`picluster.sites.missed_guards`)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Site:
     """A host name, optionally with a path, and the service or machine to which the front door forwards its requests."""
 
@@ -71,7 +70,7 @@ class Site:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Sites:
     """All sites of a cluster, and the settings that they share."""
 

@@ -8,8 +8,9 @@ and Docker forwards a published port at all addresses of its machine, also at fl
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass, fields
+from dataclasses import fields
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.service_notes import ports_stamp_name
 from picluster.provision import steps
@@ -104,7 +105,7 @@ def _find_node_rivals(context: NodeContext) -> list[ListenerFact]:
     return find_rivals(context.facts.listeners, context.inventory, installed_units)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TakenPorts:
     """A resource that keeps the stamp which says whether other programs have the front door's ports on a node."""
 
@@ -129,7 +130,7 @@ class TakenPorts:
             yield Change(PART, "front door", "its ports are free now", stamp, meaning="the front door answers here too")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ConfirmedGuards:
     """Lets a front door start that learns in this run to wait for current guards. Later the companion decides that."""
 
@@ -144,7 +145,7 @@ class ConfirmedGuards:
             yield Change(PART, "front door", "may start with these guards", (step,))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class WaitingUnit(EverywhereUnit):
     """A unit of the front door that is installed and enabled, so that it can start as soon as the ports are free."""
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import ClassVar, TypeVar
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import from_plain
@@ -16,7 +16,7 @@ from picluster.provision.nodes.shell import Answer
 Value = TypeVar("Value")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KeptPiece:
     """One piece of data that was set aside, as `picluster.provision.remote.edits.kept` lists it."""
 
@@ -33,7 +33,7 @@ class KeptPiece:
     writer: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KeptPieces:
     pieces: Sequence[KeptPiece]
     absent_disks: Sequence[str]
@@ -145,7 +145,7 @@ class ListReplacedByRestores(SoftwareRequest[list[KeptPiece]]):
         ]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VolumeTraces:
     """Everything on a node that shows a volume, whether the inventory has that volume or not."""
 

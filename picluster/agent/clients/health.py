@@ -7,8 +7,8 @@ voters receive its heartbeats, and an address as held if its holder and a majori
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import is_majority, votes_needed
 from picluster.core.model.inventory import Configuration, Inventory
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState
@@ -16,7 +16,7 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState
 NOT_HEARD = frozenset({NodeState.STARTING, NodeState.LEFT, NodeState.SILENT})
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AgentReport:
     """The report of one agent."""
 
@@ -29,7 +29,7 @@ class AgentReport:
     """Whether its node is in maintenance."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ClusterHealth:
     """The cluster's health, from all reports."""
 

@@ -11,10 +11,10 @@ import threading
 import time
 import traceback
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.configuration import NodeSettings
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError
 
 RESTART_DELAY_S = 30.0
@@ -25,7 +25,7 @@ SHUTDOWN_TIMEOUT_S = 3.0
 """Time that all parts together have to clean up."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CompanionPart:
     """A function that the companion runs in a thread of its own."""
 
@@ -34,7 +34,7 @@ class CompanionPart:
     work: Callable[[], None]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Worker:
     """What a feature runs in the companion."""
 

@@ -12,7 +12,7 @@ import time
 from bisect import insort
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from random import Random
 
 from picluster import __version__
@@ -21,6 +21,7 @@ from picluster.agent.messenger import Identity, Messenger
 from picluster.agent.observation.last_takeovers import LastTakeovers
 from picluster.agent.observation.snapshot_builder import collect_peer_reports, take_snapshot
 from picluster.agent.observation.snapshot_diff import ClusterChange, SnapshotDiff
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import Beacon, Clock, Datagrams
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory, Role
@@ -35,7 +36,7 @@ ARRIVAL_NS = 3_000_000_000
 """How long after joining an observer does not report what it finds as new events."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ObserverPorts:
     """An observer's ports: those of an agent, without the ones for holding addresses."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from ipaddress import IPv4Network
 from pathlib import Path
@@ -32,6 +32,7 @@ from picluster.apps.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion,
 from picluster.apps.recipes.recipe import SSD_KEEP_S, ServiceRecipe
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import STICKS, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -61,7 +62,7 @@ GENERIC_SERVICE_NAMES = ("app", "server", "web", "main")
 """Service names that are too general to name an app."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AppFacts:
     """Facts about a new app beyond its Compose file: from the Docker that runs it, and from other apps."""
 
@@ -85,7 +86,7 @@ class AppFacts:
     folders: OldFolders = field(default_factory=OldFolders)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PlannedApp:
     """An app as it would be added to the inventory, with the notes for the owner."""
 

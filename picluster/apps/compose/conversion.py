@@ -5,7 +5,6 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.document import Document
@@ -36,6 +35,7 @@ from picluster.apps.compose.site_ports import list_exposed_ports, read_labelled_
 from picluster.apps.compose.start_order import read_dependencies
 from picluster.apps.database_files import find_database_files
 from picluster.apps.routes.route import LabelledContainer
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quote_value
@@ -46,7 +46,7 @@ MOST_SERVICES = 100
 SHARED_NETWORK_PREFIXES = ("service:", "container:")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ConvertedProject:
     """The result of converting a Compose file: its services, volumes, files, secrets and notes."""
 

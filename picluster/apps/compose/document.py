@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import lru_cache
 from typing import Any
 
 import yaml
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.toml.positions import KeyPath
 
@@ -78,7 +79,7 @@ class _Loader(yaml.SafeLoader):
             super().scan_to_next_token()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Replacement:
     """A value with the tag `!override`, or None for `!reset`: it is not merged with that of an earlier file."""
 
@@ -102,7 +103,7 @@ _Loader.add_implicit_resolver("!switch", re.compile(r"(?:True|TRUE|False|FALSE)\
 _Loader.add_constructor("!switch", lambda _, node: node.value.lower())
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Document:
     """A parsed Compose file, with the YAML nodes that tell the lines of its keys."""
 

@@ -12,6 +12,7 @@ from itertools import chain, count
 from typing import Protocol
 
 from picluster.apps.compose.section import ConversionNotes
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model import containers
 from picluster.core.model.containers import (
     Container,
@@ -56,7 +57,7 @@ class ProjectFiles(Protocol):
         the path will have: it is missing, empty or unreadable."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ConversionTarget:
     """The settings for converting a Compose file: where its services go, and what the inventory has already."""
 
@@ -102,7 +103,7 @@ class ConversionTarget:
     """The images that the inventory sets, by service of the Compose file."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Volume:
     """A folder of data that the Compose file mounts."""
 
@@ -115,7 +116,7 @@ class Volume:
     """The path of this data within the one volume of an app. It depends on no other mount."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DeclaredVolume:
     """A volume that the compose file declares."""
 
@@ -130,7 +131,7 @@ class DeclaredVolume:
     """The file server and its folder, as /etc/fstab names them."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DeclaredFile:
     """A file that the compose file declares below `configs` or `secrets`."""
 

@@ -7,15 +7,15 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.inventory.apps import AppSource
 
 SEPARATE_PLACES = "/mnt/picluster"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MountPointClash:
     """Two apps expect different exports at one place."""
 

@@ -6,12 +6,13 @@ import ipaddress
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.network import add_docker_names, add_peers
 from picluster.apps.links.mentions import find_mentions, guess_ports, list_port_owner_words
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Container, Links
 from picluster.inventory.value_reader import Table, quote_value
 from picluster.services.containers.name_server import GATEWAY
@@ -21,7 +22,7 @@ CALL = re.compile(r"\w[\w.-]*(?::[1-9]\d{0,4})?", re.ASCII)
 PortOwners = dict[int, frozenset[str]]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LinkKeys:
     """The keys of an app that are about its links."""
 
@@ -30,7 +31,7 @@ class LinkKeys:
     calls: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LinkedApp:
     """An app with all that is needed to link its containers to those of other apps."""
 

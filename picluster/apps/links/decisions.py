@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 
 class LinkOutcome(enum.Enum):
@@ -18,7 +19,7 @@ class LinkOutcome(enum.Enum):
     BREAKS = "breaks"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LinkDecision:
     """The effect of a move on one port or link."""
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.apps.compose.mounts import SYSTEM_PATH
 from picluster.apps.links.decisions import LinkDecision, LinkOutcome
@@ -11,12 +11,13 @@ from picluster.apps.links.mentions import find_mentions, guess_ports, list_port_
 from picluster.apps.links.old_machine import OldMachine, PlacedContainer
 from picluster.apps.links.port_decisions import find_new_port_number, is_loopback
 from picluster.apps.moves.projects import OldContainer
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Port, is_within
 from picluster.services.links.calls import Link
 from picluster.services.links.peers import DOCKER_GATEWAY
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OldLink:
     """A connection from one container to another under Docker, as the caller's settings show it."""
 

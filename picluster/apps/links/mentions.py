@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
 from itertools import groupby
 
 from picluster.apps.compose.ports import MOST_SINGLE_PORTS
+from picluster.core.frozen import frozen_dataclass
 from picluster.inventory.images.known_images import program_of
 
 WORD = re.compile(r"(?:(?<=//)|(?<![\w./$-]))([\w.-]++)(?::(\d{1,5})\b(?!@)|(?![=:@]|[\"']\s*:))")
@@ -24,7 +24,7 @@ USUAL_PORTS = {"http": 80, "https": 443, "mqtt": 1883, "redis": 6379, "postgres"
 CONTEXT_LENGTH = 120
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Mention:
     """An occurrence of a host name or address in a text of settings."""
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Port
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -14,7 +15,7 @@ from picluster.inventory.images.known_images import find_known_image
 from picluster.services.links.peers import get_links
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OldMachine:
     """A machine with Docker, with the results of searching its containers' settings for links."""
 
@@ -30,7 +31,7 @@ class OldMachine:
     """The TCP ports that are open to the house, by the ID of each container in the machine's network."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PlacedContainer:
     """A container of Docker, with the service and floating address that it gets on the Pis, if it moves."""
 

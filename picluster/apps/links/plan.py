@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from picluster.apps.compose.network import DOCKER_ADDRESS
 from picluster.apps.links.decisions import LinkDecision, LinkOutcome
@@ -19,6 +18,7 @@ from picluster.apps.links.link_decisions import (
 from picluster.apps.links.old_machine import OldMachine, PlacedContainer, place_containers
 from picluster.apps.links.port_decisions import list_port_decisions
 from picluster.apps.routes.decisions import append_doubt
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.inventory import load
 from picluster.inventory.toml.editor import TomlEditor
@@ -29,7 +29,7 @@ from picluster.services.links.calls import list_links
 MOST_FILES = 12
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LinkPlan:
     """The effects of a move on the ports and links of a machine with Docker."""
 

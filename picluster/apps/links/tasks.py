@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_with_and
@@ -26,7 +26,7 @@ from picluster.services.sections.resolution import DNS_PORT
 MOST_FILES = 12
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OwnFile:
     """A file of settings beside the inventory."""
 

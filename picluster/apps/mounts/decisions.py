@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.layout import format_table
 
@@ -21,7 +21,7 @@ class MountOutcome(enum.Enum):
     """The folder stays where it is, and nothing copies it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MountDecision:
     """The outcome for one mount of an app, with the explanation and the warnings for the plan."""
 

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import product
 from typing import Any
 
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import Volume
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.inventory.apps import AppSource, DataFolder, Weight
 from picluster.inventory.value_reader import Table, quote_value, suggest_option
 from picluster.volumes.inventory import is_path
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AppFolders:
     """The places of an app's folders, and the nodes that the app may run on."""
 

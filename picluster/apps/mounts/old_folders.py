@@ -9,6 +9,7 @@ from functools import cached_property
 
 from picluster.apps.moves.folder_matching import list_data_mounts
 from picluster.apps.moves.projects import OldProject
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import is_within
 
@@ -23,7 +24,7 @@ MOST_DATA_BYTES = 100_000 * MEGABYTE
 """A larger folder is copied only if the owner says so."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PathSize:
     """The size of a mounted folder or file."""
 
@@ -33,7 +34,7 @@ class PathSize:
     """The size including the holes of sparse files, which a download fills."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FolderUse:
     """One container's mount of a folder of the machine."""
 

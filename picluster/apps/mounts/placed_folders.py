@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.moves.folder_matching import list_data_mounts
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.apps import AppSource, apps_of
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PlacedFolder:
     """A folder of an app in the inventory, with its path under Docker and its place on the Pis."""
 

@@ -13,6 +13,7 @@ from picluster.apps.mounts.decisions import MountDecision, MountOutcome, warn_of
 from picluster.apps.mounts.old_folders import OldFolders, is_media_path
 from picluster.apps.mounts.placed_folders import PlacedFolder, find_moved_projects, list_placed_folders
 from picluster.apps.moves.folder_matching import paths_overlap
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError
@@ -20,7 +21,7 @@ from picluster.inventory.apps import AppSource, services_named
 from picluster.inventory.survival import list_possible_hosts
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NewApp:
     """An app that is being added, with the owner's wishes for its folders."""
 

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from picluster.apps.compose.environment import has_password, has_secret, is_secret
 from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.core.frozen import frozen_dataclass
 from picluster.inventory.system import TIME_ZONE
 from picluster.inventory.toml.writer import write_section
 from picluster.services.containers.inventory import is_argument
@@ -88,7 +89,7 @@ class CronOffer:
     """What becomes of each line. A line that is not converted may have a password, so only its place is named."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CronLine:
     place: str
     """The file and line number, as messages name them."""

@@ -9,6 +9,7 @@ from itertools import permutations
 
 from picluster.apps.compose.mounts import DATA_IN_SYSTEM, SYSTEM_PATH
 from picluster.apps.moves.projects import OldContainer, OldMount, OldProject
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -32,7 +33,7 @@ class FolderPair:
     """The inner paths that are left out, since they have another source."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ExportCopies:
     """The folders that an export replaces, and what the owner has to know of the others."""
 
@@ -40,7 +41,7 @@ class ExportCopies:
     notes: list[str]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _MatchedMount:
     """A mount of a Docker container, matched with its folder in a volume."""
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.amounts import join_with_and
 from picluster.services.layers.file_kinds import START_S, is_database, is_dispensable, is_disposable
@@ -17,7 +18,7 @@ MOST_PLACES_SHOWN = 3
 ADVICE = "To take that along, see `picluster docs moving-in`, Files outside the mounts"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LayerFile:
     path: str
     size: int | None = None
@@ -27,7 +28,7 @@ class LayerFile:
     """The time at which it last got another content, name, owner or mode."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Layer:
     """What a container has written outside its mounts."""
 

@@ -9,11 +9,11 @@ import enum
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from picluster.apps.moves.crontabs import LOG_REDIRECTION, OWN_SCRIPT, HostFile
 from picluster.apps.moves.projects import MOVED_NETWORK, OldContainer, OldProject
 from picluster.apps.moves.shell_lines import UNKNOWN, ShellCommand, ShellLine, list_shell_lines
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.core.texts.amounts import join_with_and
 
@@ -38,7 +38,7 @@ class Harm(enum.Enum):
 HARMS = dict.fromkeys(("up", "start", "restart", "run"), Harm.STARTS) | dict.fromkeys(("down", "rm", "prune"), Harm.DELETES)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LeftoverLine:
     line: ShellLine
     harm: Harm
@@ -64,7 +64,7 @@ class LeftoverLine:
         return "Comment it out" if self.can_be_commented else "Take the app out of that line"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Call:
     """What one command does to containers."""
 

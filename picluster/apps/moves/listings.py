@@ -9,8 +9,9 @@ from __future__ import annotations
 import base64
 import zlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError
 from picluster.services.volume_data.incoming_data import TAR
 
@@ -38,7 +39,7 @@ COARSEST_TIME_S = 2
 """FAT stores times in such steps."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Entry:
     """A file, folder or link. Two are equal if one can be the copy of the other."""
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Port
 from picluster.services.containers.image import list_exposed_tcp_ports
 
@@ -20,7 +21,7 @@ Volumes = Mapping[str, Mapping[str, Any]]
 """The answers of `docker volume inspect`, by the names of the volumes."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OldMount:
     """A bind mount or volume of a Docker container."""
 
@@ -36,7 +37,7 @@ class OldMount:
     volume_options: tuple[tuple[str, str], ...] = field(default=(), repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OldNetwork:
     """A container's place in one of Docker's networks."""
 
@@ -49,7 +50,7 @@ class OldNetwork:
     is_address_fixed: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OldContainer:
     """A container on a Docker host."""
 
@@ -100,7 +101,7 @@ class OldContainer:
         return not self.is_blocked and not self.network_owner
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OldProject:
     """A Compose project on a Docker host, or a group of containers from `docker run`."""
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from picluster.apps.moves.crontabs import HostFile, parse_crontab
+from picluster.core.frozen import frozen_dataclass
 
 TOKEN = re.compile(
     r"""(?P<operator>\d?[<>]+&?|&>>?|[;&|()]+)"""
@@ -52,7 +53,7 @@ class ShellCommand:
         return posixpath.normpath(located) if located.startswith("/") and UNKNOWN not in located else UNKNOWN
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ShellLine:
     file: HostFile
     number: int

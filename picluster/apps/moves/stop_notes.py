@@ -6,15 +6,15 @@ It names services, since containers get new IDs when they are recreated. Each li
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from picluster.apps.moves.projects import OldContainer
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError
 
 NO_RESTART = "no"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RunState:
     """A container's restart policy, and whether it runs."""
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from picluster.cards.card import TIME_ZONE
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Role
 
 FREE_ADDRESS = "free address"
@@ -45,7 +45,7 @@ ANSWER_PATTERNS = {
 KINDS = (FREE_ADDRESS, ADDRESSES, NODE, NODES, PASSWORD, *ANSWER_PATTERNS)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RecipeQuestion:
     name: str
     words: str

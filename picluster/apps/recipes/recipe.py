@@ -26,10 +26,11 @@ from __future__ import annotations
 import re
 import tomllib
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, field
 
 from picluster.apps.recipes.answer_forms import FORMS
 from picluster.apps.recipes.question import ADDRESSES, KINDS, PASSWORD, RecipeQuestion
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
@@ -49,7 +50,7 @@ FILE = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*(?:/[A-Za-z0-9_][A-Za-z0-9._-]*)*
 SECRET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FilledRecipe:
     """A recipe with its answers in place."""
 
@@ -59,7 +60,7 @@ class FilledRecipe:
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceRecipe:
     """A template for a service: its questions, its sections of the inventory, its files and its secrets."""
 

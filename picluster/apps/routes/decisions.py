@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
 from picluster.apps.routes.route import Route
+from picluster.core.frozen import frozen_dataclass
 from picluster.inventory.site_users import LOCKED, format_password_command
 
 
@@ -25,7 +25,7 @@ class RouteOutcome(enum.Enum):
     """The route becomes no site."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RouteDecision:
     """The outcome for one route, with the advice for the owner."""
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from ipaddress import IPv4Network, IPv6Network
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Port
 
 TRAEFIK = "Traefik"
@@ -14,7 +15,7 @@ CADDY = "Caddy"
 NGINX = "nginx-proxy"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LabelledContainer:
     """A container as a proxy sees it."""
 
@@ -33,7 +34,7 @@ class LabelledContainer:
     is_compose: bool = True
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ContainerTarget:
     """A port of a container to which a route leads."""
 
@@ -55,7 +56,7 @@ class ContainerTarget:
         return ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AddressTarget:
     """An IP address and port to which a route leads."""
 
@@ -64,7 +65,7 @@ class AddressTarget:
     https: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Login:
     """A named list of the users who may log in."""
 
@@ -73,7 +74,7 @@ class Login:
     """The hash of each user's password. There are none if the name is that of a list in the cluster's secrets."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Access:
     """What a proxy does to a request before it forwards it."""
 
@@ -109,7 +110,7 @@ class Access:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Route:
     """What a proxy does with the requests for a name and path, but for those of a route with a longer path."""
 

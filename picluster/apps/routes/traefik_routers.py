@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.apps.routes.route import Access, ContainerTarget, LabelledContainer, Route, merge_routes
 from picluster.apps.routes.traefik_middlewares import Middlewares
@@ -25,6 +25,7 @@ from picluster.apps.routes.traefik_settings import (
     qualify_name,
     split_list,
 )
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError
 
 ROUTER_OPTIONS = ("rule", "rulesyntax", "priority", "entrypoints", "middlewares", "service", "tls", "observability")
@@ -32,7 +33,7 @@ KNOWN_LABEL = re.compile(r"enable|docker\.\w+|tls\..+|(?:http|tcp|udp)\.(?:route
 DEFAULT_RULE = "Host(`{{ normalize .Name }}`)"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Router:
     """One of Traefik's routers, with its rule parsed."""
 
@@ -47,7 +48,7 @@ class Router:
     """Whether Traefik uses the router. It ignores those of a stopped container."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Source:
     """A source of Traefik's dynamic settings: the labels of a container, or a file."""
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.apps.routes.route import Access, LabelledContainer, Route, merge_routes
 from picluster.apps.routes.traefik_routers import Router, RouterReader
 from picluster.apps.routes.traefik_rules import ANY_HOST, Match
 from picluster.apps.routes.traefik_settings import EntryPoint, Traefik, find_unknown_option, has_option
+from picluster.core.frozen import frozen_dataclass
 
 ENTRY_POINT_OPTIONS = (
     *("address", "asdefault", "transport", "forwardedheaders", "observability", "reuseport", "allowacmebypass", "udp"),
@@ -25,7 +26,7 @@ PLAIN_ENTRY_POINT = re.compile(r"web|http|insecure")
 SECURE_ENTRY_POINT = re.compile(r"web-?secure|https|secure")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _RoutingTable:
     """The routers that compete for the plain or the HTTPS requests of one entry point."""
 

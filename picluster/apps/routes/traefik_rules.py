@@ -7,6 +7,7 @@ from collections import deque
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.inventory.site_paths import EXACT, covers_path, is_site_path
 
 TOKEN = re.compile(r'`[^`]*`|"[^"\\]*"|&&|\|\||\w+|\S')
@@ -14,7 +15,7 @@ MOST_MATCHES = 1_000
 ANY_HOST = "*"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Match:
     """One alternative of a rule."""
 

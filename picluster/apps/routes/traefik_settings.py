@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError
 
 Settings = Mapping[tuple[str, ...], str]
@@ -18,7 +19,7 @@ def _refuse_file(_path: str) -> str:
     raise PiclusterError("only --from reads Traefik's files")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class EntryPoint:
     """A port at which Traefik listens, with its options."""
 
@@ -28,7 +29,7 @@ class EntryPoint:
     """Whether everybody at home reaches it, at the port of Traefik's usual routes."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Traefik:
     """One Traefik. The defaults stand for one whose own settings are unknown."""
 

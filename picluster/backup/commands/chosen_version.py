@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
@@ -14,6 +14,7 @@ from picluster.backup.requests import BackupListing
 from picluster.backup.versions import Version, find_version, order_versions
 from picluster.core.console.options import Completion, JsonOption, option, word
 from picluster.core.console.time_arguments import TIME_EXAMPLES, parse_past_time
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import format_duration
 from picluster.errors import BackupError
@@ -61,7 +62,7 @@ class VersionOptions(InventoryOption, JsonOption, PlaceOptions):
     )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VersionChoice:
     """Selects one version among the backups of a service: by its time, by its ID, or else the newest."""
 

@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from picluster.agent.commands.own_machine import AGENT_CONFIGURATION
@@ -28,6 +28,7 @@ from picluster.backup.system.restic import Restic
 from picluster.backup.system.service_data import ServiceData
 from picluster.backup.system.tcp_probes import LOCK_PORT_OFFSET, hold_port_lock
 from picluster.backup.versions import ALSO_SUFFIX, Version
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.backup import Backup
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.serialization import Plain
@@ -42,7 +43,7 @@ from picluster.volumes.system.service_leases import lease_end_ns
 PROGRESS_PERIOD_S = 2.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeBackups:
     """The tools with which this node backs up to one repository, and restores from it."""
 

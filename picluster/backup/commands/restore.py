@@ -19,7 +19,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -37,6 +37,7 @@ from picluster.backup.requests import RestoreReport, RestoreVersion
 from picluster.backup.restoring import choose_target_volumes
 from picluster.core.console.command import Command
 from picluster.core.console.options import InvalidValueError, flag, option, repeated
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode
 from picluster.errors import BackupError, PiclusterError
 from picluster.inventory.groups import group_of
@@ -75,7 +76,7 @@ class RestoreOptions(VersionOptions):
     then_start: bool = flag("--then-start", help="")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Destination:
     """Says where the files of a version go."""
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import uuid
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
 from picluster.cards.card import Card, KeyPair, build_card
 from picluster.cards.passphrase import find_stray_characters
 from picluster.core.console.dialogue import ask_at_terminal, show_message
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.text_encoding import decode
 from picluster.core.portable.host import WINDOWS
@@ -22,7 +23,7 @@ from picluster.inventory.value_reader import suggest_option
 from picluster.provision.secrets import Secrets, open_secrets
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ClusterCards:
     """An inventory, with the secrets for its cards."""
 

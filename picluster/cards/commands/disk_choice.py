@@ -6,15 +6,15 @@ The disk for a card is never guessed: the user confirms it by typing its name, o
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
 from picluster.cards.writable_disks import Disk, require_writable_disk
 from picluster.core.console.dialogue import ask_at_terminal, show_message
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
 from picluster.errors import AccessError, ImageError
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DiskSettings:
     """Which disks may be written, and by whom."""
 

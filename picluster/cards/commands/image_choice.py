@@ -10,7 +10,6 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 from picluster.cards.builtin_recipes import load_image_recipes
@@ -24,6 +23,7 @@ from picluster.cards.system.decompression import examine_image_file
 from picluster.cards.system.downloads import Web
 from picluster.cards.system.image_cache import ImageCache, cache_directory
 from picluster.core.console.dialogue import show_message
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_elapsed_time, format_size, format_transfer_rate
 from picluster.core.model.text_encoding import decode
 from picluster.core.system.sudo_user import chown_to_sudo_caller
@@ -34,7 +34,7 @@ REPORT_S = 10.0
 """The time between two lines of progress without a terminal."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ImageSettings:
     """Which image is written, and how the result is printed."""
 
@@ -45,7 +45,7 @@ class ImageSettings:
     in_json: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ChosenImage:
     """An image that is available and readable."""
 

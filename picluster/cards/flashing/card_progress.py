@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import enum
 from collections import deque
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 WINDOW_S = 10.0
 """Seconds for the average rate: a card pauses now and then for its internal housekeeping."""
@@ -21,7 +22,7 @@ class Stage(enum.Enum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CardState:
     """The progress of one card."""
 

@@ -16,7 +16,6 @@ import queue
 import threading
 from collections.abc import Callable
 from contextlib import closing
-from dataclasses import dataclass
 
 from picluster.cards.card import Card
 from picluster.cards.flashing.boot_partition import Confirm, check_written_files, customise_boot_partition
@@ -24,6 +23,7 @@ from picluster.cards.flashing.card_progress import Stage
 from picluster.cards.flashing.ports import OpenPartition, Target
 from picluster.cards.flashing.stream import BLOCK, Block, Digests, allocate_aligned_block, hash_block, round_up_to_sector
 from picluster.cards.partition_table import BootPartition
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
 from picluster.errors import ImageError
 
@@ -36,7 +36,7 @@ class StoppedError(ImageError):
     """The user interrupted the command."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CardJob:
     """One card to write."""
 

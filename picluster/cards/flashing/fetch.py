@@ -14,7 +14,6 @@ import hashlib
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Protocol
 
@@ -23,6 +22,7 @@ from picluster.cards.catalogue import LARGEST_LIST, Release, find_newest_release
 from picluster.cards.flashing.fetch_progress import Emit, Progress
 from picluster.cards.flashing.source import Container, Examine, Image
 from picluster.cards.recipe import OFFICIAL_LIST_URL, Recipe
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
 from picluster.errors import ImageError
 
@@ -111,7 +111,7 @@ class Servers(Protocol):
         """Download a file of that size into `part`, or the rest of it. `emit` receives the number of bytes so far."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FetchedImage:
     """A checked image in the cache."""
 

@@ -12,7 +12,6 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
-from dataclasses import dataclass
 from typing import BinaryIO
 
 from picluster.cards.flashing.boot_partition import Confirm
@@ -22,6 +21,7 @@ from picluster.cards.flashing.ports import OpenPartition
 from picluster.cards.flashing.source import Source
 from picluster.cards.flashing.stream import BLOCK, BlockPool, Digests, fill_block
 from picluster.cards.partition_table import SECTOR, locate_boot_partition
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError
 
 OnProgress = Callable[[Sequence[CardState]], None]
@@ -31,7 +31,7 @@ GRACE_S = 20.0
 """Seconds that a card has to finish its present block after an interruption."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Outcome:
     """The result of one card."""
 

@@ -6,9 +6,10 @@ A source can be opened any number of times, and by several threads at once: each
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Protocol
+
+from picluster.core.frozen import frozen_dataclass
 
 
 class Source(Protocol):
@@ -59,7 +60,7 @@ Examine = Callable[[Path], Container]
 """Detects the kind of container. Raises ImageError where the file is none, or is visibly damaged."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Image:
     """A source that is read from a file."""
 

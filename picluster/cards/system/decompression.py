@@ -21,7 +21,6 @@ import zipfile
 import zlib
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, BinaryIO, Protocol, Self
 
@@ -32,6 +31,7 @@ from picluster.cards.system.image_formats import (
     find_image_in_zip,
     read_content_size,
 )
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.portable.processes import enlarge_pipe, start
 from picluster.errors import ImageError
 
@@ -51,7 +51,7 @@ GZIP_HEADER = 31
 """The value of `wbits` with which zlib expects a gzip header, and checks the CRC at the end."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Container:
     """A file that contains an image."""
 

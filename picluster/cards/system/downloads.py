@@ -18,13 +18,14 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import field
 from email.message import Message
 from typing import Protocol, TypeVar
 from urllib.parse import urljoin, urlsplit
 
 from picluster import __version__
 from picluster.cards.catalogue import check_address, is_plain_http
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.texts.amounts import format_duration
 from picluster.errors import ImageError
 
@@ -103,7 +104,7 @@ class _BusyError(_TemporaryError):
         self.wait_s = wait_s
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Web:
     """Requests to web servers."""
 

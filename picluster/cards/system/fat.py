@@ -15,11 +15,11 @@ import re
 import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from itertools import count, islice
 from pathlib import Path
 from typing import BinaryIO
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.portable.descriptors import open_file
 from picluster.errors import ImageError
 
@@ -87,7 +87,7 @@ class _FullError(Exception):
     """No cluster is free, or no slot in the root of a FAT16."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Entry:
     """The entry of a file in a FAT folder."""
 

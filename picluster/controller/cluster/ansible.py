@@ -12,13 +12,13 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Role
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AnsibleSshSettings:
     """The SSH settings with which Ansible logs in to one node."""
 

@@ -17,7 +17,7 @@ import base64
 import hashlib
 import time
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from picluster import __version__
 from picluster.agent.clients.agent_client import AskAgent, GetAgentStatus
@@ -28,6 +28,7 @@ from picluster.controller.cluster.epoch_order import group_into_epoch_waves
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.missing_files import require_app_files
 from picluster.controller.edits.verdict import find_service_needing_up
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import electorate_of
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import ControlError, ProvisionError
@@ -82,7 +83,7 @@ class CheckInventory(CommandRequest[str | None]):
         return reply.lines[0].partition("/dev/stdin:")[2] if reply.lines else ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PushedFiles:
     """The files that all agents are to run with."""
 
@@ -93,7 +94,7 @@ class PushedFiles:
     """The content of the cluster's key file."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PushResult:
     """The result on a node: its agent now runs with the pushed files, or picluster was never set up there."""
 
@@ -167,7 +168,7 @@ class ConfigPusher:
         raise ProvisionError(problem)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _StateBeforePush:
     """The state of a node before the push."""
 

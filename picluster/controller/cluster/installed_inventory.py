@@ -7,9 +7,10 @@ and the logins from that file, and all that is about services from the Pis.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.controller.edits.holdings import Holdings
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.apps import apps_of
@@ -22,7 +23,7 @@ SERVICE_TABLES = ("addresses", "services", "volumes", "backup", "sites", "certif
 WITH_EDITS_ADVICE = "Use the computer with the newest inventory, or add --with-edits to install this one"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class InstalledServices:
     """The services that the Pis run, if they differ from those in the owner's inventory."""
 

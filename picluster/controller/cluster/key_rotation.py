@@ -9,16 +9,16 @@ rotation stops in a working state, and the next run continues it.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles, PushResult
 from picluster.controller.cluster.key_file import RotationStage, read_rotation_stage
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import ProvisionError
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KeyFile:
     """The controller's key file. `take` takes one step and writes the file."""
 

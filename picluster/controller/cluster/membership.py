@@ -13,10 +13,11 @@ is enough, since each majority of the older epoch contains one of these, and it 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.controller.cluster.config_push import ConfigPusher, Electorate, PushedFiles, PushResult
 from picluster.controller.cluster.installed_inventory import InstalledServices
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import is_majority
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Configuration, Inventory, Node, Role
@@ -33,7 +34,7 @@ from picluster.provision.nodes.pool import Outcome
 UNFINISHED_ADVICE = "The step is begun, but not final. Bring these back, and run this again: it continues here"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class InventoryEdition:
     """An inventory's text, and its parsed value."""
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +41,7 @@ from picluster.controller.setup.questions import (
 from picluster.core.console.command import Command
 from picluster.core.console.dialogue import ask_at_terminal, show_lines, show_message
 from picluster.core.console.options import Options, flag, option, repeated, word
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import Uplink
 from picluster.core.portable.console import has_keyboard
@@ -215,7 +216,7 @@ def print_summary(path: Path, new_secrets: Sequence[Path], inventory: Inventory,
 # ── looking around ──────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NetworkScan:
     """The result of a scan of this machine's network."""
 

@@ -19,7 +19,7 @@ import math
 import sys
 from collections.abc import Iterator
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from picluster.agent.configuration import AgentConfiguration, Mode, read_configuration
@@ -27,6 +27,7 @@ from picluster.agent.requests import Measure, Reload
 from picluster.core.console.command import Command
 from picluster.core.console.options import Options, flag, option, several
 from picluster.core.console.time_arguments import parse_duration_s
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import Plain, from_plain, to_plain
 from picluster.core.model.text_encoding import decode
@@ -78,7 +79,7 @@ class TuneOptions(Options):
     dry_run: bool = flag("--dry-run", exclusive="action", help="show as a diff what --apply would write")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TunedCluster:
     """The cluster whose lease is chosen."""
 

@@ -32,6 +32,7 @@ from picluster.controller.plan.report import Report
 from picluster.controller.plan.report_text import format_report
 from picluster.controller.plan.up import ClusterProvisioner, Survey, Updates
 from picluster.core.console.dialogue import confirm, show_activity, show_lines, show_message
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.system.files import replace_file_without_backup
 from picluster.core.system.network.tcp_check import probe_host_by_tcp
@@ -107,7 +108,7 @@ def offer_passwordless_sudo(path: Path, inventory: Inventory, asking: Collection
     return True
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UpRound:
     """A plan and its result."""
 
@@ -116,7 +117,7 @@ class UpRound:
     """None if nothing was done: after a declined question or with --dry-run."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _PlannedRound:
     inventory: Inventory
     content: bytes

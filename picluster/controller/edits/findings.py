@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from picluster.controller.edits.holdings import DataMigration, FirstStart
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.provision.plan import Refusal
 
@@ -30,14 +30,14 @@ class RefusalCode(enum.StrEnum):
     FILE_MISSING = "file-missing"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Notice:
     """A line under "You will notice"."""
 
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RequiredNodes:
     """The change is only safe if all of these nodes get it in one run."""
 
@@ -46,14 +46,14 @@ class RequiredNodes:
     nodes: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RequiredStop:
     """The service must not run while nodes have different inventories."""
 
     service: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RemovedVolume:
     """A volume that leaves the inventory. The nodes remember where its data is."""
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 
 from picluster.controller.edits.holdings import Holdings
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
@@ -19,7 +19,7 @@ from picluster.volumes.rules.uncopied_folders import (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FolderNeeds:
     """Decides from the nodes' notes which data each plain folder must have before its service may start."""
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, TypeVar
 
 from picluster.core.app_marks import AppMark, find_latest_marks, parse_marks
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import from_plain
@@ -21,7 +22,7 @@ STORAGE_KINDS = ("btrfs", "drbd")
 Value = TypeVar("Value")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DataLocation:
     """Where the data of a volume is."""
 
@@ -33,7 +34,7 @@ class DataLocation:
     """The node that used a copied volume last; for a plain directory, all nodes that have data or may have some."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DataMigration:
     """A volume begins anew, with a copy of the old data."""
 
@@ -45,7 +46,7 @@ class DataMigration:
     """If only one folder goes there, and the old volume stays as it is: its path in each of the two, after a slash."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FirstStart:
     """The node on which a service has to start after the edit, since it takes data from a folder there into its volume."""
 
@@ -54,7 +55,7 @@ class FirstStart:
     node: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Journal:
     """An edit that has begun. The nodes keep it until it is complete."""
 
@@ -65,7 +66,7 @@ class Journal:
     first_starts: tuple[FirstStart, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Holdings:
     """What one node reports of its inventory, its volumes, its folders and any unfinished edit."""
 
@@ -155,7 +156,7 @@ def _rebuild_values(kind: type[Value], entries: Mapping[str, Any]) -> dict[str, 
     return {name: from_plain(kind, fields) for name, fields in entries.items()}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class EditSituation:
     """All that the verdict on an edit depends on: the requested inventory, and what the nodes have."""
 

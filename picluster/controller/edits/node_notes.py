@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 
 from picluster.controller.cluster.installed_inventory import collect_undone_sections
 from picluster.controller.edits.folder_needs import FolderNeeds
@@ -18,6 +17,7 @@ from picluster.controller.edits.holdings import EditSituation, Holdings, collect
 from picluster.controller.edits.renames import match_edited_services
 from picluster.controller.edits.requests import NoteNeeds, NoteUndoneUpdates
 from picluster.controller.edits.verdict import is_edited
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
@@ -28,7 +28,7 @@ from picluster.volumes.rules.uncopied_folders import Folder, FolderNeed, list_un
 HoldingsByNode = Mapping[str, Holdings]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeNotes:
     """Brings the notes on the nodes up to date during one run of `up`."""
 

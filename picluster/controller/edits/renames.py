@@ -7,16 +7,16 @@ well have the same image, and the same paths in it.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 
 from picluster.controller.edits.holdings import EditSituation
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import MOUNTS, Mount, Volume, is_within
 from picluster.core.model.services import Service
 from picluster.inventory.apps import apps_of
 from picluster.inventory.stored import StoredInventory
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MountedFolder:
     """A folder that a container sees."""
 

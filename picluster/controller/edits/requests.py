@@ -6,9 +6,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
 from picluster.controller.edits.holdings import Holdings, Journal, read_holdings
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.provision.nodes.edit_steps import EditStep
 from picluster.provision.nodes.requests import RemoteRequest, last_answer
@@ -38,7 +38,7 @@ class HoldUnits(EditStep):
     units: Sequence[str] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DataCopy:
     """The data of an old volume, and the directory `to` from which the new volume begins."""
 

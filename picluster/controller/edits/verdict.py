@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 
 from picluster.controller.edits.findings import (
     Finding,
@@ -30,13 +29,14 @@ from picluster.controller.edits.moved_apps import judge_absent_apps, judge_origi
 from picluster.controller.edits.renames import map_mounted_folders, match_edited_services
 from picluster.controller.edits.service_rules import judge_backups, judge_services
 from picluster.controller.edits.volume_rules import judge_volumes
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import LOCAL_DATA, Volume
 from picluster.core.model.inventory import Inventory
 from picluster.provision.plan import Refusal
 from picluster.volumes.install.volume_space import COPIES
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class EditVerdict:
     """What `up` has to do about an edit of the inventory."""
 

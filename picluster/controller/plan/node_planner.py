@@ -5,11 +5,12 @@ from __future__ import annotations
 import hashlib
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Protocol
 
 from picluster.controller.plan.desired_state import build_fact_question, list_desired_resources
 from picluster.controller.plan.preflight import describe_lack_of_space, find_obstacle, list_node_notes
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.provision.compare import build_facts_query, compare_resources
 from picluster.provision.facts import Facts, FactsQuery, is_query_covering, merge_queries
@@ -84,7 +85,7 @@ class NodePlanning(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _AnsweredQuestion:
     """The last request for facts that a node has answered."""
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from picluster.agent.clients.health import ClusterHealth
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.texts.app_table import AppRow
 
 LEFT_UNCHANGED = "left as it was"
@@ -20,7 +20,7 @@ class State(enum.Enum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeReport:
     """The result of a run on one node."""
 
@@ -42,7 +42,7 @@ class NodeReport:
         return f"{count if self.state is State.CHANGED else self.state.value}{', rebooted' if self.rebooted else ''}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Report:
     """The result of a run: that of each node, and the health of the cluster afterwards."""
 

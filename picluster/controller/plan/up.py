@@ -18,7 +18,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
 from picluster.agent.install.agent import INVENTORY
@@ -36,6 +36,7 @@ from picluster.controller.plan.node_results import (
 )
 from picluster.controller.plan.report import NodeReport, Report, State
 from picluster.controller.plan.verification import SETTLING_S, Reach, Verification
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import AccessError, PiclusterError, ProvisionError
 from picluster.power.reboots import reboot
@@ -57,7 +58,7 @@ STEPS_S = 1_800.0
 hold dpkg's lock."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Survey:
     """The nodes' facts, and the plan made from them."""
 
@@ -74,7 +75,7 @@ class Survey:
         return not self.only or part in self.only
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Updates:
     """How a run plans and carries out the updates of installed apps."""
 

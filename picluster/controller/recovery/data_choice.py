@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum, auto
 
 from picluster.backup.versions import Version
@@ -13,6 +13,7 @@ from picluster.controller.recovery.surviving_state import (
     find_backup_stamp,
     list_unrestored_paths,
 )
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.services import RunMode, Service
 from picluster.errors import PiclusterError
@@ -39,7 +40,7 @@ class DataOrigin(Enum):
     """There is neither a copy nor a backup."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Rescue:
     """The plan for the recovery of one service: on which node, and with which data."""
 

@@ -8,11 +8,11 @@ up their volumes and addresses.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from picluster.controller.edits.holdings import runners
 from picluster.controller.recovery.data_choice import DataOrigin, Rescue, find_copy_stamp, plan_rescue
 from picluster.controller.recovery.surviving_state import SurvivingState
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import RunMode, Service
@@ -21,7 +21,7 @@ from picluster.volumes.rules.admission import is_ahead
 from picluster.volumes.rules.record import epoch_of
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RecoveryDecision:
     """How the cluster goes on: the plan for each service, and the remaining voters."""
 

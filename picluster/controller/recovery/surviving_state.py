@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from itertools import product
 
 from picluster.backup.places import add_group_volumes
@@ -14,6 +14,7 @@ from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import Holdings
 from picluster.controller.edits.requests import GetHoldings
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import is_majority
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
@@ -34,7 +35,7 @@ OUTDATED_POSITION = "1-1"
 """The position of a mirror's half that has missed writes: before all others."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SurvivingState:
     """What is left of a cluster: the nodes that answer, their data, and the backups."""
 

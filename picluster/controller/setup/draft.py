@@ -7,8 +7,8 @@ messages tell what is wrong and how to fix it. So the rules exist once, and only
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import DEFAULT_USER, MOST_VOTERS
 from picluster.inventory.toml.editor import format_toml_value
 from picluster.inventory.value_reader import format_key_path
@@ -19,7 +19,7 @@ USUAL_VOTERS = 5
 """The number of voters in a cluster with more nodes than may vote. Five tolerate the loss of any two."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NewNode:
     name: str
     address: str = ""
@@ -36,7 +36,7 @@ class NewNode:
         return f"{self.name}={self.address}" if self.address else self.name
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NewAddress:
     name: str
     address: str
@@ -48,7 +48,7 @@ class NewAddress:
         return f"{self.name}={self.address}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Draft:
     """The content of a new inventory. Empty values are left out."""
 

@@ -9,10 +9,11 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TypeVar
 
 from picluster.controller.setup.draft import Draft, NewAddress, NewNode, render_inventory, split_name_and_value
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.regions import validate_regions
 
@@ -24,7 +25,7 @@ SEPARATORS = re.compile(r"[\s,;&+]+")
 AND = "and"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SetupQuestion:
     """One question of `picluster new`."""
 

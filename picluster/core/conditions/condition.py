@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
 
 from picluster.core.conditions.reasons import HasReasons, Reason
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 
 
@@ -50,7 +50,7 @@ class ConditionKind(enum.Enum):
     VOLUME_SPACE = "volume-space"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Condition(HasReasons):
     """One thing that is wrong in a cluster, with its cure."""
 

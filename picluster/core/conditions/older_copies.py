@@ -7,16 +7,16 @@ After the nodes come the volume, the copy's age in seconds or nothing, and `BY_W
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
 
 from picluster.core.conditions.reasons import BY_WALL_CLOCK, Code
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, ServiceView
 from picluster.core.texts.amounts import format_duration
 
 ACCEPT_COMMAND = "picluster services accept"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OlderCopy:
     """An outdated copy of a volume on a node that is alive."""
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import enum
 import math
 from collections.abc import Iterable
-from dataclasses import dataclass
 from itertools import chain, repeat
+
+from picluster.core.frozen import frozen_dataclass
 
 
 class Code(enum.Enum):
@@ -176,7 +177,7 @@ OWNER_ACTION_CODES = (Code.DATA_MISSING, Code.DATA_FOREIGN, Code.RESTORE_AWAITED
 """The reasons that only the owner can remove, although a start is tried again and again."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Reason:
     """A code, and the values that fill the gaps in its sentence."""
 

@@ -8,8 +8,8 @@ such as a free port, the second one is enough.
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
 from picluster.core.model.snapshot import ServiceView
 from picluster.core.texts.amounts import format_duration
@@ -25,7 +25,7 @@ class Proof(enum.Enum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RehearsalVerdict:
     """What rehearsals say about one node's ability to take a service over."""
 

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.core.conditions.fitness import judge_fitness
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, RehearsalVerdict, judge_takeover_rehearsal
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 
 LAST_MAJORITY = Reason(Code.LAST_MAJORITY)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Succession:
     """The node that would take over, or the hindrance why none would. Both are empty if there is nothing to take over."""
 

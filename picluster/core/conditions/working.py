@@ -6,12 +6,12 @@ Whether a container is a main or a side part plays no role. A database for which
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ServiceView
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ContainerComparison:
     """Names the containers that keep an app from working, and those that do not count."""
 

@@ -7,7 +7,6 @@ panels know their widths and create rich's segments directly, in a millisecond o
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from typing import Literal
 
 from rich.cells import cell_len, set_cell_size
@@ -18,6 +17,7 @@ from rich.style import Style
 from picluster.core.console.glyphs import UNICODE, Glyphs
 from picluster.core.console.palette import CHOSEN, PLAIN, QUIET, STRONG
 from picluster.core.console.recent_history import RecentHistory
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot
 
 Line = list[Segment]
@@ -33,7 +33,7 @@ def measure_text_width(text: str) -> int:
     return len(text) if text.isascii() else cell_len(text)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Frame:
     """The settings for drawing a panel: width, glyphs, history, and the user's selection."""
 
@@ -132,7 +132,7 @@ def _split_long_word(word: str, width: int) -> list[str]:
     return [*pieces, word]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Panel:
     """A part of the screen: how to draw it, and its useful heights."""
 

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import unicodedata
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import NodeState
 from picluster.core.texts.link_faults import PathState
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Glyphs:
     """One set of symbols for all panels."""
 

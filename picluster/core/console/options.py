@@ -19,6 +19,8 @@ from dataclasses import MISSING, dataclass, field, fields
 from enum import Enum, auto
 from typing import Any, TypedDict, TypeVar, Unpack, dataclass_transform, overload
 
+from picluster.core.frozen import freeze_class
+
 Value = TypeVar("Value")
 Default = TypeVar("Default")
 
@@ -102,7 +104,7 @@ class Options:
     """The base of all options. Each subclass is a frozen dataclass."""
 
     def __init_subclass__(cls) -> None:
-        dataclass(frozen=True, kw_only=True, eq=False, repr=False)(cls)
+        freeze_class(cls, kw_only=True)
 
 
 def list_declarations(options: type[Options]) -> dict[str, Declaration]:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, MoveView, NodeView
 from picluster.core.model.vitals import Vitals
@@ -25,7 +26,7 @@ SAME_MOVE_NS = 5 * NS_PER_S
 """How much the time of one move may differ between two snapshots."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Measure:
     """A value of a node that is drawn as a graph."""
 
@@ -76,14 +77,14 @@ Readings = tuple[float | None, ...]
 """A node's reading for each of `MEASURES`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Slice:
     number: int
     worst: Mapping[str, Readings]
     """The highest readings in this slice of time, by node."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Move:
     view: MoveView
     at_ns: int

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 
 from picluster.core.conditions.reasons import Code
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.service_notes import format_start_check
 
 BACKUP_RECORDS_PATH = "/var/lib/picluster/backups.json"
@@ -32,7 +32,7 @@ def format_restore_conditions(service: str, paths: Iterable[str], *, is_last: bo
         yield f"ExecCondition=+{format_start_check(service, markers, Code.RESTORE_UNFINISHED, message, is_last=is_last)}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Backup:
     """Where the data of services is backed up to, when, and how many versions are kept."""
 

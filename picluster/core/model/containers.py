@@ -7,7 +7,9 @@ import posixpath
 import re
 import zlib
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from picluster.core.frozen import frozen_dataclass
 
 IMAGES = "/var/lib/picluster/images"
 """The directory with a link from each service to its image in Podman's store. The link dangles if somebody has deleted the
@@ -40,7 +42,7 @@ INITIAL_MB = 300
 """The least space that a growing volume takes from a card."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Port:
     """A port on which a service can be reached."""
 
@@ -61,7 +63,7 @@ class Port:
         return f"{self.number}{'' if self.protocol == 'tcp' else f'/{self.protocol}'}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Volume:
     """A directory with a service's data."""
 
@@ -99,7 +101,7 @@ class Volume:
         return self.copy_s > 0 or self.mirrored
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Mount:
     """A path of the node that a container sees."""
 
@@ -110,7 +112,7 @@ class Mount:
     read_only: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Seed:
     """A folder or a file in a volume that has the owner's files until containers write there."""
 
@@ -125,7 +127,7 @@ class Seed:
     """Where the node has the files."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Tmpfs:
     """A folder of a container that is kept in memory."""
 
@@ -134,7 +136,7 @@ class Tmpfs:
     """Mount options, such as `size=64m`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UnmanagedMount:
     """A mount that Podman makes as it is written. picluster neither prepares its source, nor counts it as data."""
 
@@ -147,7 +149,7 @@ class UnmanagedMount:
     """Podman's type of mount, such as `bind`. If it is empty, the source decides."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Device:
     """A device of the node, as a container sees it."""
 
@@ -156,7 +158,7 @@ class Device:
     permissions: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PortRange:
     """Consecutive ports that Podman publishes."""
 
@@ -179,7 +181,7 @@ class PortRange:
         return self.at.startswith("127.") or self.at == "::1"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Host:
     """A name that a container can resolve."""
 
@@ -187,7 +189,7 @@ class Host:
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Links:
     """What connects a container to those of other apps (`picluster.services.links`). No unit or version depends on it."""
 
@@ -210,7 +212,7 @@ class NetworkMode(enum.Enum):
     NONE = "none"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Network:
     """How a container is connected, and which names it knows."""
 
@@ -248,7 +250,7 @@ class Network:
         return self.mode is NetworkMode.BRIDGE and not self.podman_networks
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Namespaces:
     """The modes of a container's namespaces, such as `host`. Empty ones have Podman's default."""
 
@@ -264,7 +266,7 @@ class Namespaces:
         return self.uts in ("", "private")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Limits:
     """What all processes of a container may use together. 0 means no limit."""
 
@@ -277,7 +279,7 @@ class Limits:
     processes: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Ulimit:
     """A limit for each process (man 2 setrlimit). -1 means no limit."""
 
@@ -286,7 +288,7 @@ class Ulimit:
     hard: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PodmanOption:
     """An option of `podman run`."""
 
@@ -298,7 +300,7 @@ class PodmanOption:
         return self.name if self.value is None else f"{self.name}={self.value}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Spelling:
     """How the owner's files have ordered and spelled a container's settings. It has no effect on the container.
 
@@ -319,7 +321,7 @@ class Spelling:
     """The labels and annotations that have no equals sign."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Container:
     """How Podman runs a service. `picluster.services.containers.podman_command` turns it into Podman's words."""
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DiscoveredAgent:
     """An agent announced by mDNS. The announcement is not authenticated, and the agent may have ended since."""
 

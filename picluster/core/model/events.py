@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 LAST_SECONDS = "last-seconds"
 """The reason of `DATA_KEPT` for the changes since the last copy, which `keep` allows a power cut to cost."""
@@ -87,7 +88,7 @@ class Severity(enum.Enum):
     BAD = "bad"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Event:
     """One event. `text` is the sentence for users; the other fields are for programs."""
 
@@ -106,7 +107,7 @@ class Event:
     service: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LoggedEvent:
     """An event and when it was, as the time of day in text."""
 

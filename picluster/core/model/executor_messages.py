@@ -6,16 +6,16 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
 from typing import get_args
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.model.services import ServiceReport
 from picluster.core.model.timing import STOPPING_MS
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Task:
     """What the executor has to know of a service."""
 
@@ -54,7 +54,7 @@ class Task:
     """The app that the service is a part of. An agent of 0.5.0 does not name it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Guard:
     """All services that may run here, whether or not their addresses are held."""
 
@@ -63,7 +63,7 @@ class Guard:
     """Whether the node is in maintenance: services are stopped only where their lease ends, and none is started."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Hold:
     """The address is held here until `until_ns` (CLOCK_BOOTTIME), and these services run with it."""
 
@@ -75,7 +75,7 @@ class Hold:
     """No other node has held the address since then."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceLease:
     """The last `Hold` for one service, as the agent records it for the daemons that have missed it."""
 
@@ -99,7 +99,7 @@ class ServiceLease:
         return max(life_end_ns, self.until_ns - STOPPING_MS * NS_PER_MS)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Extend:
     """The address is held until `until_ns`, while its services stop."""
 
@@ -107,7 +107,7 @@ class Extend:
     until_ns: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Leave:
     """Stop the services of the address before `until_ns`, and answer with this number."""
 
@@ -119,7 +119,7 @@ class Leave:
     """Whether another node holds the address already."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Drain:
     """Let requests to the address end, by stopping this unit, and answer with this number."""
 
@@ -128,14 +128,14 @@ class Drain:
     unit: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Restart:
     """Restart the service, whether it runs or has failed."""
 
     service: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Left:
     """All services of the address have ended here: the answer to the `Leave` with this number."""
 
@@ -143,7 +143,7 @@ class Left:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Drained:
     """The answer to the `Drain` with this number."""
 
@@ -151,14 +151,14 @@ class Drained:
     number: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Status:
     """The state of the guarded services."""
 
     reports: tuple[ServiceReport, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SendData:
     """Send these volumes to the next holder of the address, and answer with this number."""
 
@@ -168,7 +168,7 @@ class SendData:
     volumes: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DataSent:
     """An answer to the `SendData` with this number."""
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TypeVar
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import GATEWAY, electorate_of, is_majority, votes_needed
 from picluster.core.model.backup import Backup
 from picluster.core.model.power import Power
@@ -44,7 +45,7 @@ class Role(enum.Enum):
     """Neither votes nor holds an address; it only receives. Not for inventories: the dashboard joins with this role."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Candidate:
     """A node that may hold a floating address. Higher priority goes first; among equal ones the addresses spread evenly."""
 
@@ -96,7 +97,7 @@ class FloatingAddress:
         return next((candidate.priority for candidate in self.candidates if candidate.node == node), None)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Access:
     """How the controller logs in to a node over SSH."""
 
@@ -106,7 +107,7 @@ class Access:
     """False: `up` lets the user run sudo without a password. None: the owner has not been asked yet."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Node:
     """One Pi, or any Linux box, named in the inventory."""
 
@@ -169,7 +170,7 @@ class Configuration:
         return next((floating for floating in self.addresses if floating.name == name), None)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class WifiNetwork:
     """A Wi-Fi network that new cards join. Its passphrase is not in the inventory, since every node has a copy of that."""
 
@@ -181,7 +182,7 @@ class WifiNetwork:
     """Whether it does not announce its name."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class System:
     """Settings for the operating system of every node. A setting that is None is left as it is on each of them."""
 
@@ -197,7 +198,7 @@ class System:
     """The network that new cards join; nodes that run already are not changed."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Inventory:
     """A whole cluster, as described in the user's file."""
 

@@ -6,7 +6,8 @@ import enum
 import ipaddress
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 CONTAINER_BRIDGE = re.compile(r"(?:cni-)?podman\d+|docker\d+|docker_gwbridge|br-[0-9a-f]{12}")
 
@@ -16,7 +17,7 @@ def is_container_bridge(interface: str) -> bool:
     return CONTAINER_BRIDGE.fullmatch(interface) is not None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MdnsService:
     """A service that was announced by mDNS."""
 
@@ -33,7 +34,7 @@ class MdnsService:
     """The data of its TXT record."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Neighbour:
     """A machine that has answered on a link: an entry of the kernel's neighbour table."""
 
@@ -42,7 +43,7 @@ class Neighbour:
     """The MAC address, such as `dc:a6:32:01:02:03`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NetworkInterface:
     """An interface of this machine."""
 
@@ -52,7 +53,7 @@ class NetworkInterface:
     addresses: tuple[ipaddress.IPv4Interface | ipaddress.IPv6Interface, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Uplink:
     """The interface of the machine's default route."""
 
@@ -73,7 +74,7 @@ class Echo(enum.Enum):
     """Another program uses the port."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MdnsReception:
     """Whether this machine receives mDNS on one of its interfaces."""
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from picluster.core.frozen import frozen_dataclass
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PeerView:
     """One peer, as this node sees it. It only affects the order among candidates; safety does not depend on it."""
 

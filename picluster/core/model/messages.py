@@ -7,10 +7,10 @@ Durations are whole microseconds; no absolute time is ever sent, since no two cl
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
 from typing import NamedTuple
 
 from picluster.core.conditions.notes import is_lossy, parse_unable_addresses
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import MaintenanceOrder, OrderStorage, Rehearsal, ServiceOrder, ServiceReport
 from picluster.core.model.vitals import Vitals
@@ -46,7 +46,7 @@ class RefusalReason(enum.Enum):
     """The claim asks for more than the longest lease."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Claim:
     """A candidate requests the lease of an address, or renews it. With `ask` the voters only answer whether they would grant
     it."""
@@ -60,7 +60,7 @@ class Claim:
     cause: Cause = Cause.FIRST
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Grant:
     """A voter grants the claim of this number; with `ask`, it only answers that it would."""
 
@@ -71,7 +71,7 @@ class Grant:
     """How long the voter has had no valid grant to any other node, or 0 if it does not tell."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Refusal:
     """A voter refuses a claim. `remaining_us` is how much longer it has to refuse."""
 
@@ -83,7 +83,7 @@ class Refusal:
     remaining_us: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Offer:
     """A holder offers the address to the receiver, and continues to answer for it until the receiver claims it."""
 
@@ -91,7 +91,7 @@ class Offer:
     cause: Cause
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Release:
     """A holder no longer answers for the address, or a candidate withdraws its claims: grants to this incarnation end
     now."""
@@ -104,7 +104,7 @@ class Release:
     cause: Cause = Cause.STOPPED
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Held:
     """An address that the sender of a heartbeat holds right now."""
 
@@ -118,7 +118,7 @@ class Held:
     """How long at most the address had no holder before, as far as this one knows; 0 for the first holder."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Hearing:
     """What the sender of a heartbeat has received from one peer."""
 
@@ -133,7 +133,7 @@ class Hearing:
     """The round trip time that the sender has measured, or 0 if it is not known yet."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Heartbeat:
     """The sender's state and what it knows of its peers. It only affects the order among candidates, and no lease."""
 
@@ -168,7 +168,7 @@ class Heartbeat:
         return is_lossy(self.note)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Services:
     """The state of the services that may run on the sender."""
 
@@ -183,7 +183,7 @@ class Services:
     """Which orders the sender has stored, or None if it stores none, as before 0.6.0."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DataReport:
     """What the sender knows of one service's data. Ages are whole seconds."""
 
@@ -204,7 +204,7 @@ class DataReport:
     """How much is written to the service's volumes on the sender's card."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DataReports:
     """The sender's reports on data, memory and rehearsals. No lease depends on them."""
 
@@ -222,7 +222,7 @@ class DataReports:
     """Where that has failed, as `NODE/SERVICE`. The way to any container of a node is `NODE/`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Fragment:
     """A piece of `Services` or `DataReports` (`picluster.failover.wire.fragments`)."""
 
@@ -241,7 +241,7 @@ class TcpClient(NamedTuple):
     """The port of the floating address."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Connected:
     """Some of the connections to an address that the sender holds. The next holder ends them."""
 
@@ -249,14 +249,14 @@ class Connected:
     clients: tuple[TcpClient, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Unheard:
     """The sender, a voter, has received nothing from this node for a while, and its grant to the node is still valid."""
 
     node: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Dead:
     """This run of a node's agent has ended, since the node has no power: all grants to it are void."""
 
@@ -271,7 +271,7 @@ FencingMessage = Unheard | Dead
 Message = Heartbeat | Services | DataReports | Fragment | Connected | LeaseMessage | FencingMessage
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Envelope:
     """One datagram's content, from one incarnation of a node to one receiver."""
 

@@ -8,7 +8,8 @@ fails.
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 DEFAULT_USER = "admin"
 ADDRESS_OPTIONS = ("ip", "ipaddr")
@@ -24,7 +25,7 @@ class PlugKind(enum.Enum):
     TASMOTA = "tasmota"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Plug:
     """A plug or relay that is controlled over HTTP."""
 
@@ -48,7 +49,7 @@ class Plug:
         return f"{self.device}, outlet {self.outlet}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FenceAgent:
     """A program of the fence-agents project, for one kind of device."""
 
@@ -79,7 +80,7 @@ class FenceAgent:
         return f"{self.device}, outlet {self.outlet}" if self.outlet else self.device
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Commands:
     """Any other device: three commands that run on the controller, each a list of words."""
 

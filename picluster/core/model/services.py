@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from picluster.core.app_marks import AppMark
 from picluster.core.conditions.notes import ReportWithNote
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Container, Port, Seed, Volume
 
 STOP_S = 20
@@ -36,7 +37,7 @@ class CheckKind(enum.Enum):
     """A command exits with 0."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Check:
     """A health check of a service, made on the node on which it runs."""
 
@@ -51,14 +52,14 @@ class Check:
     """The address to connect to, where the port is not open on the loopback."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class StartingPage(Check):
     """An HTTP check that fails only while the page matches a regular expression. The owner may have moved that page."""
 
     text: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Service:
     """A systemd unit, and what it needs."""
 
@@ -214,7 +215,7 @@ class ServiceState(enum.Enum):
         return self in (ServiceState.FAILED, ServiceState.UNWELL)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceReport(ReportWithNote):
     """One service on one node."""
 
@@ -257,7 +258,7 @@ class RehearsalOutcome(enum.Enum):
         return cls.SKIPPED
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Rehearsal:
     """A node's last attempt to start an app on a snapshot of its data. `picluster.core.conditions.rehearsals` judges it."""
 
@@ -302,7 +303,7 @@ class Rehearsal:
         return replace(self, age_s=self.age_s + passed_s, since_s=self.since_s + passed_s)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceOrder:
     """A user stopped a service, or started it again: for the whole cluster, until the next order. Nodes send orders to each
     other, and the highest number counts."""
@@ -315,7 +316,7 @@ class ServiceOrder:
     Agents before 0.6.0 pass an order on without this."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OrderStorage:
     """How far a node has its orders and the marks of apps on its card."""
 
@@ -328,7 +329,7 @@ class OrderStorage:
     has_pending_marks: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MaintenanceOrder:
     """A user began or ended maintenance of a node, or of all. For each node the order with the highest number counts, among
     those for this node and those for all."""

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from picluster.core.app_marks import AppMark
 from picluster.core.conditions.notes import ReportWithNote, parse_reasons
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.majority import GATEWAY, electorate_of, is_majority
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
@@ -79,7 +79,7 @@ class Availability(enum.Enum):
         return self in (Availability.FULL, Availability.UNWELL_ELSEWHERE, Availability.SIDE_PART_DOWN)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeView:
     """The state of one node in a snapshot."""
 
@@ -131,7 +131,7 @@ class NodeView:
         return any(reason.code is code for reason in self.reasons)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MoveView:
     """The last change of an address's holder."""
 
@@ -145,7 +145,7 @@ class MoveView:
     """How long its services took after that until they answered; None: they do not yet, or their node does not tell."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FloatingView:
     """The state of one floating address in a snapshot."""
 
@@ -164,7 +164,7 @@ class FloatingView:
     """The priorities of the candidates, in their order. Agents before 0.6.0 report none."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceNodeView(ReportWithNote):
     """A service on one node, as that node reports it."""
 
@@ -197,7 +197,7 @@ class BackupState(enum.Enum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DataView:
     """The volumes of a service."""
 
@@ -217,7 +217,7 @@ class DataView:
     `card_mb_a_day`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceView:
     """A service of the inventory, on all nodes that have reported it."""
 
@@ -298,7 +298,7 @@ class ServiceView:
         return [report for report in self.nodes if report.find_reason(Code.OUTDATED)]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class QuorumView:
     voters: tuple[str, ...]
     alive: tuple[str, ...]
@@ -320,7 +320,7 @@ class QuorumView:
         return max(0, len(self.alive) + self.tie_breaker - self.needed)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class EventView:
     clock: str
     """Local wall-clock time, `12:03:41.2`."""
@@ -328,7 +328,7 @@ class EventView:
     text: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ClientView:
     """What the client of the demo measures. Outages are judged by this alone."""
 
@@ -344,7 +344,7 @@ class ClientView:
     """The last result as text: `pi1 → pi3 in 143 ms, 141 of 1,000 requests lost`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ClusterSnapshot:
     cluster: str
     clock: str

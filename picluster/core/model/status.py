@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import ControlError
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AgentStatus:
     cluster: ClusterSnapshot
     """The cluster, as this agent sees it."""

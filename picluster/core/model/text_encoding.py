@@ -8,8 +8,8 @@ refused, with the number of the line. No error quotes the text, which may be a s
 from __future__ import annotations
 
 import codecs
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
 
 BYTE_ORDER_MARKS = (
@@ -22,7 +22,7 @@ BYTE_ORDER_MARKS = (
 ENCODING_ADVICE = 'Save the file again as UTF-8: editors offer it under "Save as", as encoding'
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Document:
     """The text of a file, without a byte order mark; its line ends are those of the file."""
 

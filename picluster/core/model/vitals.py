@@ -5,7 +5,7 @@ A missing reading is None, never 0: a PC has no firmware that reports under-volt
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from picluster.core.frozen import frozen_dataclass
 
 JOB_FILES = "/dev/shm/picluster-jobs-"  # noqa: S108  in memory, and every user may write there
 """The path prefix of the files whose length is the number of a job's pieces on this node."""
@@ -13,7 +13,7 @@ SECURITY_UPDATES = "/var/lib/apt/periodic/picluster-security-updates"
 """The file with the number of pending security updates, which apt writes (`picluster.provision.system_settings`)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Vitals:
     """The readings of one board at one time. Counters count since the board started."""
 

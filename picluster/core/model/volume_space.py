@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import Enum
+
+from picluster.core.frozen import frozen_dataclass
 
 LEAST_GROWN_MB = 269
 """btrfs refuses to resize a file system to less than 256 MiB."""
@@ -26,7 +27,7 @@ class SpaceLimit(Enum):
     DISK = "disk"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Space:
     """The used and free space of a file system, as `df` reports it."""
 

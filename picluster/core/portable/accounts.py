@@ -6,14 +6,15 @@ import os
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
+
+from picluster.core.frozen import frozen_dataclass
 
 if sys.platform != "win32":
     import pwd
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Account:
     home: Path
     user: int

@@ -8,10 +8,10 @@ import os
 import re
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
 from ipaddress import IPv4Address
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.local_network import Neighbour
 from picluster.core.portable.host import is_wsl2
 from picluster.core.portable.processes import capture
@@ -32,7 +32,7 @@ BSD_NEIGHBOUR = re.compile(r"\((\d+\.\d+\.\d+\.\d+)\) at ((?:[0-9a-f]{1,2}:){5}[
 COMMAND_S = 10.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DefaultRoute:
     gateway: IPv4Address
     interface: str | None = None

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from picluster.core.conditions.successors import predict_service_succession
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import join_with_and
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MemoryShortage:
     """A successor's lack of memory for all the services that would move to it at once from one node."""
 

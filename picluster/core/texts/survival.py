@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 
 from picluster.core.conditions.cluster import list_conditions_of_kind
@@ -11,6 +10,7 @@ from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import keeps_majority
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.texts.amounts import join_with_and
@@ -18,7 +18,7 @@ from picluster.core.texts.link_faults import NOT_SENDING_STATES
 from picluster.core.texts.workloads import STOPPED, Workload, list_workloads
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Outlook:
     """The headline on whether the cluster would survive a node's death: a word such as SAFE, and a sentence."""
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache
 
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.services import find_service_failure, judge_service_severity
 from picluster.core.conditions.successors import Succession, predict_address_succession, predict_service_succession
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, ServiceView
@@ -21,7 +22,7 @@ STOPPED = "stopped"
 WAITING = "waiting"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Workload:
     """An app, a lone service, or a floating address without a service, as one row of the dashboard."""
 

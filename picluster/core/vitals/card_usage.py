@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
 
 AS_ROOT = "picluster run -l {node} --root --"
@@ -30,7 +30,7 @@ SENTENCES = {
 """The sentence for each kind of use that `picluster.provision.remote.card.usage` reports."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CardUser:
     """Something that takes space on a card, such as a volume or the journal."""
 
@@ -42,7 +42,7 @@ class CardUser:
     """The folder that has most of these bytes, if there is one."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CardUsage:
     users: tuple[CardUser, ...] = ()
     """What takes the space, the largest first. It is empty while the card has room."""

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 
 class Verdict(enum.Enum):
@@ -20,7 +21,7 @@ class Verdict(enum.Enum):
 _RANKS = (Verdict.BAD, Verdict.WARNING, Verdict.GOOD, Verdict.UNKNOWN)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Reading:
     """The value of one sensor, and its verdict."""
 

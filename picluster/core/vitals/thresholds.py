@@ -5,13 +5,12 @@ Levels without a source were chosen so that a healthy Pi at work stays below the
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.vitals import Vitals
 from picluster.core.vitals.reading import Reading, Verdict
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Level:
     """The value from which a verdict applies, and its reason."""
 
@@ -22,7 +21,7 @@ class Level:
 NEVER = Level(float("inf"), "")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Scale:
     """How to judge one number of `Vitals`."""
 

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from rich.cells import cell_len
 
 from picluster.core.console.canvas import Frame, Line
 from picluster.core.console.palette import PLAIN, QUIET, STRONG, WARNING
+from picluster.core.frozen import frozen_dataclass
 from picluster.dashboard.navigation import HELP_SECTIONS
 from picluster.lights.lamp_glyphs import draw_state_legend
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Key:
     """A key, or several such as `1-5`, in the help line and on the help page."""
 

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.link_faults import PathState, judge_paths
 from picluster.core.vitals import Reading, Verdict, judge, troubles
 from picluster.lights.state_colours import Light, light_of
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeRow:
     """A node, with the states of its links and its bad sensor readings."""
 

@@ -10,13 +10,13 @@ draws it with names). `loss` is the loss on the node's worst link, of datagrams 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from rich.cells import cell_len
 from rich.style import Style
 
 from picluster.core.console.canvas import Frame, Line, Panel, Piece
 from picluster.core.console.palette import BAD, PLAIN, QUIET, WARNING
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.link_faults import NOT_SENDING_STATES
@@ -31,7 +31,7 @@ REMARK_CELLS = 20
 NAME_CELLS_AT_MOST = 20
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Table:
     """The visible columns with their widths."""
 

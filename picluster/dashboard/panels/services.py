@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 from rich.style import Style
 
@@ -11,6 +10,7 @@ from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import LAST_MAJORITY
 from picluster.core.console.canvas import Align, Frame, Line, Panel, Piece, measure_text_width
 from picluster.core.console.palette import BAD, CHOSEN, GOOD, NAME, PLAIN, QUIET, SEVERITIES, STATES, STRONG, WARNING
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.events import Severity
 from picluster.core.model.readable_sizes import format_size
@@ -25,7 +25,7 @@ LEAST_GAP = 2
 MOST_GAP = 5
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceColumn:
     title: str
     rank: int

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from ipaddress import IPv4Address
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import DEFAULT_SSH_PORT
 from picluster.core.model.local_network import MdnsReception, MdnsService
 from picluster.core.portable.network import is_behind_wsl, neighbours
@@ -22,7 +22,7 @@ ARP_S = 0.5
 SSH_CHECK_S = 1.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RawScan:
     """The result of one scan."""
 

@@ -10,6 +10,7 @@ import enum
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.discovery.scan.matching import DiscoveredMachine
 
 MISSES_UNTIL_VANISHED = 3
@@ -22,7 +23,7 @@ class MachineChangeKind(enum.Enum):
     VANISHED = "vanished"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Change:
     """A machine that has appeared, changed or vanished."""
 

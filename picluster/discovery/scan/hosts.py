@@ -14,8 +14,9 @@ import ipaddress
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.inventory import Role
 from picluster.core.model.local_network import MdnsService, Neighbour
@@ -53,7 +54,7 @@ class Affiliation(enum.Enum):
     """An agent of another cluster runs on it, or its card was written for one."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Host:
     """One machine. Unknown values are empty."""
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.discovery.scan.hosts import Affiliation, Host, find_affiliation, is_pi
 
@@ -26,7 +26,7 @@ class Sign(enum.Enum):
     NAME = "its name"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Match:
     """The node that a machine was recognised as, and the evidence for that."""
 
@@ -34,7 +34,7 @@ class Match:
     sign: Sign
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DiscoveredMachine:
     """A machine that is listed: a Pi, one with an agent, or a node of the inventory."""
 
@@ -101,7 +101,7 @@ def classify_hosts(
     return tuple(machines), tuple(other_names)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Offer:
     """Settings that the inventory lacks for a node."""
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.discovery.scan.changes import Change, MachineChangeKind
 from picluster.discovery.scan.hosts import Affiliation
 from picluster.discovery.scan.matching import DiscoveredMachine, Offer, Sign
@@ -30,7 +31,7 @@ TITLES = {
 NO_PI_FOUND = "no Pi was found; a Pi needs a minute to start, and one in another network cannot be found"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ScanResult:
     """The result of one scan, and what follows from it."""
 

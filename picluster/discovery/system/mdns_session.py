@@ -20,7 +20,7 @@ import random
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Protocol, TypeVar
 
 from zeroconf import DNSOutgoing, DNSPointer, DNSQuestion, RecordUpdate, RecordUpdateListener, Zeroconf, current_time_millis
@@ -29,6 +29,7 @@ from zeroconf import Error as ZeroconfError
 # zeroconf exports these names, but does not declare them for type checkers.
 from zeroconf.asyncio import AsyncServiceInfo, AsyncZeroconf
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.inventory import Role
 from picluster.core.system.network.own_addresses import OwnInterface
@@ -88,7 +89,7 @@ class SightingReceiver(Protocol):
         """Accept a sighting of an agent; one without endpoints is a goodbye."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Instance:
     """The last reported sighting of an instance, and when it was reported, in milliseconds of zeroconf's clock."""
 

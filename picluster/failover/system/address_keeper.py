@@ -30,9 +30,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import (
     ALL_DESCRIPTORS,
     AddressRemoved,
@@ -67,7 +67,7 @@ OWN_ADDRESS_GRACE_NS = 500_000_000
 interface in some hundredths of a second, unless it must ask a DHCP server."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class GatewayQuery:
     """The latest query to a gateway. ARP has no numbers, so every answer belongs to the latest query."""
 

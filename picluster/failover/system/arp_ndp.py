@@ -20,6 +20,7 @@ from collections.abc import Collection, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import ALL_DESCRIPTORS
 from picluster.core.model.inventory import IPAddress
 from picluster.core.system.network.bpf import (
@@ -70,7 +71,7 @@ FRAME_LOST_ERRNOS = (errno.ENETDOWN, errno.ENOBUFS, errno.EAGAIN)
 `LinkChanged`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NeighbourMessage:
     """A neighbour's message that it has the address."""
 

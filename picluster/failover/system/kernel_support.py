@@ -12,8 +12,8 @@ import struct
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import AUTO, FloatingAddress
 from picluster.core.model.timing import Timing
@@ -56,7 +56,7 @@ SOCK_DIAG = ("sock_diag", "TCP clients that wait for an answer are disconnected 
 AS_ROOT = "run it as root, or give it CAP_NET_ADMIN and CAP_NET_RAW"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Finding:
     """One feature of the kernel, and what depends on it."""
 

@@ -18,8 +18,8 @@ import socket
 import struct
 from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import IPAddress
 from picluster.core.system.network.netlink import NLM_F_DUMP, Netlink, encode_attribute
 from picluster.errors import KernelError
@@ -49,7 +49,7 @@ CONNECTED = 0x1FFF & ~sum(1 << state for state in (0, TCP_TIME_WAIT, TCP_CLOSE, 
 """States in which a client may be waiting."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Connection:
     """A TCP socket of this machine with a peer."""
 

@@ -26,8 +26,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Configuration
 from picluster.core.model.timing import Timing
 from picluster.failover.tuning.measurement import Measurement
@@ -50,7 +51,7 @@ GateHolds = Callable[[Timing, int], int]
 """The shortest time that the kernel's lease lasts after a renewal (ms), by the timers and the kernel's tick (ns)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeEstimate:
     """The forecast for one lease on one node, with the values of the formula."""
 
@@ -77,7 +78,7 @@ class NodeEstimate:
         return self.lost_a_year + self.late_a_year
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Forecast:
     """The expected outages, moves and datagrams of a set of timers in this cluster."""
 
@@ -94,7 +95,7 @@ class Forecast:
         return self.reckoning.moves_a_year
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Advice:
     """The forecasts for the present and the recommended timers, with the measurements behind them."""
 

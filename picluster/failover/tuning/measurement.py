@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 EXACT_BITS = 6
 """Durations of up to so many bits are counted exactly, longer ones by so many leading bits."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Distribution:
     """Durations, and how often each occurred."""
 
@@ -79,7 +80,7 @@ def bucket_us(duration_us: int) -> int:
     return -(-duration_us >> shift) << shift
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VoterPath:
     """The path to one voter and back."""
 
@@ -97,7 +98,7 @@ class VoterPath:
         return 100 * (self.asked - self.answered) / self.asked if self.asked else 0.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Measurement:
     """The measurement of one node. A *round* is one request to all other voters at once, like each retry of a renewal; it
     is answered when the majority is complete. Rounds come in pairs, `gap_us` apart, as a renewal and its retry do."""

@@ -20,8 +20,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.failover.tuning.measurement import Distribution
 
 FEWEST_TAIL_VALUES = 3
@@ -31,7 +31,7 @@ LARGEST_TAIL_SHARE = 0.1
 """The largest share of all values that belongs to the tail."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Threshold:
     """An exponential model of the delays that are longer than `over_us`."""
 
@@ -47,7 +47,7 @@ class Threshold:
         return self.count / seconds * math.exp(-max(0.0, delay_us - self.over_us) / self.scale_us)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Tail:
     """The measured delays, with the thresholds from which longer ones are extrapolated."""
 

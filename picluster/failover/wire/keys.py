@@ -20,8 +20,9 @@ from __future__ import annotations
 import hashlib
 import re
 import secrets
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
 
 KEY_BYTES = 32
@@ -37,7 +38,7 @@ def key_id(key: bytes) -> bytes:
     return hashlib.blake2b(key=key, digest_size=KEY_ID_BYTES, person=b"picluster key id").digest()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Keyring:
     """The keys that are valid now: the first one seals, all are accepted. Its `repr` has only the keys' ids."""
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import lru_cache
+
+from picluster.core.frozen import frozen_dataclass
 
 FIRST_RELEASE = "0.1.0"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class WireSupport:
     """The kinds of messages that an agent of some release understands."""
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import enum
 import tomllib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
+
+from picluster.core.frozen import frozen_dataclass
 
 
 class ImageRole(enum.Enum):
@@ -26,7 +27,7 @@ class ImageRole(enum.Enum):
     """It serves a tool for Docker."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KnownImage:
     """A section of the file. The defaults stand for an image that it does not have."""
 

@@ -12,7 +12,8 @@ ends.
 from __future__ import annotations
 
 import tomllib
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 KeyPath = tuple[str, ...]
 
@@ -21,7 +22,7 @@ OPENING = "[{"
 CLOSING = "]}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Statement:
     """A header or a key in the text, with the line on which it starts, counted from 1."""
 

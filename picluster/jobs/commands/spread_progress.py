@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.texts.amounts import format_duration
 from picluster.jobs.slots import CONNECTING
 
 TENTHS = 10
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeProgress:
     """The progress of one node at one time."""
 
@@ -24,7 +24,7 @@ class NodeProgress:
     """The reason why the node gets fewer pieces than usual, or none at all."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class JobProgress:
     """The progress of the whole job at one time."""
 

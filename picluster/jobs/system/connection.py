@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.vitals import JOB_FILES
 from picluster.core.portable.processes import start, wait_for_exit
 from picluster.jobs.remote import command
@@ -65,7 +66,7 @@ class UnreadableInputError(Exception):
     """A local file that a piece needs cannot be read."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CommandOutcome:
     """How a command ended."""
 

@@ -14,14 +14,16 @@ import os
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from pathlib import Path
+
+from picluster.core.frozen import frozen_dataclass
 
 FileStats = Mapping[str, tuple[int, int]]
 """Size and time of files, by their paths."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FinishedPiece:
     """The record of one piece that has succeeded."""
 

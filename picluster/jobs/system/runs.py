@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.jobs.file_names import find_file_arguments, local_path, name_in_folder
 from picluster.jobs.remote.runner import write_all
 from picluster.jobs.system.connection import Attempt, LostError, UnreadableInputError
@@ -24,7 +25,7 @@ TIMEOUT_EXIT_CODE = 124
 POLL_INTERVAL_S = 0.25
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Piece:
     """One command that GNU parallel wants to have run. Its output goes to the descriptors; `wanted` tells whether parallel
     still waits for it."""
@@ -36,7 +37,7 @@ class Piece:
     wanted: Callable[[], bool]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PieceFailure:
     command: str
     node: str

@@ -17,10 +17,10 @@ import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import LabError
 
 JOIN_SCRIPT = """
@@ -46,7 +46,7 @@ UNMOUNT_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 0.005
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DiskSpeed:
     """The bytes and operations that a disk may handle per second. 0 means no limit."""
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import LabError
 from picluster.lab.booted import software
 from picluster.lab.booted.control_groups import DiskSpeed
@@ -17,7 +18,7 @@ A1_CARD = DiskSpeed(read_bytes=22_000_000, written_bytes=SLOW_BYTES_PER_S, reads
 """The least that a card of class A1 does, in the slot of a Pi 3."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Profile:
     """The speed and memory of a real board."""
 
@@ -31,7 +32,7 @@ class Profile:
 PROFILES = {"pi3": Profile(0.4, 900, has_slow_link=True), "pi4": Profile(0.8, 1_800, has_slow_link=False)}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Hardware:
     """The releases of Debian that the Pis of a lab boot, and the limits of their speed and memory."""
 

@@ -24,9 +24,10 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import LabError
 from picluster.lab.booted import apt_repository
 
@@ -100,7 +101,7 @@ MOUNTS = Path("/proc/self/mountinfo")
 ERROR_TAIL_LINES = 8
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class System:
     """The recipe of a root system."""
 

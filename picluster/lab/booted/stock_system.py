@@ -14,9 +14,10 @@ from __future__ import annotations
 import shutil
 import subprocess
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import LabError
 from picluster.lab.booted.disk import enable_network_manager, write_readable_file, write_settings
 
@@ -79,7 +80,7 @@ RESOLVER = "nameserver 10.77.0.1\n"
 """No name server listens there, so look-ups of unknown names fail at once and not after a timeout."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Card:
     """The properties in which cards differ."""
 

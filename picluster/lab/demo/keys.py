@@ -11,12 +11,13 @@ import time
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 from picluster.agent.observation.observer import SnapshotFeed
 from picluster.agent.requests import Activate, Move, Standby
 from picluster.agent.system.control import ask
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClientView, ClusterSnapshot, NodeState, NodeView
 from picluster.errors import LabError, PiclusterError
 from picluster.lab.client_log import RATE, Outage
@@ -32,7 +33,7 @@ OUTAGE_TIMEOUT_NS = 10_000_000_000
 """The time after which an outage is reported even if it has not ended."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KeyMeaning:
     """The keys of one action, with its short label and its explanation for the dashboard's help."""
 
@@ -41,7 +42,7 @@ class KeyMeaning:
     meaning: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Action:
     """A fault or command whose effects the client is still counting."""
 

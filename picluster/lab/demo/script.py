@@ -17,8 +17,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import NodeState
 from picluster.errors import ControlError, LabError
 from picluster.failover.lease_term import LONGEST_NS
@@ -39,7 +40,7 @@ POLL_INTERVAL_S = 0.05
 HEALTHY_STATES = {state.value for state in (NodeState.HOLDER, NodeState.READY, NodeState.WITNESS)}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Scene:
     """One fault that the demo plays, and what must follow from it."""
 
@@ -60,7 +61,7 @@ SCENES = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SceneResult:
     """The result of a scene. `failure`, `skipped` and `remark` are ends of sentences, or empty."""
 

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from functools import partial
 from random import Random
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Configuration
 from picluster.failover.effects import Effect, LetGo
 from picluster.failover.member import Member
@@ -26,7 +26,7 @@ from picluster.lab.simulation.surroundings import Beat, Packet, Surroundings
 from picluster.lab.simulation.timeline import NEVER_NS, describe_value
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Order:
     """A request to the process from a user, a timer or the kernel."""
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 import ipaddress
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from random import Random
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Candidate, Configuration, FloatingAddress
 from picluster.core.model.timing import PRESETS, Timing, derive_address_timing
@@ -58,7 +59,7 @@ LONG_FAULTS = ("power cut", "foreign machine", "kernel refuses")
 """Faults after which little happens for seconds, so they are rarer."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Plan:
     """The parameters of a simulation."""
 

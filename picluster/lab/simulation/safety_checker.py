@@ -22,6 +22,8 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
+
 
 class Breach(enum.Enum):
     """The violations that the oracle and the recovery check report."""
@@ -45,7 +47,7 @@ class Breach(enum.Enum):
     """An address did not move as requested after the faults."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Violation:
     """One breach of a rule, with its true time and its description."""
 
@@ -68,7 +70,7 @@ class Promise:
     until_ns: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Opening:
     """A gate that is open until `until_ns` (true time), by the votes of `voters`."""
 

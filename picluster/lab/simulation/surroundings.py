@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.messages import FencingMessage, LeaseMessage
 from picluster.lab.simulation.network import Network
 from picluster.lab.simulation.safety_checker import Oracle
@@ -15,7 +16,7 @@ from picluster.lab.simulation.witnessed_member import Witnessed
 from picluster.services.rules.lifecycle import ServiceLifecycle
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Beat:
     """The part of a heartbeat that the failover rules use."""
 
@@ -25,7 +26,7 @@ class Beat:
     epoch: int = 1
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Packet:
     """One datagram. `run` orders the incarnations of a node, which the real agent learns by challenge and echo."""
 

@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from random import Random
 from typing import cast
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.failover.member import Member
 from picluster.lab.simulation.fault_plan import KINDS, Plan, draw_plan
 from picluster.lab.simulation.faults import Faults
@@ -32,7 +32,7 @@ from picluster.lab.simulation.witnessed_member import Witnessed
 from picluster.services.rules.lifecycle import ServiceLifecycle
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Outcome:
     """The result of one simulation. Times are true nanoseconds."""
 

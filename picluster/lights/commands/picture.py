@@ -7,7 +7,6 @@ since a still picture does not blink.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from rich.cells import cell_len
 from rich.console import Console
@@ -16,6 +15,7 @@ from rich.style import Style
 from picluster.core.console.canvas import Frame, Line, Piece, RenderableLines
 from picluster.core.console.glyphs import Glyphs
 from picluster.core.console.palette import BAD, NAME, PLAIN, QUIET, WARNING
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.vitals import Verdict, judge, troubles, unwell
 from picluster.lights.boards import ONBOARD, Colour, Wiring
@@ -37,7 +37,7 @@ LAMPS_GAP = "  "
 BOARDS_GAP = "   "
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LampLayout:
     """The lamps of a board, from left to right."""
 

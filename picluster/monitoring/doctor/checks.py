@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.vitals import Verdict
 from picluster.features import load_feature_parts
 from picluster.monitoring.doctor import cluster_checks, network_checks, secret_checks, system_checks
@@ -13,7 +13,7 @@ from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import CheckFunction, Finding
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Check:
     """One check of `picluster doctor`."""
 
@@ -26,7 +26,7 @@ class Check:
     """The function that turns the evidence into findings."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Checks:
     """The checks that a feature adds."""
 
@@ -180,7 +180,7 @@ def all_checks() -> tuple[Check, ...]:
     return tuple(sorted(checks, key=lambda check: GROUPS.index(check.group)))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Diagnosis:
     """The findings of one check."""
 

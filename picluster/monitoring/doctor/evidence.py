@@ -9,11 +9,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import TypeVar
 
 from picluster.agent.install.agent import CONFIGURATION
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.backup import BACKUP_RECORDS_PATH
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.local_network import MdnsReception, is_container_bridge
@@ -53,7 +54,7 @@ QUESTION = FactsQuery(
 """Which of a node's facts the checks need."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ArpReply:
     """An answer by ARP: the machine that claims an address."""
 
@@ -61,7 +62,7 @@ class ArpReply:
     mac: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ArpProbe:
     """Which addresses were asked for by ARP on one link, and the answers."""
 
@@ -70,7 +71,7 @@ class ArpProbe:
     heard: tuple[ArpReply, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DhcpProbe:
     """What the DHCP server offered when a node requested a floating address, or its neighbours."""
 
@@ -82,7 +83,7 @@ class DhcpProbe:
     """The address that was offered for each request; an empty string where no answer came."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PowerSaving:
     """Whether a Wi-Fi interface saves power; None: unknown."""
 
@@ -90,7 +91,7 @@ class PowerSaving:
     on: bool | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FixedAddress:
     """A configuration file that gives a node a floating address permanently."""
 
@@ -98,7 +99,7 @@ class FixedAddress:
     address: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SecurityUpdates:
     """How many security updates are pending on a node, and how long ago apt counted them."""
 
@@ -106,7 +107,7 @@ class SecurityUpdates:
     age_s: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Signs:
     """What `picluster.provision.remote.diagnostics` found."""
 
@@ -136,7 +137,7 @@ class Signs:
     """The pending security updates; None if apt has not counted them."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ExaminedNode:
     """One node that was examined."""
 
@@ -179,7 +180,7 @@ class ExaminedNode:
         }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Unreached:
     """A node that could not be examined."""
 
@@ -188,7 +189,7 @@ class Unreached:
     """Whether something answers there, with another host key than the node's."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Network:
     """What this machine observes on its own network."""
 
@@ -200,7 +201,7 @@ class Network:
     """Why mDNS does not work on this machine; empty where it does."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SecretsState:
     """How the cluster's secrets are stored."""
 
@@ -220,7 +221,7 @@ class SecretsState:
 Gathered = TypeVar("Gathered")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Gatherer:
     """Finds on the controller what the checks of a feature need."""
 
@@ -230,7 +231,7 @@ class Gatherer:
     """Runs while the controller is logged in to a node that it has examined."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Evidence:
     """Everything that the checks may use."""
 

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.core.conditions.condition import Condition
 from picluster.core.conditions.services import UP_COMMAND
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.core.vitals import Verdict
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Finding:
     """One result of a check."""
 

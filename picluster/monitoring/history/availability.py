@@ -10,15 +10,15 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from statistics import median
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import US_PER_S
 from picluster.monitoring.history.events import EventRecord
 from picluster.monitoring.history.holders import Span, State, collect_takeovers, compute_holder_spans
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Availability:
     """The availability of one address in a period."""
 

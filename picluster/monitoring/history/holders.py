@@ -15,9 +15,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from itertools import zip_longest
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import EventKind
 from picluster.monitoring.history.events import EventRecord
 from picluster.monitoring.history.takeovers import (
@@ -40,7 +40,7 @@ class State(enum.Enum):
     UNKNOWN = "unknown"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Span:
     """A period in which an address had one state and one holder."""
 

@@ -10,9 +10,10 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.agent.clients.agent_client import GetAgentStatus
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import US_PER_S
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.services import ServiceState
@@ -32,7 +33,7 @@ CLOCK_TOLERANCE_US = US_PER_S
 """Larger errors of a clock are corrected; smaller ones come from time synchronisation, or the delay to the node."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeHistory:
     """The events that were read from one node."""
 
@@ -41,7 +42,7 @@ class NodeHistory:
     """When the node was asked, by this machine's clock, since 1970."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ClusterHistory:
     """The events of several nodes in one sequence."""
 

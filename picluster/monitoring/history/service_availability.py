@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from itertools import pairwise, zip_longest
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import EventKind
 from picluster.core.model.services import ServiceState
 from picluster.monitoring.history.availability import Availability
@@ -26,7 +26,7 @@ SERVICE_DISCOVERY_US = 15_000_000
 """How long a restarted agent may take to find out which services run."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Run:
     """A period in which a service ran on one node."""
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import EventKind
 from picluster.monitoring.history.events import EventRecord
 
@@ -19,7 +19,7 @@ SAME_OUTAGE_MS = 0.2
 """How much the outage may differ between two reports: all repeat the new holder's figure, rounded once or twice."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Takeover:
     """The moment at which a node began to hold a floating address."""
 

@@ -5,8 +5,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import NodeView
 from picluster.core.model.vitals import Vitals
 from picluster.core.vitals import Verdict, judge
@@ -19,7 +19,7 @@ MEGABIT = 125_000
 MILLI = 1e-3
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Measure:
     """One metric, and which field of the vitals it is made of."""
 

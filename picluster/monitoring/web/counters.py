@@ -8,9 +8,10 @@ off adopts the others' counts.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TypeVar
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import Plain, from_plain, to_plain
 from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot, MoveView
@@ -25,7 +26,7 @@ ARRIVAL_S = 1.0
 COUNT_LIMIT = 1 << 32
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Count:
     """The moves and outages of one address."""
 
@@ -40,7 +41,7 @@ class Count:
             raise ValueError("this cannot have been counted")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceCount:
     """The moves of one service that runs once."""
 

@@ -6,7 +6,8 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 Labels = tuple[tuple[str, str], ...]
@@ -20,7 +21,7 @@ class Kind(enum.Enum):
     """A value that only grows, and restarts at 0 with its process."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Family:
     """All series of one name, with their help text."""
 

@@ -5,8 +5,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
+
+from picluster.core.frozen import frozen_dataclass
 
 WIDTH = 24
 """Columns of Grafana's grid."""
@@ -15,7 +17,7 @@ ON_OFF = [{"type": "value", "options": {"0": {"text": "no", "color": "red"}, "1"
 GOOD_FROM_1 = ((None, "red"), (1, "green"))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Panel:
     title: str
     kind: str

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import IPNetwork
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Http:
     """Where every node serves the status page and the metrics."""
 

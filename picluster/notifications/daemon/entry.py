@@ -6,7 +6,7 @@ import os
 import queue
 from collections.abc import Mapping
 from contextlib import closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -15,6 +15,7 @@ from typing import Any
 from picluster.agent.configuration import Mode, NodeSettings
 from picluster.agent.system.agent_followers import make_agent_client, read_settings_with_digest, reload_on_change
 from picluster.agent.system.control import fetch_local_status
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_S, US_PER_S
 from picluster.core.model.events import EventKind
 from picluster.core.model.snapshot import ClusterSnapshot
@@ -45,7 +46,7 @@ AGENT_TIMEOUT_S = 2.0
 RECENT_S = 60.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Paths:
     configuration: Path
     settings: Path

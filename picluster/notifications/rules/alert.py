@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 
 PLANNED_S = 900.0
@@ -45,7 +45,7 @@ class Topic(enum.Enum):
 _TOPICS = {topic.value: topic for topic in Topic}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Alert:
     """A problem, or its absence. Where nobody can tell, as of the heat of a Pi that is down, there is no alert."""
 

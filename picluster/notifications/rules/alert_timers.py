@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.notifications.rules.absences import BOOT_S
 from picluster.notifications.rules.alert import Alert, Topic, topic_of
@@ -20,7 +21,7 @@ LATE_S = 20.0
 """A problem that ends while its message is held back is still told within this time."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TimedAlert:
     """An alert with the times at which it began, at which its message is due, and at which it was last observed."""
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.notifications.rules.absences import BOOT_S
@@ -31,7 +32,7 @@ CONSEQUENCES = (*OUTAGES, Topic.SERVICE, Topic.ADDRESS, Topic.FAILOVER)
 TOPICS = list(Topic)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Moment:
     """The time and the circumstances in which the announcer decides."""
 

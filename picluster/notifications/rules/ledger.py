@@ -10,13 +10,14 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 
 MOST_MESSAGES = 40
 """The number of messages that the ledger keeps. Older ones are dropped, delivered or not."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Entry:
     """What was said last about one condition. Times are seconds since 1970."""
 
@@ -40,7 +41,7 @@ class Entry:
         return self.severity is not Severity.INFO
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Message:
     id: str
     """Notifiers that say the same independently choose the same ID, so only one message is left after a merge."""

@@ -10,8 +10,9 @@ memory            what has to survive a reboot
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import AFTER_KILL, LAST_SECONDS, EventKind, Severity
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.snapshot import ClusterSnapshot
@@ -124,7 +125,7 @@ class Withdrawals:
         return not is_ended and bool(message.waiting) and set(message.waiting) == set(self._receivers)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Memory:
     """The part of a notifier's state that survives a reboot."""
 
@@ -134,7 +135,7 @@ class Memory:
     """The services that have had a successor."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Start:
     """The circumstances in which a notifier starts."""
 

@@ -10,8 +10,8 @@ import hashlib
 import hmac
 import json
 import zlib
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Node
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.timed_commands import TimedRun
@@ -33,7 +33,7 @@ class Visibility(enum.IntEnum):
     STEADY = 3
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Turn:
     """A notifier's place in the queue of senders for one receiver: the lowest number sends."""
 
@@ -42,7 +42,7 @@ class Turn:
     busy: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Report:
     node: str
     run: str

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import Severity
 from picluster.notifications.rules.ledger import MOST_MESSAGES, Message
 from picluster.notifications.rules.reports import Turn
@@ -37,7 +38,7 @@ class Action(enum.Enum):
     PING = "ping"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Attempt:
     receiver: Receiver
     action: Action

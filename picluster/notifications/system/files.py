@@ -5,9 +5,9 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.core.system.files import create_file, replace_file_without_backup
 from picluster.notifications.rules.notifier import Memory
@@ -15,13 +15,13 @@ from picluster.notifications.rules.notifier import Memory
 STATE_FILE = "state.json"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KnownHost:
     name: str
     addresses: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class State:
     memory: Memory = Memory()
     boot: str = ""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
 from picluster.agent.commands.own_machine import OwnMachineOption, confirm_own_machine, find_own_node
 from picluster.core.console.dialogue import confirm, show_lines, show_message
 from picluster.core.console.options import Completion, YesOption, words
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.inventory.commands.inventory_option import InventoryOption
 from picluster.provision.commands.chosen_nodes import LimitOption, open_inventory, select_nodes
@@ -22,7 +22,7 @@ from picluster.provision.commands.ssh_session import (
 from picluster.provision.nodes.pool import Outcome
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeAction:
     """An action on all or some nodes, after a confirmation."""
 

@@ -7,10 +7,10 @@ comes. The error is at most one interval between two requests, in either directi
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.probe import Probe
 from picluster.core.model.snapshot import MoveView
@@ -24,7 +24,7 @@ LONGEST_PAUSE_MS = 20.0
 """The longest pause between two requests: after a longer one, this machine was too busy to measure."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Outage:
     """A time without an answer, by the clock of the probes."""
 
@@ -45,7 +45,7 @@ class Outage:
         return None if self.ended_ns is None else (self.ended_ns - self.began_ns) / NS_PER_MS
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Verdict:
     """Whether the address came back in time."""
 

@@ -8,15 +8,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.text_encoding import Document, decode
 
 Entry = dict[str, object]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DrillHistory:
     entries: tuple[Entry, ...]
     """The recorded results, oldest first."""

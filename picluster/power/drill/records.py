@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.core.model.snapshot import MoveView
 from picluster.power.drill.outage import Outage, Verdict
@@ -15,7 +14,7 @@ CUT_METHODS = (POWER, SYSRQ)
 """The ways to cut a node."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DrillPlan:
     """What a drill would do."""
 
@@ -40,7 +39,7 @@ class DrillPlan:
         return SYSRQ if self.outlet is None else POWER
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PowerCut:
     """The time that the holder had no power, by the prober's clock."""
 
@@ -52,7 +51,7 @@ class PowerCut:
     """The reason why the node has no power yet, and what to do; empty if it has power again."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DrillMeasurement:
     """The outage of an address in a drill, and the verdict on it."""
 
@@ -70,7 +69,7 @@ class DrillMeasurement:
     """The time without power, if an outlet cut the holder."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NodeReturn:
     """The return of the node that was cut. Times are seconds since the command, or None if it did not return in time."""
 

@@ -13,9 +13,10 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from urllib.parse import urlsplit
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.probe import Probe
 from picluster.core.model.services import CheckKind, RunMode, Service
@@ -51,7 +52,7 @@ class OutagePhase(enum.Enum):
     UNKNOWN = "unknown"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Span:
     """A stretch of an outage that belongs to one phase, in milliseconds since the first request without an answer."""
 
@@ -60,7 +61,7 @@ class Span:
     until_ms: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceOutage:
     """The outage of a service and its phases. A duration is None if it did not end or is unknown."""
 

@@ -13,10 +13,11 @@ import re
 import shlex
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.agent.clients.agent_client import AskAgent
 from picluster.agent.requests import FollowEvents
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.events import EventKind
 from picluster.core.model.services import RunMode, Service
 from picluster.errors import ControlError
@@ -32,7 +33,7 @@ COMMANDS = ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStartPost")
 """`systemctl show` has their times in whole seconds only; the bus has microseconds (man 5 org.freedesktop.systemd1)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceStartTimes:
     """The last start of a service on a node, in nanoseconds of the node's clock. A time is None if it is not known yet."""
 
@@ -56,7 +57,7 @@ class ServiceStartTimes:
         return None if self.began_ns is None or self.active_ns is None else (self.active_ns - self.began_ns) / 1e6
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _UnitCommand:
     """One command of a unit, with its arguments and the times at which it began and ended."""
 

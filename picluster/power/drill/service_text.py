@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from picluster.core.console.glyphs import UNICODE, Glyphs
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.services import Service
 from picluster.core.model.timing import Timing
@@ -40,7 +40,7 @@ PHASE_NAMES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Advice:
     text: str
     command: str = ""
@@ -49,7 +49,7 @@ class Advice:
         return f"{self.text}: {self.command}" if self.command else self.text
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceResult:
     """What a drill found out about a service. `timing` is that of its address."""
 

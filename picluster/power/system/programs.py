@@ -11,8 +11,8 @@ killed with all of its child processes.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.power import Commands, FenceAgent
 from picluster.core.portable.processes import capture
 from picluster.errors import PowerError
@@ -27,7 +27,7 @@ OFF = 2
 LONGEST_EXCERPT = 200
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PowerProgramResult:
     """A program's exit code and output."""
 

@@ -6,12 +6,12 @@ import getpass
 import platform
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from picluster.core.console.dialogue import show_message
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.processes import current_user_id
 from picluster.core.texts.layout import format_table
@@ -48,7 +48,7 @@ def identify_controller() -> str:
 # ── logging in ──────────────────────────────────────────────────────────────────────────────────────────────────────────
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Session:
     """A cluster, with connections to its nodes."""
 

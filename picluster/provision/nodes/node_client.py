@@ -8,11 +8,12 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
 from picluster import __version__
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, FactsQuery, read_facts
@@ -31,7 +32,7 @@ Emit = Callable[[Progress], None]
 Examination = tuple[Facts, Mapping[str, Any]]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LabelledStep:
     """A step, with the label that the user sees while it runs."""
 
@@ -39,7 +40,7 @@ class LabelledStep:
     label: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class StepCounts:
     """The number of steps that a node has completed: all, if no error was raised."""
 

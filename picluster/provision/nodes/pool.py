@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Node
 from picluster.errors import AccessError, PiclusterError
 from picluster.provision.nodes.progress import Progress, ProgressKind
@@ -154,7 +155,7 @@ class NodePool:
             raise AccessError("the program ended before it was connected to the node")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _TaskEnded(Generic[Value]):
     """A node's thread has ended. `turn` identifies the round, since threads that timed out in an earlier one may end
     later."""

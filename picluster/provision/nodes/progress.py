@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 
 class ProgressKind(enum.Enum):
@@ -21,7 +22,7 @@ class ProgressKind(enum.Enum):
     """The node's work failed; the text is the reason."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Progress:
     """One message about how the work on a node is going."""
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 import queue
 import threading
 from concurrent.futures import Future
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Protocol
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import AccessError
 from picluster.provision.nodes.progress import Progress
 
@@ -32,7 +33,7 @@ class Watcher(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PendingQuestion:
     """A question for the thread that has the terminal."""
 

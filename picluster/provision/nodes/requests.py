@@ -23,9 +23,10 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from typing import Any, ClassVar, Generic, TypeVar, cast, dataclass_transform
 
+from picluster.core.frozen import freeze_class, frozen_dataclass
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.errors import ProvisionError
 from picluster.provision.nodes.privileges import Rights
@@ -37,7 +38,7 @@ NO_RESULT = "the program on the node ended without a result; run this again"
 Value = TypeVar("Value")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Reply:
     """What a program on a node has written, and its exit code."""
 
@@ -80,7 +81,7 @@ class NodeRequest(ABC, Generic[Value]):
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
-        dataclass(cls, frozen=True)
+        freeze_class(cls)
 
 
 class SoftwareRequest(NodeRequest[Value]):

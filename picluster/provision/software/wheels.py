@@ -19,6 +19,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.facts import Facts
 
 OLDEST_PYTHON = (3, 11)
@@ -40,7 +41,7 @@ FINAL = re.compile(r"(\d+(?:\.\d+)*)(?:\.post(\d+))?")
 NUMBERS = re.compile(r"\d+(?:\.\d+)*")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Library:
     """A library that the agent imports. `at_least` is the version in pyproject.toml."""
 
@@ -115,7 +116,7 @@ class Platform:
         yield from (f"{python}-none-any" for python in pythons)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class WheelName:
     """The parts of a wheel's file name: {library}-{version}(-{build})-{pythons}-{abis}-{machines}.whl, PEP 427."""
 

@@ -10,12 +10,13 @@ from __future__ import annotations
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 
 import paramiko
 from fabric import Config, Connection
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import DEFAULT_SSH_PORT
 from picluster.errors import AccessError
 from picluster.provision.ssh import login_errors
@@ -39,7 +40,7 @@ class _CutShortError(Exception):
     """The connection ended before the login."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OpenLogin:
     """An open login, and the connections below it."""
 
@@ -48,7 +49,7 @@ class OpenLogin:
     """Closes everything, the login first."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _HostKeyCheck:
     """Verifies the host key of the machine that answers."""
 
@@ -56,7 +57,7 @@ class _HostKeyCheck:
     kinds: Sequence[str]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Carrier:
     """The connection below a login: the last jump host, or else a socket."""
 

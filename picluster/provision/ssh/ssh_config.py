@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from fnmatch import translate
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.text_encoding import decode
 from picluster.core.portable.processes import current_user_id, try_shell_command
 
@@ -201,7 +202,7 @@ def _run_match_command(command: str, lookup: HostLookup) -> bool:
     return try_shell_command(line)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Section:
     conditions: tuple[Host | Match, ...]
     """The conditions that must all hold. An included file inherits those of the section that includes it."""

@@ -24,13 +24,13 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 from typing import IO
 
 import paramiko
 from paramiko.common import cMSG_GLOBAL_REQUEST
 from paramiko.packet import Packetizer
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.portable.descriptors import read_at
 from picluster.core.portable.processes import ShellOnSocket
 from picluster.core.portable.sockets import limit_unacknowledged
@@ -47,7 +47,7 @@ MAX_UNANSWERED_KEEPALIVES = 5
 """The number of keepalives without an answer after which a node counts as dead."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SshTimeouts:
     """The timeouts of an SSH connection, in seconds."""
 

@@ -14,10 +14,11 @@ import getpass
 import os
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Self
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import DEFAULT_SSH_PORT, DEFAULT_USER
 from picluster.core.portable.openssh import SYSTEM_FILE
 from picluster.errors import AccessError
@@ -28,7 +29,7 @@ KNOWN_HOSTS = ("known_hosts", "ssh_known_hosts")
 NONE_KEYWORD = "none"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SshTarget:
     """A node to log in on. Missing values come from ~/.ssh/config, or are user pi, port 22 and NAME.local."""
 
@@ -39,7 +40,7 @@ class SshTarget:
     user: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Route:
     """A connection to a machine, with all settings."""
 

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from picluster.core.frozen import frozen_dataclass
 
 PREFIX_BYTES = 4
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class HostKey:
     kind: str
     """`ssh-ed25519`, `ecdsa-sha2-nistp256`, `ssh-rsa`."""

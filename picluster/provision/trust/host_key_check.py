@@ -11,25 +11,25 @@ card, or one machine at the address of another.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.trust.host_key import HostKey
 from picluster.provision.trust.known_hosts import KnownHosts
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KnownKey:
     """The key is known for the node, or was made for its card."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NewKey:
     """Neither the node nor the key is known."""
 
     fingerprint: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ChangedKey:
     """The node is known with another key."""
 
@@ -38,7 +38,7 @@ class ChangedKey:
     new: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SharedKey:
     """This is the key of other nodes."""
 

@@ -10,15 +10,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.trust.host_key import HostKey
 
 NOT_A_NAME = re.compile(r"[#@|*?!]")
 """Characters of comments, markers, hashed names and patterns."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Entry:
     names: tuple[str, ...]
     key: HostKey
@@ -35,7 +36,7 @@ def _parse_entry(line: str) -> _Entry | None:
         return None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class KnownHosts:
     """The known keys. Immutable: each change returns a new value."""
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from picluster.agent.install.companion import PART, UNITS
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.unit_steps import UnitStep, format_step
 from picluster.provision import steps
@@ -22,7 +22,7 @@ VERIFIER = "picluster-verify.service"
 VERIFIER_TIMER = "picluster-verify.timer"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DamagedCard:
     """What has to go from a card that is damaged, before anything is written to it again."""
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
 
@@ -19,7 +20,7 @@ INSIDE = "/./"
 """The separator that tells the step `start` where a volume ends. No symbolic link is followed in the path behind it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MountSource:
     """A folder or file of the node that a container gets."""
 
@@ -33,7 +34,7 @@ class MountSource:
         return f"{self.top.rstrip('/')}{INSIDE}{self.inner}" if self.inner else self.top
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DatabaseFile:
     """A database that is mounted as a single file, within a folder that keeps its log (`picluster.apps.database_files`)."""
 
@@ -47,7 +48,7 @@ class DatabaseFile:
         return f"{self.folder}/{posixpath.basename(self.target)}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Mounts:
     """The mounts of a container, and the folders that have to be prepared before it starts."""
 

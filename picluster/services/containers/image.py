@@ -12,9 +12,9 @@ import math
 import posixpath
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts
 from picluster.services.containers.inventory import is_argument
@@ -39,7 +39,7 @@ WRONG_BOARD = "it is not made for this board"
 PAGE_SIZE_CURE = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt, and reboot it"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Reference:
     """The name of an image, `registry/name:tag@sha256:…`. The default tag is `latest`."""
 
@@ -57,7 +57,7 @@ class Reference:
         return cls(registry, name, tag or "latest", digest)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Layer:
     """A part of an image in its registry."""
 

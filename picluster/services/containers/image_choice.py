@@ -21,6 +21,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.file_format import describe_newer_format
 from picluster.core.model.inventory import Inventory
@@ -74,7 +75,7 @@ class Registry(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class InstalledImage:
     """The image that a service has on a node."""
 

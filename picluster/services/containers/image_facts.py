@@ -9,8 +9,8 @@ so that an inventory reads the same without a network.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.services.containers.image import read_health_check, read_health_times, read_volumes
 from picluster.services.containers.inventory import expand_image_reference
 
@@ -18,7 +18,7 @@ VOLUMES = " volumes"
 HEALTH = " health"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ImageFacts:
     """The volumes and the health check that an image declares."""
 

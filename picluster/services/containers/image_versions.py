@@ -9,10 +9,10 @@ import json
 import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
 from datetime import date
 from itertools import islice
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import ImageError
 from picluster.inventory.images.known_images import ImageRole, find_related_image, program_of
@@ -28,7 +28,7 @@ OLDER_DAYS = 365
 LABEL = "org.opencontainers.image.version"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class NewerTags:
     """The newest tags that an image could move to. A field is empty if there is no such tag."""
 

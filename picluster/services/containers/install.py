@@ -7,9 +7,9 @@ control group of its unit (`--cgroups=disabled`): whoever ends the unit ends the
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from functools import lru_cache
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import IMAGES, WORDS_FILE, Container, container_unit_name, health_file, list_mount_units
 from picluster.core.model.services import STOP_S, RunMode, Service
 from picluster.core.unit_steps import UnitStep, format_step
@@ -64,7 +64,7 @@ def image_marker_path(service: str) -> str:
     return f"{image_link_path(service)}/manifest"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ContainerImage:
     """The image of a service, in Podman's store."""
 
@@ -106,7 +106,7 @@ def plan_old_image_removal(part: str, images: Sequence[ContainerImage], facts: F
         yield Effect(part, "old images", "are no longer needed", "images", tuple(images), (steps.RemoveImages(),))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DataDirectory:
     """A directory for data. Its owner and content belong to the service, also after `reset`. A package that is installed
     before may bring it."""
@@ -128,7 +128,7 @@ def list_container_packages(container: Container) -> tuple[str, ...]:
     return (*PACKAGES, INIT) if container.has_init else PACKAGES
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UnitFile:
     """The settings of a unit, by section."""
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Protocol
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.executor_messages import (
     Answer,
     Request,
@@ -76,7 +76,7 @@ class Agent(Protocol):
         """Send an answer or a status report to the agent."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ExecutorDependencies:
     """The executor's access to the clock, the agent, systemd, processes and the board."""
 

@@ -1,7 +1,8 @@
 """What the controller and a node tell each other about a copy."""
 
 import errno
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 DATA = "="
 """A line that begins with this has a piece of the tar file, in Base64."""
@@ -11,7 +12,7 @@ FIXES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CopyOrder:
     """What a node is to copy into or out of a container."""
 
@@ -25,7 +26,7 @@ class CopyOrder:
     only_lists: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CopySummary:
     """What a node reports about a copy."""
 

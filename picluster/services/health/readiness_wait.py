@@ -13,6 +13,7 @@ from picluster.core.conditions.condition import Condition
 from picluster.core.conditions.reasons import LASTING_CODES, OWNER_ACTION_CODES, Code
 from picluster.core.conditions.services import SEE_LOG_CURE
 from picluster.core.console.log_lines import clean_log_line
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import CHANGING_STATES, ClusterSnapshot, ServiceView
 from picluster.core.texts.services import describe_place
@@ -38,7 +39,7 @@ SIDE_CHECK_S = 60.0
 JOURNAL_S = 30.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SilentService:
     """A service that does not answer."""
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.agent.install.companion import PART as AGENT
 from picluster.agent.install.companion import UNITS
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Service
 from picluster.inventory.apps import apps_of
 from picluster.provision import restarts, steps
@@ -23,7 +24,7 @@ UNIT = "picluster-layers.service"
 TIMER = "picluster-layers.timer"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DisposablePaths(ServiceFile):
     """The paths of a container that may go."""
 

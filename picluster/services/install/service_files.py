@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import stat
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Seed
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -45,7 +45,7 @@ class _UnusableFileError(PiclusterError):
         self.fix = fix
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceFiles:
     """The contents of the services' files and secrets, by their names in the inventory."""
 

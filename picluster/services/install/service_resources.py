@@ -10,9 +10,10 @@ everything.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model import services as model
 from picluster.core.model.backup import REFILLING_MARKER, format_restore_conditions
 from picluster.core.model.containers import Volume, service_of_unit
@@ -116,7 +117,7 @@ def get_installed_entries(facts: Facts) -> frozenset[str]:
     return frozenset(facts.stamps.get(LIST, "").splitlines())
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceFile(TextFile):
     """A file that a service needs."""
 
@@ -136,7 +137,7 @@ class ServiceFile(TextFile):
             )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DropIn(ServiceFile):
     """Settings for a unit that is started and stopped with the lease of its address. systemd reads them at once, since the
     next change may install the unit, which starts it.
@@ -154,7 +155,7 @@ class DropIn(ServiceFile):
             yield replace(change, steps=(*change.steps, reload_step), meaning=meaning)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class StartCondition(ServiceFile):
     """A drop-in that systemd reads at once. A unit that runs is left alone."""
 
@@ -164,7 +165,7 @@ class StartCondition(ServiceFile):
             yield replace(change, steps=(*change.steps, steps.ChangeUnit(self.unit)))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class EverywhereUnit(Service):
     """The unit of a service that runs on every candidate. If it was stopped by hand, it stays stopped."""
 
@@ -218,7 +219,7 @@ class EverywhereUnit(Service):
         return ("restarted" if state == "started" and unit.active not in RUNNING else state), reason
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OnceUnit(Service):
     """The unit of a service that starts and stops with the lease of its address; `up` never starts it."""
 
@@ -257,7 +258,7 @@ class OnceUnit(Service):
         return "has not read the changed files" if _is_running(self.name, facts) else "has changed, but is not running here"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Leftovers:
     """Removes what was added for services and is no longer needed here: units are stopped, and replaced files are restored.
     Packages stay, since other programs may use them by now."""

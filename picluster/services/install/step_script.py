@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME, UnitStep
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.node_context import NodeContext
@@ -17,7 +18,7 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import TextFile
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class StepScript(TextFile):
     """The script `picluster-step`. As software, it is compared by its digest, and `picluster upgrade` brings it too."""
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_with_and
@@ -20,7 +20,7 @@ from picluster.services.links.peers import (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Link:
     """A call from a container to one of another app, which the caller's settings name."""
 

@@ -6,8 +6,9 @@ The script `picluster/services/systemd/picluster-links` applies them, and descri
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.provision import steps
@@ -34,7 +35,7 @@ SCRIPT = f"/usr/local/libexec/{SCRIPT_NAME}"
 LINKS = "/var/lib/picluster/links"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LinkFile(TextFile):
     """A file that is compared by its digest. A node that never had links does not get it."""
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Host, Links, Network, PortRange
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
@@ -14,7 +14,7 @@ DOCKER_GATEWAY = "172.17.0.1"
 """The machine, as the containers in Docker's default network see it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Peer:
     """A container of another app in a shared network."""
 
@@ -26,7 +26,7 @@ class Peer:
     """The floating address to which its packets are sent. It is empty if they need no tunnel."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MovedPort:
     """Consecutive ports that a service had at the address of its old machine. They keep their numbers."""
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from picluster.agent.install.companion import UNITS
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Node, Role
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, FactsQuery
@@ -60,7 +60,7 @@ def list_own_address_resources(context: NodeContext) -> Iterator[Resource]:
     yield OwnAddress(context.node, str(floating.address) if floating else "")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OwnAddress:
     """The last step by which a Pi gives its old address up, or gets it back."""
 

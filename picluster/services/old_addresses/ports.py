@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node, Role
 from picluster.services.links.peers import MovedPort, find_held_address, get_links, list_moved_ports
 
@@ -12,7 +12,7 @@ WEB_PORTS = (80, 443)
 DISCARD_PORT = 9
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PassedPorts:
     """Ports of an old address, and the address that serves them under the same numbers."""
 

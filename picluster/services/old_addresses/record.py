@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain, to_plain
 
 RECORD = "/var/lib/picluster/own-address.json"
@@ -13,7 +14,7 @@ TRIAL_S = 90
 """A Pi takes a new address back unless the controller confirms it within this time."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class AddressChange:
     interface: str
     old: str

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.texts.amounts import join_with_and
 
@@ -18,7 +18,7 @@ NEXT_ATTEMPT_S = 6.0
 """Within this time a node tries again. The stop itself may have freed its full card."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OrderStorageVerdict:
     """How safely the nodes have stored an order to stop or start services."""
 

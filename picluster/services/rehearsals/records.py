@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Port
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
 
@@ -33,7 +34,7 @@ LIKELY_SECRET = re.compile(r"(?<=://)[^/\s]+(?=@)|(?<=\w\?)\S+=\S*|(?<![\w/.-])(
 """A login in a URL, its query, and what looks like a token."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MachineState:
     """The properties of a node that may decide whether it can start an app."""
 
@@ -49,7 +50,7 @@ class MachineState:
         return {listener for listener in self.listeners if listener.number in numbers and any(map(listener.collides, ports))}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RehearsalRecord:
     """The last rehearsal of one app on this node, and the node's state then. Times are those of the node's clock."""
 
@@ -103,7 +104,7 @@ class RehearsalRecord:
         return machine.digest != self.machine.digest or has_other_room or has_other_conflicts
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RehearsalRecords:
     """A node's records of rehearsals, one for each app."""
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.core.conditions.working import compare_containers
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Port
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
 from picluster.services.containers.image import PAGE_SIZE_CURE, advise_on_page_size
@@ -18,7 +19,7 @@ OTHER_PROCESSOR = re.compile(r"illegal instruction|exec format error", re.IGNORE
 NO_ROOM = re.compile(r"no space left|(insufficient|not enough|too little)( \w+){0,2} space|disk (is )?full", re.IGNORECASE)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CopyResult:
     """The result of running the second copies of an app."""
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.executor_messages import Left, Task
 from picluster.services.rules.pauses import KillCause
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Permit:
     """Record these times, for systemd's start condition and for the next run of the executor."""
 
@@ -19,21 +20,21 @@ class Permit:
     """The time at which the service is killed if it still runs, or 0 if it does not run."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Start:
     """Start the service through systemd."""
 
     task: Task
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Stop:
     """Stop the service cleanly, through systemd."""
 
     task: Task
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Kill:
     """Kill all processes of the service at once, without systemd. This thaws its slice afterwards."""
 
@@ -41,21 +42,21 @@ class Kill:
     cause: KillCause = field(default=KillCause.NOT_PAUSABLE, compare=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Freeze:
     """Freeze the service's slice, without systemd."""
 
     task: Task
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Thaw:
     """Let the processes in the service's frozen slice run again."""
 
     task: Task
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Reset:
     """Reset the board at once."""
 

@@ -8,8 +8,10 @@ board. The victim is then taken to be the largest process that has vanished whil
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import NamedTuple
+
+from picluster.core.frozen import frozen_dataclass
 
 LEAST_MB = 32
 """The smallest size of a process that is taken for a victim. Smaller ones come and go all the time."""
@@ -29,7 +31,7 @@ class Process(NamedTuple):
     service: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OomSample:
     """The kernel's out-of-memory counters and the services' processes at one moment."""
 

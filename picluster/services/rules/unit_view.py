@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from picluster.core.frozen import frozen_dataclass
 
 UNKNOWN = "unknown"
 """The state of a unit until systemd has answered."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UnitView:
     """The present state of a service, from systemd and the kernel."""
 

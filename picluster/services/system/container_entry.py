@@ -11,11 +11,11 @@ import json
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from picluster.agent.system.service_processes import ServiceProcesses
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.card.containers import CRUN, StoredContainer, find_first_process, list_containers
 from picluster.provision.remote.failure import Failure
 from picluster.provision.remote.node import Node
@@ -26,7 +26,7 @@ NOT_STARTED = 125
 JOIN_AND_RUN = f'until [ "$1" = -- ]; do echo $$ >"$1" || exit {NOT_STARTED}; shift; done; shift; exec "$@"'
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ContainerEntry:
     """Leads into one running container."""
 

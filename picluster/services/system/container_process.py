@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import stat
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.remote.failure import Failure
 
 LONGEST_TABLE = 1 << 20
 """The most characters that are read of a container's /etc/passwd or /etc/group."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ContainerCommand:
     """A command, and the settings in which it differs from the container's main process."""
 

@@ -8,10 +8,11 @@ import json
 import os
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Any
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.text_encoding import decode
 from picluster.core.portable.processes import capture
 from picluster.core.secret_files import list_significant_lines, unquote_secret_value
@@ -26,7 +27,7 @@ HELPER_S = 60.0
 """How long a credential helper may take. It may ask the user to unlock a keychain."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Login:
     user: str
     password: str = field(repr=False)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
+
+from picluster.core.frozen import frozen_dataclass
 
 WEEKDAYS = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 MONTHS = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
@@ -23,7 +24,7 @@ SHORTHANDS = {
 RANGE = re.compile(r"(?:\*|(?P<first>\w+)-(?P<last>\w+))(?:/(?P<step>0?[1-9][0-9]{0,3}))?")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Schedule:
     """The values that the five fields of a cron schedule match."""
 

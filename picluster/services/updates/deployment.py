@@ -8,9 +8,10 @@ clean up    each node removes the containers and images that nothing uses any mo
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from picluster.agent.install.agent import INVENTORY
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
 from picluster.inventory.stored import StoredInventory
@@ -26,7 +27,7 @@ from picluster.services.updates.update import Update, UpdateContext
 from picluster.services.updates.versions import make_version_stamps
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class HeldInventory:
     """A node's inventory until the trials. It is the new one, but some apps have their old containers, ports and checks."""
 
@@ -37,7 +38,7 @@ class HeldInventory:
     """The new inventory, which the node gets after the trials."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CleanUp:
     """What one node does after the updates."""
 
@@ -52,7 +53,7 @@ class CleanUp:
             rollout.apply(node, shell, self.changes)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DeploymentResult:
     """The result of the updates."""
 
@@ -79,7 +80,7 @@ class DeploymentResult:
         return replace(plan, changes=tuple(changes))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Deployment:
     """The plans and updates of one run of `up`. Apply `plan_preparation` to each node, and then call `carry_out`."""
 

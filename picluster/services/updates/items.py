@@ -3,14 +3,15 @@
 import base64
 import json
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import MOUNTS, SEEDS, container_unit_name, is_within
 
 UNITS = "/etc/systemd/system"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FileItem:
     """A file as one version has it."""
 
@@ -21,7 +22,7 @@ class FileItem:
     owner: str = "root:root"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ImageItem:
     """The image that a service has in one version."""
 
@@ -30,7 +31,7 @@ class ImageItem:
     """The image's folder in Podman's store. It is empty in an offer, and if the service has no image on the node."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class StampItem:
     """A stamp, a small named note on the node, as one version has it."""
 

@@ -1,10 +1,12 @@
 """What a node tells of the last update of some services, which a rollback would take back."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from picluster.core.frozen import frozen_dataclass
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LastUpdate:
     """The fields are the JSON of `services rollback --dry-run`. Nodes with 0.3.0 or 0.4.0 leave some of them out."""
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.agent.install.agent import INVENTORY
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Service
 from picluster.inventory.groups import ServiceGroup, group_services_by_data
 from picluster.inventory.stored import StoredInventory, read_installed
@@ -24,7 +25,7 @@ from picluster.services.updates.versions import can_exchange_containers
 RELEASES_WITHOUT_TRIALS = ("0.1.", "0.2.")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UpdatePlanner:
     """Separates the changes that need a trial from the rest of the nodes' plans."""
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import enum
 import json
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, cast
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.file_format import describe_newer_format
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.errors import ProvisionError
@@ -45,7 +46,7 @@ class DataState(enum.Enum):
     ON_TRIAL = "on-trial"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UpdateVolume:
     """A volume whose data an update may change."""
 
@@ -58,7 +59,7 @@ class UpdateVolume:
     """Whether its earlier data is kept. If it is too large to copy, an undo leaves it as it is."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UpdateRecord:
     """One node's part in an update of the services that share their data."""
 
@@ -150,7 +151,7 @@ class Verdict(enum.Enum):
     """Some data can neither be saved nor backed up, so the owner has to agree first."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TrialResult:
     """The result of a trial, as the node reports it."""
 
@@ -175,7 +176,7 @@ class Conclusion(enum.Enum):
     """The node takes the new version when that version's data has arrived."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TrialOptions:
     """How a node tries an update. On the command line, each option that is set is a word."""
 

@@ -1,8 +1,9 @@
 """The requests to a node's program for updates (`picluster.services.updates.system.program`)."""
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any, TypeVar, cast
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain
 from picluster.errors import ProvisionError
 from picluster.inventory.stored import StoredInventory
@@ -122,7 +123,7 @@ class GetLastUpdate(UpdateRequest[LastUpdate | None]):
         return replace(from_plain(LastUpdate, fields), images=images)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FreshHealth:
     starting: tuple[str, ...] = ()
     """The services whose pages say that they are starting."""

@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.service_notes import parse_noted_exit_code
 from picluster.core.model.services import Service
 from picluster.services.rules.crash_loops import describe_result
@@ -20,7 +21,7 @@ NOTICING_S = 5
 """How long a program may take to end, after it did not reach its database."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UnitState:
     """Properties of a unit (man 5 org.freedesktop.systemd1)."""
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode, Service
 from picluster.inventory.groups import ServiceGroup
 from picluster.provision.facts import Facts
@@ -22,7 +23,7 @@ SHARED_STAMPS = (LIST, "images")
 """These cover all services of a node, so no undo takes them back."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UpdateContext:
     """What the updates of one run share."""
 
@@ -33,7 +34,7 @@ class UpdateContext:
     """This makes later runs choose the image with this manifest again, and returns whether they will."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Update:
     """Replace the old version of an app by the new one, and bring the old one back if the new one fails.
 

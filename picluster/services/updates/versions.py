@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from picluster.agent.install.agent import INVENTORY
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import MOUNTS, is_within, mounted_file_path
 from picluster.core.model.services import Service
 from picluster.inventory.groups import ServiceGroup
@@ -34,7 +35,7 @@ from picluster.services.install.service_resources import get_installed_entries, 
 MOST_EARLIER = 100
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ServiceContent:
     """The files and the image that the controller has for one service."""
 

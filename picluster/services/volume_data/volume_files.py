@@ -10,11 +10,12 @@ import base64
 import hashlib
 import posixpath
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.agent.clients.agents import Agents, holder_of
 from picluster.agent.requests import Move
 from picluster.core.conditions.reasons import Code
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import VOLUME_CLIENT, Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service, slice_of
@@ -28,7 +29,7 @@ from picluster.services.orders.control import change_service_state, get_service_
 MOST_BYTES = 512 * 1024
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VolumeFile:
     """A file in one of a service's volumes."""
 
@@ -65,7 +66,7 @@ def locate_volume_file(service: Service, typed_path: str) -> VolumeFile:
     )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FileAnswer:
     """A node's answer to `AccessFile`."""
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.secret_files import parse_secret_variables
 
 SERVICE = "certificates"
@@ -24,7 +24,7 @@ PROPAGATION_S = 900
 IONOS and netcup."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Domain:
     """One certificate, and how to get it."""
 
@@ -40,14 +40,14 @@ class Domain:
     """More global options of lego."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Member:
     name: str
     port: int
     """The TCP port of its service `certificates`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Settings:
     """The content of the certificate daemon's settings file."""
 

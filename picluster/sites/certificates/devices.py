@@ -7,7 +7,7 @@ man 8 update-ca-certificates.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from picluster.core.frozen import frozen_dataclass
 
 FILE = "{file}"
 """The placeholder in a step for the file of the root certificate."""
@@ -15,7 +15,7 @@ NAME = "{name}"
 """The placeholder in a step for the name under which devices list the root certificate."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class InstallationGuide:
     """The steps that install a root certificate on one operating system or browser."""
 

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import UTC, datetime
 from enum import Enum
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.errors import PiclusterError
 from picluster.sites.certificates.domains import PRIVATE_DOMAINS, private_domain_of
 
@@ -36,7 +37,7 @@ class Origin(Enum):
     """A public authority, which the nodes have asked."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RootCertificate:
     """The root certificate of one domain."""
 
@@ -48,7 +49,7 @@ class RootCertificate:
     """SHA-256, hexadecimal with colons."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Certificate:
     """The certificate of one site."""
 
@@ -61,7 +62,7 @@ class Certificate:
     """Whether the private key in the same file belongs to this certificate."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CertificateSnapshot:
     """The certificates in the cluster's secrets, and those that the front door serves, at one moment."""
 
@@ -100,7 +101,7 @@ class CertificateSnapshot:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Renewal:
     """The authorities and certificates that have to be created."""
 

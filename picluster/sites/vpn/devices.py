@@ -6,9 +6,10 @@ A device is a section `[Peer]` with a comment that names it. Sections that the u
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import field
 from ipaddress import IPv4Address, IPv4Network, ip_network
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.core.secret_files import list_significant_lines
 from picluster.errors import PiclusterError
@@ -19,14 +20,14 @@ DEVICE_COMMENT = re.compile(r"^# device: (\S+)", re.MULTILINE)
 DNS_PORT = 53
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Device:
     name: str
     address: str
     """The device's address inside the tunnel."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DeviceKeys:
     """The WireGuard keys of one device, in base64."""
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Generator, Iterable, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
 from picluster.volumes.rules.lineage import Lineage
@@ -239,7 +239,7 @@ class PeerCall(Protocol):
         """Send the request and then `pieces` to a node's replicator, and return its answer."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LocalNode:
     """The node on which the replicator runs."""
 

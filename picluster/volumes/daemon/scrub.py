@@ -8,10 +8,11 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import islice
 from typing import Protocol
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.errors import VolumeError
@@ -47,7 +48,7 @@ class CheckRecordStore(Protocol):
         """Replace the saved outcome of the last damage check. Raises OSError."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CheckDependencies:
     """Dependencies of the checks of one volume."""
 

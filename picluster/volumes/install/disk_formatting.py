@@ -7,8 +7,8 @@ user has typed its serial number; one that is in use never is.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import Service
 from picluster.provision import steps
 from picluster.provision.facts import DiskFact, Facts, FactsQuery
@@ -19,7 +19,7 @@ NodeDisk = tuple[str, str]
 """The name of a node, and the serial number of one of its disks."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VolumeDisk:
     """A disk with the file system for volumes."""
 

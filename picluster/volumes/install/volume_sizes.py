@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import VOLUME_CLIENT, Volume
 from picluster.core.model.readable_sizes import format_size
@@ -15,7 +15,7 @@ from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.plan import Change
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class VolumeSize:
     """The configured size of a volume. This resource follows the replicator, which has read the inventory by then."""
 

@@ -13,13 +13,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum, auto
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.volumes.rules.snapshots import is_before
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Stamp:
     """The metadata that is stored with a volume's data. Earlier releases have left some of it empty."""
 
@@ -39,14 +40,14 @@ class Stamp:
     """The container images from which the data was updated."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Unknown:
     """The content of a source that could not be inspected, with the reason."""
 
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Source:
     """A place that may have a volume's data."""
 
@@ -56,7 +57,7 @@ class Source:
     """What was found at the source, or None if it was seen to be empty."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Need:
     """What is known of a volume that has had data."""
 
@@ -67,7 +68,7 @@ class Need:
     """A position that the data is known to have reached."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Program:
     """A version, as `picluster.provision.versions.Version` describes it."""
 
@@ -91,7 +92,7 @@ class Verdict(Enum):
     LOST = auto()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Admission:
     """The decision of `admit`."""
 

@@ -12,8 +12,8 @@ A damaged copy is nearly whole, and may be the last one. So it is given up only 
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import DAY_S
 
 CHECK_S = 7 * DAY_S
@@ -23,7 +23,7 @@ BLOCK_BYTES = 4 << 20
 """Mirrors are compared in blocks of this size."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CheckRecord:
     """The outcome of a copy's last check, with wall-clock times. A clock that was set back makes a check due, and ends no
     warning."""
@@ -49,7 +49,7 @@ class CheckRecord:
         return bool(self.damaged) or (self.damaged_s > 0 and wall_s < self.damaged_s + WARNING_S)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CopyHealth:
     """What a node tells of its copy."""
 

@@ -12,9 +12,10 @@ An empty identity is that of 0.3.0 or earlier, and equals any other.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum, auto
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.volumes.rules.record import Record
 from picluster.volumes.rules.snapshots import is_before, sort_snapshot_names, turn_of
 
@@ -22,7 +23,7 @@ MOST_ANCESTORS = 32
 PROTOCOL = 1
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Lineage:
     """The identity and history of a copy's data."""
 
@@ -45,7 +46,7 @@ class Lineage:
         return any(turn_of(end) == turn_of(name) and not is_before(end, name) for end in (*self.ancestors, newest))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Holding:
     """What a node has of a volume."""
 
@@ -91,7 +92,7 @@ class Obstacle(Enum):
     """This node has no data, and a node that may have some does not answer."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Refusal:
     obstacle: Obstacle
     nodes: tuple[str, ...] = ()

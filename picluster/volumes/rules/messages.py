@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Generic, TypeVar
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.errors import VolumeError
 from picluster.volumes.rules.damage import CopyHealth
@@ -16,7 +17,7 @@ from picluster.volumes.rules.lineage import Holding, Lineage
 from picluster.volumes.rules.record import Record, read_record
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Recorded:
     """The record that a voter has."""
 
@@ -27,19 +28,19 @@ Snapshots = Holding
 """What a node has. Replicators of 0.3.0 tell only the names."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Accepted:
     """Whether a user chose that node's older copy of a mirrored volume."""
 
     accepted: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Noted:
     """The request was carried out."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Digest:
     """The digest of a block of a mirror's file; empty if the block cannot be read."""
 

@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 DEVICE_LINE = re.compile(r"^ *(\d+): cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+) \w? *([rs])")
 SYNC_PROGRESS = re.compile(r"sync'ed: *([\d.]+)%")
@@ -27,7 +28,7 @@ DISCONNECTED_STATES = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Mirror:
     """The state of one DRBD device."""
 

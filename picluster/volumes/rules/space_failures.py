@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import NS_PER_S
 
 FAILURES_BEFORE_CLEARING = 2
@@ -13,7 +12,7 @@ LEAST_GAIN_BYTES = 10_000_000
 LONGEST_WAIT_NS = 86_400 * NS_PER_S
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class SpaceFailures:
     """The attempts that have failed in a row for lack of space, and the circumstances of the last one."""
 

@@ -7,8 +7,8 @@ So a node with a new card, or without its disk, knows that an empty folder is no
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.services import Service
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown
@@ -17,7 +17,7 @@ UNMARKED = "unmarked"
 DISK_MOUNT_PARENTS = ("/mnt", "/media")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Folder:
     """What is at the path of a volume."""
 
@@ -33,7 +33,7 @@ class Folder:
     """Whether a version has marked it as its own."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FolderNeed:
     """The note that a folder on one node has had data."""
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import INITIAL_MB
 from picluster.core.model.volume_space import LEAST_GROWN_MB
@@ -30,7 +31,7 @@ PARTLY_USED_CHUNKS = 5
 """btrfs fills a chunk of metadata and one for each of three sizes of extents side by side. The fifth is hysteresis."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Usage:
     """The sizes of a volume's file system."""
 

@@ -13,8 +13,9 @@ import os
 import pwd
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
+
+from picluster.core.frozen import frozen_dataclass
 
 NOTE = "user.picluster.owners"
 NOBODY = 65_534
@@ -27,7 +28,7 @@ IdsByName = Mapping[str, int]
 """User or group IDs by name."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Accounts:
     users: IdsByName
     groups: IdsByName

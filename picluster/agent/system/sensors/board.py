@@ -9,11 +9,11 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
 from picluster.agent.system.sensors.calls import Calls
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.vitals import JOB_FILES, SECURITY_UPDATES, Vitals
 
 Value = TypeVar("Value")
@@ -28,7 +28,7 @@ SLURM_STEPS = "/run/slurmd"
 SLURM_STEP = re.compile(r".+_(\d+)\.\d+(?:\.\d+)?")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class TrafficCounters:
     """The counters of one interface at one moment."""
 

@@ -13,7 +13,8 @@ import socket
 import struct
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+
+from picluster.core.frozen import frozen_dataclass
 
 # What `vcgencmd` does (github.com/raspberrypi/utils, vcgencmd.c): one message with one tag, to the firmware's mailbox.
 FIRMWARE = ("/dev/vcio_gencmd", "/dev/vcio")
@@ -97,7 +98,7 @@ def fastest_mbps(interface: str) -> int:
     raise LookupError(f"{interface} names no speeds")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Calls:
     """The three functions, which tests replace."""
 

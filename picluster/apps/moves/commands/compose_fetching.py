@@ -6,7 +6,7 @@ import posixpath
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
@@ -32,11 +32,12 @@ from picluster.apps.moves.settings.docker_services import IMAGE_ID, convert_proj
 from picluster.apps.moves.settings.lost_variables import infer_variables
 from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost
 from picluster.apps.moves.system.fetched_folder import FetchedFolder, find_manager_mount
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.text_encoding import decode
 from picluster.errors import PiclusterError
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OldFiles:
     """The Compose files of a Docker project, made to agree with what Docker runs."""
 

@@ -10,7 +10,7 @@ import base64
 import posixpath
 import shlex
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.apps.moves.folder_matching import FolderPair
 from picluster.apps.moves.listings import COARSEST_TIME_S, EXPORT_PREFIX, UNPACK, Listing, check_copy, count_stored_bytes
@@ -19,6 +19,7 @@ from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_paths import list_names, list_tree, read_mount_points
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import show_progress
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.errors import PiclusterError
@@ -42,7 +43,7 @@ prune() { ! has "$1" || find "$1" -depth -type d -empty -delete; }
 Step = tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _StagedFolder:
     """A folder whose new data waits on the Docker host, ready to replace the old."""
 

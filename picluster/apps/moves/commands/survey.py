@@ -16,6 +16,7 @@ from picluster.apps.links.plan import LinkPlan
 from picluster.apps.recipes.commands.keep_choice import find_ssd_nodes
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.errors import InventoryError, PiclusterError
@@ -24,7 +25,7 @@ from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.images.known_images import read_known_images
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Candidate:
     """A project, as the app that it would become, or with the reason why it becomes none."""
 

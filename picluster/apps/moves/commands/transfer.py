@@ -5,7 +5,6 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
-from dataclasses import dataclass
 
 from picluster.apps.moves import listings
 from picluster.apps.moves.folder_matching import (
@@ -31,6 +30,7 @@ from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_paths import find_nonempty_paths, list_tree, read_mount_points, resolve_links
 from picluster.core.console.copy_progress import CopyProgress
 from picluster.core.console.dialogue import show_progress
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
@@ -76,7 +76,7 @@ def resolve_paths(host: DockerHost, projects: Iterable[OldProject]) -> dict[str,
     return resolve_links(host, paths)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _Difference:
     """What one pass has to do for one folder."""
 

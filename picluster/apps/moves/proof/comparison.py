@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from picluster.apps.moves.layers import describe_left_data
 from picluster.apps.moves.proof.mount_comparison import describe_mount_change, describe_other_content
@@ -23,6 +23,7 @@ from picluster.apps.moves.proof.observation import (
     Unknown,
 )
 from picluster.core.conditions.working import compare_containers
+from picluster.core.frozen import frozen_dataclass
 
 STARTING_S = 300.0
 """How long a program may give no answer, or an error, because it is starting."""
@@ -38,7 +39,7 @@ NOT_ASKED = Unknown("it was not observed")
 REFUSAL_STATUSES = (401, 403)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Finding:
     """Holds the result for one thing that worked before, or of which that is unknown."""
 

@@ -6,9 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from picluster.apps.moves.layers import LayerFile
+from picluster.core.frozen import frozen_dataclass
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Unknown:
     """Stands for what could not be observed. It never counts as equal."""
 
@@ -27,7 +28,7 @@ class Part:
         return self.app if self.name == self.app else f"{self.app}/{self.name}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class FileView:
     size: int
     modified_s: int
@@ -35,7 +36,7 @@ class FileView:
     """Tells whether the file was there before its container started."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MountView:
     kind: str
     """This is `folder`, `file`, `special file` or `missing`."""
@@ -55,7 +56,7 @@ class Endpoint:
         return f"{self.host}:{self.port}" if self.port else self.host
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class InsideView:
     """Holds what a running container sees."""
 
@@ -73,7 +74,7 @@ class InsideView:
     """The digests of small files in the mounts that nothing writes, by their paths in the container."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ContainerView:
     works: bool
     is_starting: bool = False
@@ -81,7 +82,7 @@ class ContainerView:
     """This is None if the container has no process."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Answer:
     """Holds what a client without a login gets, after the redirects that stay at the same place."""
 
@@ -116,7 +117,7 @@ ANY_PATH = "*"
 SILENCE = Answer(is_given=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Entrance:
     """Describes how clients come in: by a published port, or by a route with one scheme."""
 
@@ -138,7 +139,7 @@ class Entrance:
     """A name server is asked by UDP."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Observation:
     """What the containers see, and what their ports and routes answer, at one time."""
 
@@ -156,7 +157,7 @@ class Observation:
         return inside if isinstance(inside, InsideView) else None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class PartQuestions:
     """Lists what has to stay the same for a container."""
 
@@ -171,7 +172,7 @@ class PartQuestions:
     """In an export, the mounts that nothing writes. Docker keeps its own version of those, which may differ."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Questions:
     """All that is compared before and after a move."""
 

@@ -12,10 +12,11 @@ import shlex
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from picluster.apps.moves.listings import EXPORT_PREFIX
 from picluster.apps.moves.proof.observation import Endpoint, FileView, InsideView, MountView, Unknown
+from picluster.core.frozen import frozen_dataclass
 from picluster.provision.nodes.requests import Reply, UploadRequest
 
 RUN_INPUT = """exec bash -c 'eval "$(cat)"'"""
@@ -151,7 +152,7 @@ START_FIELD = 19
 Records = Mapping[str, Sequence[str]]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Search:
     """Says what to look for in one container."""
 

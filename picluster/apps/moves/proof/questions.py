@@ -14,6 +14,7 @@ from picluster.apps.moves.proof.comparison import Finding
 from picluster.apps.moves.proof.observation import Endpoint, Entrance, Observation, Part, PartQuestions, Questions
 from picluster.apps.moves.proxy_decision import Site, Sites, find_sites_address
 from picluster.apps.routes.route import ContainerTarget, Route
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
@@ -41,7 +42,7 @@ class VisitedSite(Site, Protocol):
     is_guarded: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Machine:
     """Describes a machine with Docker."""
 
@@ -62,7 +63,7 @@ class Machine:
         return any(container.is_running and is_label_proxy(container) for container in self.containers)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MovingPart:
     """A container that moves, both as a service on the Pis and as Docker has it."""
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from itertools import pairwise
 
 from picluster.apps.moves.proof.comparison import REFUSAL_STATUSES, STARTING_S, Finding
 from picluster.apps.moves.proof.observation import Answer, Entrance, Observation
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.texts.amounts import format_duration, join_with_and
 
 PAUSE_S = 2.0
@@ -16,7 +17,7 @@ WATCHED_ENTRANCES = 3
 KINDS = ("mount", "port", "name", "link", "route", "guard")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Verdict:
     """The result of comparing apps before and after their move."""
 

@@ -30,6 +30,7 @@ from picluster.apps.moves.settings.docker_services import (
     Images,
     is_default_container_name,
 )
+from picluster.core.frozen import frozen_dataclass
 from picluster.services.containers.image import Reference
 from picluster.services.containers.inventory import expand_image_reference
 from picluster.services.containers.limits import parse_megabytes
@@ -81,7 +82,7 @@ class Setting:
 Settings = dict[Setting, object]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class DockerFacts:
     """What Docker and its machine say about a project."""
 

@@ -5,19 +5,19 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
 from picluster.apps.compose.merging import convert_to_mapping
 from picluster.apps.compose.section import HOME_FOLDERS
 from picluster.apps.compose.variables import NAME, interpolate_variables
 from picluster.apps.moves.projects import OldContainer, OldProject
+from picluster.core.frozen import frozen_dataclass
 
 PLACEHOLDER = "\0"
 """No value that Docker has can contain this character."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class _VariableUse:
     """A text of the file with variables, which has become one of the `results` in Docker."""
 

@@ -6,8 +6,8 @@ import shlex
 import shutil
 from collections.abc import Generator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.processes import ProgramResult, capture, start
 from picluster.errors import PiclusterError, UseUnknownError
@@ -51,7 +51,7 @@ cd "$2" && exec tar -c $exact --numeric-owner -f - ."""
 """The names of a folder's files begin with a dot and a slash, and that of a single file does not."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class MeasuredPath:
     """A file or folder that exists on the old machine, with its size."""
 

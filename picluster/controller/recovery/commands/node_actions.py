@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import Literal
 
@@ -36,6 +36,7 @@ from picluster.controller.recovery.surviving_state import SurvivingState
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.console.dialogue import confirm, show_lines, show_progress
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
@@ -67,7 +68,7 @@ NOT_SERVING = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RecoverySettings:
     choices: Mapping[str, str] = field(default_factory=dict)
     """The data that the owner has chosen, by service."""

@@ -15,6 +15,7 @@ import socket
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import AddressRemoved, LinkChanged
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, IPAddress
@@ -69,7 +70,7 @@ NO_INDEX = 0
 """Interface indexes start at 1."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Link:
     """The state of a watched interface: its index, and whether it has a carrier."""
 

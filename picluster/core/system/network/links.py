@@ -14,10 +14,10 @@ from __future__ import annotations
 import ipaddress
 import socket
 import struct
-from dataclasses import dataclass
 from types import TracebackType
 from typing import Self
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.network.netlink import (
     NLM_F_CREATE,
@@ -77,7 +77,7 @@ CACHE = struct.Struct("=IIII")
 NUMBER = struct.Struct("=I")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class LinkState:
     """The state of an interface."""
 
@@ -90,7 +90,7 @@ class LinkState:
     """Whether it is up and has a carrier."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class ConfiguredAddress:
     """An address on an interface."""
 

@@ -10,10 +10,10 @@ import ipaddress
 import socket
 import struct
 from collections.abc import Collection
-from dataclasses import dataclass
 
 import ifaddr
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import IPAddress
 from picluster.core.model.local_network import is_container_bridge
 from picluster.core.portable.host import LINUX, WINDOWS
@@ -38,7 +38,7 @@ ADDRESS_BYTES = 8
 """Length of struct ifaddrmsg."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class OwnInterface:
     """An interface with a carrier, and its usable addresses in the kernel's order."""
 

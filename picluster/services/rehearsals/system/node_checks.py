@@ -5,10 +5,10 @@ from __future__ import annotations
 import shutil
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import MOUNTS, NetworkMode, Port, is_within
 from picluster.core.model.services import Service
 from picluster.core.system.programs import run
@@ -23,7 +23,7 @@ INSTALL = "Run picluster up"
 _run = partial(run, most_s=120.0, kind=BackupError)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class UnmetNeed:
     """Something without which a service cannot start on this node."""
 

@@ -6,10 +6,11 @@ import hashlib
 import json
 import threading
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain, to_plain
 from picluster.errors import PiclusterError
 from picluster.sites.acme.rules.history import (
@@ -31,7 +32,7 @@ PATIENCE_S = 120.0
 """How long a renewal waits for a living node that does not answer, since it may have a newer certificate."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RenewalView:
     """The cluster, as this node's agent sees it."""
 
@@ -41,7 +42,7 @@ class RenewalView:
     """Address and port of the other members that are alive."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class RenewerDependencies:
     """The functions through which a renewer reaches the cluster, lego, the disk, the clocks and the log."""
 

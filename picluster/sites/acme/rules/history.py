@@ -6,8 +6,9 @@ Nodes merge their histories in any order, with the same result. Times are second
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.sites.acme.settings import Domain
 
 KEPT_ATTEMPTS = 12
@@ -21,7 +22,7 @@ class Outcome(enum.IntEnum):
     ISSUED = 2
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class Attempt:
     """One run of lego on one node."""
 
@@ -35,7 +36,7 @@ class Attempt:
     problem: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class IssuedCertificate:
     """A certificate from a public authority, with its private key."""
 
@@ -55,7 +56,7 @@ class IssuedCertificate:
         return (self.ends_s - now_s) / max(1.0, self.ends_s - self.begins_s)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen_dataclass
 class CertificateHistory:
     """The current certificate of a domain, and the recent attempts to get one."""
 

@@ -1,0 +1,110 @@
+"""Frozen dataclasses that are quick to define.
+
+`dataclass(frozen=True)` compiles six methods for each class at every start of a program, which is half of the time of
+picluster's imports. Here only the constructor is compiled, and only when it is first needed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields, is_dataclass
+from operator import attrgetter
+from typing import Any, NoReturn, TypeVar, cast, dataclass_transform
+
+Value = TypeVar("Value")
+
+
+@dataclass_transform(frozen_default=True, field_specifiers=(field,))
+def frozen_dataclass(kind: type[Value]) -> type[Value]:
+    """Do what `dataclass(frozen=True, slots=True)` does. `InitVar` is not supported."""
+    if is_dataclass(kind):  # it inherits from a frozen one, which `dataclass` allows only with `frozen`
+        return dataclass(frozen=True, slots=True)(kind)
+    frozen = freeze_class(kind, slots=True)
+    cast("Any", frozen).__dataclass_params__.frozen = True
+    return frozen
+
+
+def freeze_class(kind: type[Value], *, slots: bool = False, kw_only: bool = False) -> type[Value]:
+    """Without `slots`, the class is changed in place, as `__init_subclass__` needs it."""
+    kind.__doc__ = kind.__doc__ or kind.__name__  # or `dataclass` would inspect the constructor to write one
+    kind = dataclass(init=False, repr=False, eq=False, slots=slots, kw_only=kw_only)(kind)
+    members = fields(cast("Any", kind))
+    get_compared = _make_tuple_getter([member.name for member in members if member.compare])
+    get_hashed = _make_tuple_getter([member.name for member in members if member.compare and member.hash is not False])
+    methods = {
+        "__init__": _DeferredConstructor(kind),
+        "__eq__": lambda one, other: (
+            get_compared(one) == get_compared(other) if type(one) is type(other) else NotImplemented
+        ),
+        "__hash__": lambda value: hash(get_hashed(value)),
+        "__repr__": _represent,
+        "__setattr__": _refuse_change,
+        "__delattr__": _refuse_change,
+        "__getstate__": _get_state,
+        "__setstate__": _set_state,
+    }
+    for name, method in methods.items():
+        if vars(kind).get(name) is None:
+            setattr(kind, name, method)
+    return kind
+
+
+class _DeferredConstructor:
+    def __init__(self, kind: Any) -> None:
+        self._kind = kind
+
+    def __get__(self, value: object, kind: type | None = None) -> Any:
+        constructor = _compile_constructor(self._kind)
+        self._kind.__init__ = constructor
+        return constructor.__get__(value, kind)
+
+
+def _compile_constructor(kind: Any) -> Any:
+    scope: dict[str, Any] = {"__name__": kind.__module__, "_set": object.__setattr__, "_MISSING": MISSING}
+    positional = ["_self"]
+    by_keyword: list[str] = []
+    lines = []
+    for member in fields(kind):
+        name = member.name
+        has_factory = member.default_factory is not MISSING
+        has_default = has_factory or member.default is not MISSING
+        scope |= {f"_default_{name}": member.default, f"_make_{name}": member.default_factory}
+        if member.init:
+            (by_keyword if member.kw_only else positional).append(f"{name}=_default_{name}" if has_default else name)
+        elif not has_default:
+            continue
+        given = name if member.init else f"_default_{name}"
+        content = f"_make_{name}() if {given} is _MISSING else {given}" if has_factory else given
+        if name in vars(kind).get("__slots__", ()):  # twice as fast as `_set`
+            scope[f"_set_{name}"] = vars(kind)[name].__set__
+            lines.append(f"_set_{name}(_self, {content})")
+        else:
+            lines.append(f"_set(_self, {name!r}, {content})")
+    lines.append("_self.__post_init__()" if hasattr(kind, "__post_init__") else "pass")
+    parameters = [*positional, "*", *by_keyword] if by_keyword else positional
+    exec(f"def __init__({', '.join(parameters)}): {'; '.join(lines)}", scope)  # noqa: S102  only names of fields
+    constructor = scope["__init__"]
+    constructor.__qualname__ = f"{kind.__qualname__}.__init__"
+    return constructor
+
+
+def _make_tuple_getter(names: Sequence[str]) -> Callable[[object], object]:
+    return attrgetter(*names) if len(names) > 1 else lambda value: tuple(getattr(value, name) for name in names)
+
+
+def _represent(value: Any) -> str:
+    shown = (f"{member.name}={getattr(value, member.name)!r}" for member in fields(value) if member.repr)
+    return f"{type(value).__qualname__}({', '.join(shown)})"
+
+
+def _refuse_change(_value: object, name: str, _content: object = None) -> NoReturn:
+    raise FrozenInstanceError(f"cannot change the field {name!r}")
+
+
+def _get_state(value: Any) -> list[object]:
+    return [getattr(value, member.name) for member in fields(value)]
+
+
+def _set_state(value: Any, state: Sequence[object]) -> None:
+    for member, content in zip(fields(value), state, strict=True):
+        object.__setattr__(value, member.name, content)
