@@ -114,3 +114,11 @@ def test_a_backup_is_not_called_fresh_while_the_only_node_with_its_repository_is
     view = build_data_view(INVENTORY, HOME, reports, ["pi1"], absent=["pi3"])
     assert (view.backup, view.backup_age_s, view.absent_repository) == (BackupState.UNKNOWN, None, "pi3")
     assert build_data_view(INVENTORY, HOME, reports, ["pi1"], absent=["pi2"]).backup is BackupState.FRESH
+
+
+@pytest.mark.parametrize(
+    ("nodes", "absent", "age_s"), [("pi1 pi2", "pi2", None), ("pi1 pi2", "pi3", 0), ("pi1 pi2 pi3", "pi2", 0)]
+)
+def test_a_copy_on_a_node_that_is_down_is_not_called_fresh(nodes, absent, age_s):
+    service = replace(HOME, volumes=(replace(HOME.volumes[0], nodes=tuple(nodes.split())),))
+    assert build_data_view(INVENTORY, service, {"pi1": DataReport("home", 40, 0)}, ["pi1"], [absent]).copy_age_s == age_s

@@ -22,6 +22,7 @@ def build_data_view(
 
     `reports` are by node, and include the last ones of silent nodes. Fill and copy age are those of the first node in
     `runs_on` that has reported. A fresh backup counts as unknown if its only repository is on one of the `absent` nodes.
+    Copies that are all on such nodes have no age, although the replicator counts them as current for up to `keep`.
     """
     if not service.volumes:
         return None
@@ -36,10 +37,11 @@ def build_data_view(
     if absent_repository and state is BackupState.FRESH:  # it may have died with that card
         state = BackupState.UNKNOWN
         backup_age_s = None
+    lacks_copy = any(set(volume.nodes) <= {*runs_on, *absent} for volume in copied)
     return DataView(
         copied=bool(copied),
         mirrored=bool(copied) and all(volume.mirrored for volume in copied),
-        copy_age_s=in_use.copy_age_s,
+        copy_age_s=None if lacks_copy else in_use.copy_age_s,
         fill_percent=in_use.fill_percent,
         backup=state,
         backup_age_s=backup_age_s,

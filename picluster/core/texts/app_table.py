@@ -76,8 +76,10 @@ def _is_calm(part: ServiceView, remarks: Collection[Code] = PLAIN_REMARKS) -> bo
 
 
 def _describe_copy(view: ServiceView) -> str:
-    if view.data is None or view.data.copy_age_s is None:
-        return ""
+    if view.data is None:
+        return "no volume"
+    if view.data.copy_age_s is None:
+        return "unknown" if view.data.copied and view.data.fill_percent is None else "none"
     return "every write" if view.data.mirrored else f"{format_duration(view.data.copy_age_s)} old"
 
 

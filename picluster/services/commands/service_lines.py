@@ -77,7 +77,7 @@ def describe_overview(snapshot: ClusterSnapshot) -> Iterator[str]:
         remarks += [f"! {join_with_and(apps)} are running", *(f"    {line}" for line in lines)]
         if copies := [name for name, view in apps.items() if has_one_copy(view)]:
             remarks.append(
-                f"    there is one copy of the data of {'each' if copies == list(apps) else join_with_and(copies)}"
+                f"    only one Pi has the newest data of {'each' if copies == list(apps) else join_with_and(copies)}"
             )
     order = [view.app_name for view in snapshot.services]
     details = [*describe_service_states(snapshot, without={row.app for row in rows}), *remarks]

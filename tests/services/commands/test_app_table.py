@@ -60,7 +60,7 @@ def test_with_a_pi_off_ten_apps_keep_their_rows_and_the_last_line_names_that_pi(
     assert [row.split()[:2] for row in rows] == [["!", name] for name in NAMES]
     assert all(name in names for name in NAMES)
     assert "no failover" in cause
-    assert copies.endswith("one copy of the data of pihole")
+    assert copies.endswith("only one Pi has the newest data of pihole")
     assert advice.startswith("✗ pi3 does not answer. Check its power")
 
 
@@ -80,3 +80,12 @@ def test_the_cause_of_a_move_says_when_it_is_over():
 
     assert describe().endswith("because pi2 was not ready for it then; now it is")
     assert describe(successors=(), pi2={"state": NodeState.SILENT}).endswith("because pi2 could no longer hold it")
+
+
+@pytest.mark.parametrize(
+    ("data", "cell"),
+    [(None, "no volume"), (DataView(copied=True), "unknown"), (DataView(copied=True, fill_percent=3), "none")],
+)
+def test_the_cell_of_the_copy_is_never_blank(data, cell):
+    heading, row = describe_overview(cluster(app("dns", data=data)))
+    assert row[heading.index("copy") : heading.index("link")].strip() == cell
