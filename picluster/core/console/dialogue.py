@@ -14,7 +14,7 @@ from typing import TextIO
 
 from picluster.core.console.progress_line import PROGRESS_LINE
 from picluster.core.portable.console import HIDDEN_MARK, has_keyboard, is_answered_by_pipe
-from picluster.core.texts.layout import format_next_steps, wrap_text
+from picluster.core.texts.layout import COMMAND, format_next_steps, pad_command, wrap_text
 from picluster.errors import AccessError, PiclusterError
 
 ONGOING = " …"
@@ -118,12 +118,17 @@ def show_activity(text: str) -> None:
         show_message(text)
 
 
-def fit_to_terminal(text: str, stream: TextIO | None) -> str:
+def fit_to_terminal(text: str, stream: TextIO | None, *, is_command: bool = False) -> str:
     try:
         columns = os.get_terminal_size(stream.fileno()).columns if stream and stream.isatty() else 0
     except (OSError, ValueError):
         return text
-    return wrap_text(text, columns) if columns >= LEAST_COLUMNS else text
+    if columns < LEAST_COLUMNS:
+        return text
+    if is_command:
+        return pad_command(text, columns)
+    lines = wrap_text(text, columns).split("\n")
+    return "\n".join(pad_command(line, columns) if COMMAND.match(line.lstrip()) else line for line in lines)
 
 
 def _escape_control_characters(text: str) -> str:

@@ -82,6 +82,21 @@ def wrap_text(text: str, columns: int) -> str:
     return "\n".join(part for line in text.split("\n") for part in _wrap_line(line, columns))
 
 
+def pad_command(line: str, columns: int) -> str:
+    """Add blanks so that the terminal breaks a long command between its words.
+
+    It stays one line, since shells differ in how a line is continued. With quotes or escapes, blanks may matter, so none are
+    added.
+    """
+    if re.search(r"""['"\\\n]""", line):
+        return line
+    padded = ""
+    for piece in re.findall(r" +|[^ ]+", line):
+        room = -count_cells(padded) % columns
+        padded += " " * room + piece if room < count_cells(piece) <= columns else piece
+    return padded
+
+
 def _wrap_line(line: str, columns: int) -> Iterator[str]:
     if count_cells(line) <= columns or line.lstrip().startswith("|"):
         yield line

@@ -70,7 +70,15 @@ def run(options: DoctorOptions) -> int:
         services = evidence.inventory.services if evidence.inventory else ()
         apps = {name: service.app_name for service in services for name in (service.name, service.app_name)}
         wrap = partial(fit_to_terminal, stream=sys.stdout)
-        print(*output.format_diagnoses(diagnoses, colour_heading, everything=options.all, apps=apps, wrap=wrap), sep="\n")
+        lines = output.format_diagnoses(
+            diagnoses,
+            colour_heading,
+            everything=options.all,
+            apps=apps,
+            wrap=wrap,
+            wrap_command=partial(wrap, is_command=True),
+        )
+        print(*lines, sep="\n")
     return output.exit_code(diagnoses)
 
 

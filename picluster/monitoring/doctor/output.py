@@ -53,8 +53,9 @@ def format_diagnoses(
     everything: bool = False,
     apps: Mapping[str, str] | None = None,
     wrap: Callable[[str], str] = str,
+    wrap_command: Callable[[str], str] = str,
 ) -> Iterator[str]:
-    """`apps` has the app for each name of an app or a service. `wrap` is applied to sentences, and not to commands."""
+    """`apps` has the app for each name of an app or a service."""
     for verdict, sign in reversed(SIGNS.items()):
         for diagnosis in diagnoses:
             findings = _group_equal_findings(diagnosis.findings_with(verdict))
@@ -66,7 +67,7 @@ def format_diagnoses(
                     f"  {', '.join(nodes)}" if nodes else ""
                 )
                 reason = "" if is_hint and not everything else diagnosis.check.why
-                yield from _format_details(finding, reason, nodes, wrap)
+                yield from _format_details(finding, reason, nodes, wrap, wrap_command)
                 if other_apps:
                     yield wrap(f"{INDENT}The same goes for {join_with_and(other_apps)}; --all shows each.")
     yield _format_summary(diagnoses)
@@ -126,7 +127,9 @@ def _group_by_wording(
             yield from ((finding, nodes, []) for finding, nodes, _ in group)
 
 
-def _format_details(finding: Finding, reason: str, nodes: Sequence[str], wrap: Callable[[str], str]) -> Iterator[str]:
+def _format_details(
+    finding: Finding, reason: str, nodes: Sequence[str], wrap: Callable[[str], str], wrap_command: Callable[[str], str]
+) -> Iterator[str]:
     yield wrap(INDENT + finding.seen)
     if finding.verdict is Verdict.GOOD and not finding.mend:
         return
@@ -134,7 +137,7 @@ def _format_details(finding: Finding, reason: str, nodes: Sequence[str], wrap: C
     explanation = ". ".join(f"{sentence[0].upper()}{sentence[1:]}" for sentence in (reason, finding.mend) if sentence)
     yield wrap(f"{INDENT}{explanation}{':' if command else '.'}")
     if command:
-        yield f"{INDENT}{command}"
+        yield wrap_command(INDENT + command)
 
 
 def _fill_in_command(finding: Finding, nodes: Sequence[str]) -> str:

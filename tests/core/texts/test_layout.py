@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.cells import cell_len
 
-from picluster.core.texts.layout import format_next_steps, format_table, put_problems_last, wrap_text
+from picluster.core.texts.layout import format_next_steps, format_table, pad_command, put_problems_last, wrap_text
 
 
 def test_columns_line_up_as_rich_measures_them():
@@ -58,3 +58,17 @@ def test_only_several_steps_are_numbered():
     assert format_next_steps([""]) == []
     assert format_next_steps(["up", "up"]) == ["Next: up"]
     assert format_next_steps(["names:\na", "up"]) == ["Next:", "  1. names:", "     a", "  2. up"]
+
+
+def test_a_terminal_breaks_a_long_command_between_its_words():
+    command = "  picluster services export notes caddy bookmarks calendar dns documents feeds mqtt music --to pi1"
+    for columns in range(10, 100):
+        line = pad_command(command, columns)
+        rows = [line[start : start + columns] for start in range(0, len(line), columns)]
+        assert " ".join(rows).split() == line.split() == command.split()
+        assert "\n" not in line
+
+
+@pytest.mark.parametrize("command", ["ls 'my cluster'", 'ls "my cluster"', r"ls my\ cluster"])
+def test_blanks_inside_an_argument_are_left_alone(command):
+    assert pad_command(command, 10) == command
