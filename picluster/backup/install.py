@@ -87,7 +87,10 @@ def _list_repository_resources(context: NodeContext) -> Iterator[Resource]:
     yield from (sysusers_file, User(AGENT, ACCOUNT, SYSUSERS))
     yield from (Directory(AGENT, path, 0o755, ROOT) for path in (HOME, f"{HOME}/.ssh"))
     yield TextFile(
-        AGENT, AUTHORIZED_KEYS, authorized_keys.encode(), meaning="other nodes may store backups here, and nothing else"
+        AGENT,
+        AUTHORIZED_KEYS,
+        authorized_keys.encode(),
+        meaning="it stores the backups of all Pis; their key for that opens no shell",
     )
     yield Directory(AGENT, REPOSITORY, 0o700, f"{ACCOUNT}:{ACCOUNT}")
     yield from _split_into_files(PAPER_FILES, material.cluster, f"{ACCOUNT}:{ACCOUNT}")

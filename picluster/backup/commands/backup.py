@@ -139,7 +139,9 @@ def back_up_here(service_names: Sequence[str], *, also: bool, new_repository: bo
     report_backups_now([result["service"] for result in json_results], places[0].backup.places)
     damage = list_recorded_damage(places[0])
     left_out = places[0].find_paths_not_backed_up(service_names)
-    lines = [*map(describe_backup_result, json_results)] or ["no service with data runs here"]
+    lines = [describe_backup_result(result, places[0].backup.to) for result in json_results] or [
+        "no service with data runs here"
+    ]
     json_data = {"results": json_results, "not_backed_up": to_plain(left_out), "damage": to_plain(damage)}
     print_result(
         json_data, [*lines, *describe_paths_not_backed_up(left_out), *(f"✗ {text}" for text in damage)], as_json=as_json
@@ -246,8 +248,9 @@ def back_up_all(
     if as_json:
         print(json.dumps({"results": results, "not_backed_up": left_out, "damage": damage}, indent=2))
     else:
+        place = data_nodes.inventory.backup.to if data_nodes.inventory.backup else ""
         show_lines(
-            *map(describe_backup_result, _merge_entries_by_app(data_nodes.inventory, results)),
+            *(describe_backup_result(result, place) for result in _merge_entries_by_app(data_nodes.inventory, results)),
             *describe_paths_not_backed_up(left_out),
             *(f"✗ {text}" for text in damage),
         )
@@ -306,15 +309,16 @@ def _merge_entries_by_app(inventory: Inventory, entries: Sequence[Mapping[str, A
     return list(merged_entries.values())
 
 
-def describe_backup_result(result: Mapping[str, Any]) -> str:
-    """Return the text that reports the backup of one service: its size and duration, or why it failed."""
-    to_place = f" to {result['place']}" if result.get("place") else ""
+def describe_backup_result(result: Mapping[str, Any], main_place: str) -> str:
+    """A result names its place only if there are two; otherwise it has gone to `main_place`."""
     if result["failure"]:
+        to_place = f" to {result['place']}" if result.get("place") else ""
         return f"✗ {result['service']}{to_place}: {result['failure']}"
     amount = f"{format_size(result['bytes'])} in {result['files']} files, {result['changed_files']} new or changed"
     note = f"\n    ! {result['note']}" if result["note"] else ""
-    on_node = f" on {result['node']}" if result.get("node") else ""
-    return f"✓ {result['service']}{on_node}{to_place}: {amount}, {result['took_s']:.1f} s{note}"
+    from_node = f" from {result['node']}" if result.get("node") else ""
+    place = result.get("place") or main_place
+    return f"✓ {result['service']}{from_node} to {place}: {amount}, {result['took_s']:.1f} s{note}"
 
 
 def describe_paths_not_backed_up(paths_by_service: Mapping[str, list[str]]) -> Iterator[str]:

@@ -18,7 +18,10 @@ from picluster.backup.commands.node_agent import (
 from picluster.backup.commands.on_node import NodeBackups, print_progress
 from picluster.backup.restoring import RestorePlan, choose_target_volumes
 from picluster.backup.versions import Version
+from picluster.core.conditions.reasons import Code
 from picluster.core.model.services import Service
+from picluster.core.model.snapshot import ServiceView
+from picluster.core.texts.amounts import join_with_and
 from picluster.core.texts.services import describe_place
 from picluster.errors import BackupError, PiclusterError
 from picluster.services.orders.control import change_service_state, get_service_view
@@ -86,7 +89,10 @@ class DataReplacement:
             return True, f"✓ {success_text}, and is stopped, as before."
         all_running = all(view.runs_on for view in views)
         state_text = "; ".join(
-            [describe_place(views[0]), *(f"{view.name} {describe_place(view)}" for view in views[1:] if not view.runs_on)]
+            [
+                describe_restored_service(views[0]),
+                *(f"{view.name} {describe_place(view)}" for view in views[1:] if not view.runs_on),
+            ]
         )
         return all_running, f"{'✓' if all_running else '✗'} {success_text}, and {state_text}.{undo_note}"
 
@@ -184,3 +190,12 @@ class DataReplacement:
                     raise BackupError(f"{failure}. {service.app_name} has its data as before")
                 return
         raise BackupError(failure)
+
+
+def describe_restored_service(view: ServiceView) -> str:
+    if not view.runs_on or any(report.state.is_trouble for report in view.nodes):
+        return describe_place(view)
+    remarks = (
+        "no other Pi has a copy yet" if reason.code is Code.ONE_COPY else str(reason) for reason in view.running_reasons
+    )
+    return "; ".join((f"runs on {join_with_and(view.runs_on)} again", *dict.fromkeys(remarks)))
