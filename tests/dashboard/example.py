@@ -158,7 +158,7 @@ SILENT = replace(
     addresses=(replace(WEB, held_for_s=12.0, last_move=MoveView("pi1", "pi3", Cause.SILENCE.value, 148.0, 12.0)), DNS),
     quorum=QuorumView(VOTERS, VOTERS[1:], 3),
     events=(
-        event("11:20:03.0", "web → pi1: nobody held it before"),
+        event("11:20:03.0", "web → pi1: no earlier holder is known"),
         event("12:03:28.9", "pi1 fell silent: no power, no network, or hung", Severity.BAD),
         event("12:03:29.1", "web → pi3 after 148 ms: pi1 fell silent"),
     ),

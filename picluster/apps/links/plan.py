@@ -138,5 +138,8 @@ def _describe_uses_of_old_address(machine: OldMachine, containers: Sequence[Plac
         if names := [place for place, text in settings.items() if not place.startswith("/") and pattern.search(text)]:
             places.append(f"{container.name}{'' if container.service else ', which stays with Docker'}: {', '.join(names)}")
     if places:
-        yield f"These have {machine.address}. Unless it floats, change it where visitors get it, as in a base URL:"
+        yield (
+            f"These settings contain {machine.address}. Unless you let that address float, "
+            "replace it wherever it tells devices where to find an app:"
+        )
         yield from (f"  {place}" for place in places)

@@ -33,7 +33,7 @@ def suggest_next_commands(
         needs_all = report.not_moved or report.is_unfinished or report.troubles or report.unmet or verb != "up"
         is_limited = not needs_all and (limit or len(failed) < len(report.nodes))
         option = f" --limit {','.join(failed)}" if is_limited else ""
-        condition = f"{join_with_and(failed)} {'are' if failed[1:] else 'is'} in order" if failed else "you have fixed that"
+        condition = f"you have fixed {join_with_and(failed) if failed else 'that'}"
         commands.append(f"When {condition}, run again: picluster {verb}{inventory}{option}")
     elif report.not_moved:
         commands.append(f"To move the rest: picluster up{inventory}")

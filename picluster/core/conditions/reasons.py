@@ -162,7 +162,7 @@ SENTENCES = {
     ),
     Code.DATAGRAMS_DROPPED: "{} datagrams came that are {}",
     Code.READING: "{}: {}",
-    Code.LAST_MAJORITY: "no majority of the voters would be left",
+    Code.LAST_MAJORITY: "too few Pis would be left for a majority",
     Code.REHEARSAL_FAILED: "it has failed its rehearsal",
 }
 """The sentence for each code. A reason with any other code carries its text as its value. Agents of 0.3.0 get these

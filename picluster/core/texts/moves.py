@@ -7,7 +7,7 @@ from picluster.core.model.snapshot import FloatingView, MoveView
 from picluster.core.texts.amounts import format_milliseconds
 
 _CAUSES = {
-    Cause.FIRST.value: "nobody held it before",
+    Cause.FIRST.value: "no earlier holder is known",
     Cause.SILENCE.value: "{previous} fell silent",
     Cause.STOPPED.value: "{previous} was stopped",
     Cause.STANDBY.value: "{previous} was put on standby",

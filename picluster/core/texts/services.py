@@ -42,7 +42,7 @@ def describe_stop(service: ServiceView) -> str:
 
 
 def describe_place(service: ServiceView) -> str:
-    """Say where the service runs, or why it does not: `runs on pi1 for 3 h`, `stopped by hand`, `runs nowhere: pi1 has no
+    """Say where the service runs, or why it does not: `runs on pi1, up 3 h`, `stopped by hand`, `runs nowhere: pi1 has no
     /dev/ttyUSB0`."""
     running_reports = [node for node in service.nodes if node.state is ServiceState.RUNNING]
     if service.stopped:
@@ -55,7 +55,7 @@ def describe_place(service: ServiceView) -> str:
     troubled_reports = [node for node in service.nodes if node.state.is_trouble]
     if running_reports:
         shortest_uptime = format_duration(min(report.for_s for report in running_reports))
-        text = f"runs on {join_with_and(service.runs_on)} for {shortest_uptime}"
+        text = f"runs on {join_with_and(service.runs_on)}, up {shortest_uptime}"
         return _join_unique((text, *service.running_reasons, *(_list_missing_instances(service) or troubled_reports)))
     decisive = min(service.nodes, key=lambda report: STATES_BY_RELEVANCE.index(report.state), default=None)
     if decisive is None:

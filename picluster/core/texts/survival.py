@@ -122,8 +122,9 @@ def describe_counts(snapshot: ClusterSnapshot) -> str:
     """Count live nodes and running services for people: `2 of 3 Pis up, 4 of 4 services running`."""
     live_count = sum(node.state not in NOT_SENDING_STATES for node in snapshot.nodes)
     services = [workload for workload in list_workloads(snapshot) if workload.service]
+    noun = "service" if len(services) == 1 else "services"
     services_text = (
-        f", {sum(workload.is_running for workload in services)} of {len(services)} services running" if services else ""
+        f", {sum(workload.is_running for workload in services)} of {len(services)} {noun} running" if services else ""
     )
     return f"{live_count} of {len(snapshot.nodes)} Pis up{services_text}"
 

@@ -60,7 +60,7 @@ LOAD = Scale(
     "load",
     "load_percent",
     "{} % of its cores",
-    Level(200, "twice as many tasks want to run as there are cores; only the agent has priority"),
+    Level(200, "above 100 %, programs have to take turns"),
     NEVER,
     "see what runs there: top",
 )

@@ -6,7 +6,7 @@
         its agent receives nothing from pi1 and pi3, whose agents run
         Agents that receive nothing from each other form no majority. ufw runs there, and has to allow UDP port 7654:
         picluster run -i home -l pi2 --root -- ufw allow 7654/udp
-    35 checks, 1 bad and 1 worth a look
+    35 topics examined; 1 bad and 1 worth a look
 
 Bad findings come last, where they stay on the screen. A finding of several nodes is shown once, with one command for all of
 them, and one of many apps is shown for the first of them. Hints (`→`) and what could not be checked are always shown; good
@@ -162,4 +162,4 @@ def _format_summary(diagnoses: Sequence[Diagnosis]) -> str:
     phrases = [f"{counts[Verdict.BAD]} bad"] if counts[Verdict.BAD] else []
     phrases += [f"{counts[Verdict.WARNING]} worth a look"] if counts[Verdict.WARNING] else []
     unchecked_note = f"; {counts[Verdict.UNKNOWN]} could not be checked" if counts[Verdict.UNKNOWN] else ""
-    return f"{len(diagnoses)} checks, {' and '.join(phrases) or 'nothing to fix'}{unchecked_note}"
+    return f"{len(diagnoses)} topics examined; {' and '.join(phrases) or 'nothing to fix'}{unchecked_note}"

@@ -90,7 +90,7 @@ def check_watchdog(examined: ExaminedNode, evidence: Evidence) -> Iterator[Findi
         )
         yield warning(f"is not armed{remark}", command=evidence.build_up_command("--only", "system"))
     elif is_raspberry_pi(examined.facts):
-        yield warning("there is none", "Put dtparam=watchdog=on into /boot/firmware/config.txt, and reboot")
+        yield warning("no hardware watchdog was found", "Put dtparam=watchdog=on into /boot/firmware/config.txt, and reboot")
 
 
 @for_each_node

@@ -45,7 +45,8 @@ def describe_connect_failure(route: Route, error: OSError, timeouts: SshTimeouts
     if isinstance(error, socket.gaierror):
         return f"found no address for {route.host} ({error.strerror}); check that it is switched on, and in this network"
     hint = f". If it is switched on, {LOCAL_NETWORK}" if system == "macOS" and error.errno == errno.EHOSTUNREACH else ""
-    return f"no route to {endpoint}: {error.strerror or error}; check that it is switched on, and in this network{hint}"
+    cause = "" if error.errno == errno.EHOSTUNREACH else f": {error.strerror or error}"
+    return f"no route to {endpoint}{cause}; check that it is switched on, and in this network{hint}"
 
 
 def describe_jump_failure(route: Route, gateway: WatchedTransport, error: Exception, timeouts: SshTimeouts) -> str:

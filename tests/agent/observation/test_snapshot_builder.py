@@ -284,13 +284,13 @@ def test_quorum_lost_and_found() -> None:
 
 def test_who_arrives_late_takes_what_it_finds_for_granted() -> None:
     assert story({}, well(), arriving=True) == []
-    assert {"pi2 is here", "web → pi1: nobody held it before"} <= set(story({}, well()))
+    assert {"pi2 is here", "web → pi1: no earlier holder is known"} <= set(story({}, well()))
 
 
 def test_what_happens_just_as_somebody_arrives_is_news() -> None:
     after = well()
     after["pi1"] = PeerReport(heartbeat("pi1", held(held_ms=200)), 50 * MS)
-    assert story({}, after, arriving=True) == ["web → pi1: nobody held it before"]
+    assert story({}, after, arriving=True) == ["web → pi1: no earlier holder is known"]
 
 
 @pytest.mark.parametrize(

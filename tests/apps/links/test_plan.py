@@ -125,7 +125,10 @@ def test_each_port_is_listed_with_its_old_and_new_address(tmp_path):
         "  127.0.0.1:90 stays closed to the house, on the Pi that runs dns",
         f"  {OLD}:53/udp becomes {NEW}:53/udp, for dns",
         f"  {OLD}:81 stays with Docker, as long as other runs there",
-        f"These have {OLD}. Unless it floats, change it where visitors get it, as in a base URL:",
+        (
+            f"These settings contain {OLD}. Unless you let that address float, "
+            "replace it wherever it tells devices where to find an app:"
+        ),
         f"  {tmp_path}/.env",
         "  other, which stays with Docker: SELF",
     ]

@@ -272,11 +272,11 @@ def test_commands_that_only_send_the_inventory_leave_such_edits_to_up():
 def test_a_command_that_has_failed_on_all_its_nodes_is_not_proposed_as_it_is():
     failed, done = NodeReport("pi1", State.FAILED), NodeReport("pi2", State.CHANGED)
     [hint] = suggest_next_commands(Report((failed, done), 1.0), Path("home.toml"))
-    assert hint == "When pi1 is in order, run again: picluster up home.toml --limit pi1"
+    assert hint == "When you have fixed pi1, run again: picluster up home.toml --limit pi1"
     [hint] = suggest_next_commands(Report((failed, done), 1.0), Path("home.toml"), verb="upgrade")
     assert hint.endswith("picluster upgrade home.toml")
     [hint] = suggest_next_commands(Report((failed,), 1.0), Path("home.toml"), ("pi1",))
-    assert hint.startswith("When pi1 is in order")
+    assert hint.startswith("When you have fixed pi1")
 
 
 def test_a_size_that_an_earlier_version_could_not_apply_is_explained(house_with):

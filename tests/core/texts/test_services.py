@@ -29,14 +29,14 @@ def once(*nodes):
 @pytest.mark.parametrize(
     ("service", "verdict", "words"),
     [
-        (HOME, Severity.INFO, "runs on pi3 for 2 min"),
-        (NAMES, Severity.WARNING, "runs on pi2 for 3 d; unwell on pi4: no answer for router.lan"),
+        (HOME, Severity.INFO, "runs on pi3, up 2 min"),
+        (NAMES, Severity.WARNING, "runs on pi2, up 3 d; unwell on pi4: no answer for router.lan"),
         (PHOTOS, Severity.WARNING, "stopped by hand"),
         (replace(PHOTOS, nodes=(on("pi1", ServiceState.STOPPING),)), Severity.WARNING, "stopped by hand, ends on pi1"),
         (
             once(on("pi1", ServiceState.RUNNING, "one copy of its data")),
             Severity.INFO,
-            "runs on pi1 for 60 s; one copy of its data",
+            "runs on pi1, up 60 s; one copy of its data",
         ),
         (once(on("pi1", ServiceState.STARTING), on("pi2", ServiceState.STOPPED)), Severity.WARNING, "starts on pi1"),
         (once(on("pi1", ServiceState.FAILED, "exit 1")), Severity.BAD, "failed on pi1: exit 1"),
@@ -46,7 +46,7 @@ def once(*nodes):
         (once(), Severity.BAD, "runs nowhere: no node reports it"),
         (
             replace(NAMES, nodes=(on("pi1", ServiceState.RUNNING), on("pi2", ServiceState.RUNNING, for_s=5))),
-            *(Severity.INFO, "runs on pi1 and pi2 for 5 s"),
+            *(Severity.INFO, "runs on pi1 and pi2, up 5 s"),
         ),
     ],
 )
@@ -75,7 +75,7 @@ def test_who_would_take_over():
     standby = replace(successors("pi2"), nodes=(replace(SCENE.nodes[0], state=NodeState.STANDBY), *SCENE.nodes[1:]))
     assert describe_successor(standby, HOME) == "nobody: pi1 is on standby; pi2 has no /dev/ttyUSB0"
     assert describe_successor(replace(SCENE, quorum=QuorumView(("pi2", "pi3"), ("pi2", "pi3"), 2)), HOME) == (
-        "nobody: no majority of the voters would be left"
+        "nobody: too few Pis would be left for a majority"
     )
 
 
@@ -122,4 +122,4 @@ def test_a_cluster_is_degraded_by_a_service_and_says_which():
     )
     copied = once(on("pi1", ServiceState.RUNNING, "one copy of its data"))
     assert describe_cluster_state(replace(SCENE, services=(copied,))) == "home has no successor: one copy of its data"
-    assert "home: runs on pi3 for 2 min" in summarize_cluster(SCENE)
+    assert "home: runs on pi3, up 2 min" in summarize_cluster(SCENE)

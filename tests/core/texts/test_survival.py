@@ -9,7 +9,7 @@ import pytest
 from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.model.services import ServiceState
 from picluster.core.model.snapshot import BackupState, NodeState, QuorumView, ServiceNodeView
-from picluster.core.texts.survival import judge_survival, predict_failure_effects
+from picluster.core.texts.survival import describe_counts, judge_survival, predict_failure_effects
 from tests.dashboard.example import HOUSE, SCENES, hearing, node
 
 SAFE = SCENES["house"]
@@ -114,3 +114,7 @@ def test_problems_are_sorted_with_the_worst_first():
         "photos: its last backup failed",
         "pi1 is on standby",
     ]
+
+
+def test_one_service_is_counted_in_the_singular():
+    assert describe_counts(replace(SAFE, services=SAFE.services[:1])) == "3 of 3 Pis up, 1 of 1 service running"

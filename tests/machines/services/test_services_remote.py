@@ -56,7 +56,7 @@ def test_services_are_steered_by_ssh(stage: FreshStage) -> None:
         assert log.stdout is not None
         first_line = next(line for line in log.stdout if "keeps this log in its journal" not in line)
         assert first_line.startswith(f"{held} │ "), "it follows"
-        assert f"✓ ticks runs on {held} for " in stage.picluster("services", "restart", "ticks").text
+        assert f"✓ ticks runs on {held}, up " in stage.picluster("services", "restart", "ticks").text
         assert any("Stopping ticks.service" in line for line in log.stdout)
     assert "ticks stopped by hand" in stage.picluster("services", "stop", "ticks").text
     assert not active(stage, held, "ticks")

@@ -191,7 +191,7 @@ def follow(stage, ssd):
 
     # Who was away while others wrote waits for the newest data, and says so.
     stage.world.cut("pi2")
-    stage.until(lambda: "no failover: no majority" in stage.picluster("services", code=None).text, "pi2 is missed")
+    stage.until(lambda: "no failover: too few Pis" in stage.picluster("services", code=None).text, "pi2 is missed")
     shows = ("/opt/picluster/bin/picluster", "volumes", "--json")
     stage.until(lambda: json.loads(stage.pi("pi1").run(*shows))["diary"]["current"] == ["pi1"], "pi2 is struck out")
     stage.until(lambda: "one copy of its data" in stage.picluster("status", code=None).text, "status says so")

@@ -190,7 +190,7 @@ CASES = [
         "pi2",
         "--only system",
     ),
-    Case("watchdog", WARNING, "there is none", spoiled("pi2", lambda one: with_file(one, WATCHDOG, None)), "pi2"),
+    Case("watchdog", WARNING, "no hardware watchdog", spoiled("pi2", lambda one: with_file(one, WATCHDOG, None)), "pi2"),
     Case(
         *("memory control groups", WARNING, "cannot limit", spoiled("pi2", lambda one: with_file(one, CONTROLLERS, "cpu"))),
         *("pi2", "--reboot"),

@@ -22,7 +22,7 @@ def told(evidence: Evidence, *, everything: bool = False) -> list[str]:
 
 
 def test_where_all_is_well_one_line_says_so() -> None:
-    assert told(HEALTHY) == [f"{len(all_checks())} checks, nothing to fix"]
+    assert told(HEALTHY) == [f"{len(all_checks())} topics examined; nothing to fix"]
     assert exit_code(run_checks(HEALTHY)) == 0
 
 
@@ -30,7 +30,7 @@ def test_what_a_new_cluster_has_still_to_do_is_no_fault() -> None:
     new = replace(HEALTHY, keeping=replace(HEALTHY.keeping, copied_s=None, changed_s=NOW_S - 10))  # type: ignore[type-var]
     assert told(new)[0] == "→ secrets copied"
     assert "touch home.secrets/backed-up" in told(new)[-2]
-    assert told(new)[-1] == f"{len(all_checks())} checks, nothing to fix"
+    assert told(new)[-1] == f"{len(all_checks())} topics examined; nothing to fix"
     assert exit_code(run_checks(new)) == 0
 
 
@@ -64,7 +64,7 @@ def test_the_bad_comes_last_and_decides_on_the_exit_code() -> None:
     worse = replace(NO_COPY, unreached={"pi9": Unreached("no answer")})
     heads = [line for line in told(worse) if line[0] in "✗!?"]
     assert heads == ["! secrets not copied", "✗ not reached  pi9"]
-    assert told(worse)[-1] == f"{len(all_checks())} checks, 1 bad and 1 worth a look"
+    assert told(worse)[-1] == f"{len(all_checks())} topics examined; 1 bad and 1 worth a look"
     assert exit_code(run_checks(worse)) == 2
 
 

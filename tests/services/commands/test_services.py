@@ -81,7 +81,7 @@ def node():
 
 def test_a_service_is_listed_stopped_and_started(node, capsys):
     assert node.type() == 0
-    assert "✓ home  runs on pi1 for " in capsys.readouterr().out
+    assert "✓ home  runs on pi1, up " in capsys.readouterr().out
     assert node.type("stop", "home") == 0
     assert "! home stopped by hand" in capsys.readouterr().out, "no node of the bench has a card"
     assert node.bench.boot.orders == (ServiceOrder("home", 1, True, lasting=True),)
@@ -165,10 +165,10 @@ def test_the_logs_of_all_nodes_that_are_up_are_merged_by_time(capsys):
 
 def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):
     assert list(describe_service_states(SCENES["services"])) == [
-        "✓ home    runs on pi3 for 2 min",
+        "✓ home    runs on pi3, up 2 min",
         "          web moved to pi3 2 min ago because pi1 fell silent",
         "          if this Pi fails, pi1 takes over",
-        "! names   runs on pi2 for 3 d; unwell on pi4: no answer for router.lan",
+        "! names   runs on pi2, up 3 d; unwell on pi4: no answer for router.lan",
         "          see its log: picluster services logs names",
         "          dns is held by pi2",
         "          no failover: unwell on pi4: no answer for router.lan",

@@ -93,13 +93,15 @@ def describe_keep(services: Iterable[Service]) -> list[str]:
     chosen_s = {volume.copy_s for service in services for volume in service.volumes if len(volume.nodes) > 1}
     if CARD_KEEP_S in chosen_s:
         return [
-            f'keep = "{CARD_KEEP_S} s" spares SD cards: a dead Pi costs up to a minute of {WHAT_KEEP_COVERS}.',
+            f'New volumes get keep = "{CARD_KEEP_S} s", which spares SD cards: '
+            f"a dead Pi costs up to a minute of {WHAT_KEEP_COVERS}.",
             "  A change after a quiet time is copied within seconds. "
             f'On SSDs write "{SSD_KEEP_S} s", which writes several times as much.',
         ]
     if SSD_KEEP_S in chosen_s:
         return [
-            f'keep = "{SSD_KEEP_S} s" suits SSDs: a dead Pi costs up to {SSD_KEEP_S} s of {WHAT_KEEP_COVERS}.',
+            f'New volumes get keep = "{SSD_KEEP_S} s", which suits SSDs: '
+            f"a dead Pi costs up to {SSD_KEEP_S} s of {WHAT_KEEP_COVERS}.",
             f'  It writes several times as much as "{CARD_KEEP_S} s", which is for SD cards.',
         ]
     return []
