@@ -90,7 +90,7 @@ def _list_repository_resources(context: NodeContext) -> Iterator[Resource]:
         AGENT,
         AUTHORIZED_KEYS,
         authorized_keys.encode(),
-        meaning="it stores the backups of all Pis; their key for that opens no shell",
+        meaning="it keeps the backups, which the other Pis send to it",
     )
     yield Directory(AGENT, REPOSITORY, 0o700, f"{ACCOUNT}:{ACCOUNT}")
     yield from _split_into_files(PAPER_FILES, material.cluster, f"{ACCOUNT}:{ACCOUNT}")

@@ -2,11 +2,11 @@
 
     picluster doctor                   check all nodes, their network, and the secrets on this machine
     picluster doctor pi2 -i home       check one node of the cluster home
-    picluster doctor --all             also list the checks that passed
+    picluster doctor --all             also list what is fine
     picluster doctor --report          show a file for a bug report, without secrets, and save it
     sudo picluster doctor              on a Pi without an inventory, check that Pi alone, even without a network
 
-The doctor changes nothing. docs/help/doctor.md lists all checks.
+The doctor changes nothing. docs/help/doctor.md lists all topics.
 
 Exit code 0: no problems; 1: warnings; 2: faults.
 """
@@ -39,8 +39,8 @@ COLOURS = {Verdict.BAD: 31, Verdict.WARNING: 33, Verdict.GOOD: 32, Verdict.UNKNO
 
 class DoctorOptions(InventoryOption):
     nodes: tuple[str, ...] = words("NODE", completes=Completion.NODES, help="the nodes to check (default: all)")
-    all: bool = flag("--all", help="also list the checks that passed")
-    json: bool = flag("--json", exclusive="output", help="print the findings of all checks as JSON")
+    all: bool = flag("--all", help="also list what is fine")
+    json: bool = flag("--json", exclusive="output", help="print all findings as JSON")
     report: bool = flag(
         "--report", exclusive="output", help="write a file for a bug report, with versions, boards, events and crashes"
     )
