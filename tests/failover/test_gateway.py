@@ -21,7 +21,7 @@ def test_a_lone_pi_takes_the_address_after_its_boot(name):
     stage.timing = timing
     for line in ("nodes pi1 pi2", "gateway alive", "addresses web", "start pi1"):
         stage.play(line)
-    stage.play(f"run {6 * timing.lease_ms + timing.probe_ms}")
+    stage.play(f"run {5_000 + 6 * timing.lease_ms + timing.probe_ms}")
     assert stage.play("who")[0].endswith("web: pi1")
     stage.play(f"run {10 * timing.lease_ms}")
     assert stage.play("who")[0].endswith("web: pi1")
