@@ -18,6 +18,7 @@ class CandidacyContext(Protocol):
     standby: bool
     configuration: Configuration
     pulse: RenewalSchedule
+    discovery_end_ns: int
 
     def add_effect(self, effect: Effect) -> None:
         """Queue an effect for the member's caller to carry out."""

@@ -66,6 +66,8 @@ class Claims:
         other_voters = (voter for voter in configuration.voters if voter != self._member.me.node)
         # A holder has to know in time to renew. The other voter may not be gone, but then it stands by its grant.
         limit_ns = self.term_ns * 3 // 4 if self.renewing else self.timing.grant_ns
+        if now_ns - self._member.discovery_end_ns <= limit_ns:
+            return configuration.voters
         are_silent = all(self.ballot.is_voter_silent(voter, now_ns, limit_ns) for voter in other_voters)
         return (*configuration.voters, GATEWAY) if are_silent else configuration.voters
 

@@ -28,6 +28,7 @@ from picluster.failover.fencing import Fencing
 from picluster.failover.fitness import Fitness
 from picluster.failover.handover_triggers import HandoverTriggers
 from picluster.failover.renewal_schedule import RenewalSchedule
+from picluster.failover.retry_limits import DISCOVERY_NS
 from picluster.failover.succession import Succession
 from picluster.failover.voter import LONGEST_TERM_US, Holder, RememberedTerm, Voter
 
@@ -81,6 +82,9 @@ class Member:
         self._triggers = HandoverTriggers(self, self._succession)
         self.peers: Mapping[str, PeerView] = {}
         """The live peers, by name."""
+        self.discovery_end_ns = NEVER_NS
+        """When another voter was first heard, or `DISCOVERY_NS` after the gateway's first answer if that is earlier. Silence
+        before it breaks no tie, since this node may not have known where to send its questions."""
         self._chance = chance
         self.pulse = RenewalSchedule(chance.randrange(LONGEST_LEASE_MS * NS_PER_MS))
         """The schedule of this node's renewals, which coincide for all addresses."""
@@ -114,9 +118,12 @@ class Member:
 
     @property
     def awaits_holders_until_ns(self) -> int:
-        """The latest time until which this node leaves an address to its last holder (see `holder_wait`); 0 if there is no
-        such wait."""
-        return max((candidacy.holder_wait.until_ns for candidacy in self.candidacies.values()), default=0)
+        """The latest time until which this node leaves an address to its last holder (see `holder_wait`), or to a voter that
+        it has yet to discover; 0 if there is no such wait."""
+        waits_ns = [candidacy.holder_wait.until_ns for candidacy in self.candidacies.values()]
+        if self.configuration.tie_breaker and not self.peers and self.discovery_end_ns != NEVER_NS:
+            waits_ns.append(self.discovery_end_ns)
+        return max(waits_ns, default=0)
 
     @property
     def held_by_peers(self) -> frozenset[str]:
@@ -161,6 +168,7 @@ class Member:
         that has to be after the claim was sent. A clock that was read before waiting for messages breaks rule 2.
         """
         self._expire_leases(now_ns)
+        self._end_discovery_if_voter(now_ns, sender)
         if isinstance(message, FencingMessage):
             self._fencing.receive(now_ns, sender, message)
             return self._take_effects()
@@ -189,6 +197,8 @@ class Member:
         returned_peers = peers.keys() - self.peers.keys()
         self._update_holder_waits(now_ns, peers)
         self.peers = peers
+        for name in peers:
+            self._end_discovery_if_voter(now_ns, name)
         for address in self.held_by_peers & self.candidacies.keys():
             self.candidacies[address].clear_foreign_suspicion(now_ns)
         for candidacy in self.list_holding_candidacies():
@@ -275,6 +285,7 @@ class Member:
         """Pass the gateway's answer to `AskGateway` on to the address's candidacy, where it may count as a vote. `number`
         identifies the claim that it answers."""
         self._expire_leases(now_ns)
+        self.discovery_end_ns = min(self.discovery_end_ns, now_ns + DISCOVERY_NS)
         if address in self.candidacies:
             self.candidacies[address].handle_gateway_answer(now_ns, number)
         return self._take_effects()
@@ -483,6 +494,10 @@ class Member:
         if isinstance(answer, Grant) and not claim.ask and claim.address in self._addresses_with_services:
             return Grant(claim.address, claim.number, alone_ms=self._voter.alone_ms(now_ns, claimant.node, claim))
         return answer
+
+    def _end_discovery_if_voter(self, now_ns: int, heard_node: str) -> None:
+        if now_ns < self.discovery_end_ns and heard_node != self.me.node and heard_node in self.configuration.voters:
+            self.discovery_end_ns = now_ns
 
     def _is_majority_with(self, peers: Collection[str]) -> bool:
         return self.configuration.has_quorum((self.me.node, *peers))

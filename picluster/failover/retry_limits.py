@@ -17,3 +17,6 @@ UNFIT_GRACE_NS = 2_000 * NS_PER_MS
 causes no restart."""
 CONFLICT_PAUSE_NS = 10_000 * NS_PER_MS
 """Shortest time between two announcements that defend an address (RFC 5227 section 2.4, DEFEND_INTERVAL)."""
+DISCOVERY_NS = 5_000 * NS_PER_MS
+"""How long a node with a working network looks for the other voter after its start, before that one can count as silent.
+mDNS sends three queries within four seconds."""
