@@ -64,6 +64,7 @@ def has_steps(state: SurvivingState, decision: RecoveryDecision) -> bool:
         or state.fresh_nodes
         or state.outdated_nodes
         or state.is_interrupted
+        or state.left_stopped
         or can_release_service
     )
 

@@ -38,6 +38,8 @@ def describe_recovery_plan(state: SurvivingState, decision: RecoveryDecision) ->
         yield from (
             f"      {line}" for line in (*_describe_unused_sources(state, rescue), *_warn_of_unrestored_paths(state, rescue))
         )
+    if state.left_stopped:
+        yield f"{join_with_and(sorted(state.left_stopped))} will be started, which an unfinished command has left stopped."
     if state.former and any(rescue.source is not DataOrigin.CURRENT for rescue in decision.rescues):
         advice = f"picluster restore SERVICE --from {state.former[0]}"
         yield f"There are also backups of {join_with_and(state.former)}. If that is another name of one of these: {advice}"

@@ -134,9 +134,11 @@ def _carry_out_decision(actions: RecoveryActions, outcome: RecoveryOutcome) -> N
     done = [rescue for rescue in decision.rescues if not rescue.waits and rescue not in failed]
     done = [rescue for rescue in done if rescue.has_work or state.is_held_back(rescue.service)]
     actions.hold_services({}, _group_affected_services(state, done))
-    for service in _list_affected_services(state, [*idle, *done]):  # one that is held back then tells why
-        actions.start(service.name)
-        outcome.started.add(service.name)
+    to_start = state.left_stopped | {service.name for service in _list_affected_services(state, [*idle, *done])}
+    for service in state.inventory.services:
+        if service.name in to_start - state.stopped_by_owner:  # one that is held back then tells why
+            actions.start(service.name)
+            outcome.started.add(service.name)
     if not needs_install:
         try:
             actions.set_up(state, with_services=False)  # for the archive in backups, and replicators that know recoveries

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import field, replace
 from itertools import product
@@ -19,9 +19,11 @@ from picluster.core.majority import is_majority
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
+from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import DoesNotFitError, PiclusterError
 from picluster.failover.configuration_step import supersedes
 from picluster.inventory.value_reader import suggest_option
+from picluster.services.orders.order_storage import list_present_nodes
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown
 from picluster.volumes.rules.lineage import is_same_identity
 from picluster.volumes.rules.record import Record
@@ -67,6 +69,9 @@ class SurvivingState:
     """Services with data that only the owner's file has."""
     former: tuple[str, ...] = ()
     """The names of other services that have backups."""
+    stopped_by_owner: frozenset[str] = frozenset()
+    left_stopped: frozenset[str] = frozenset()
+    """The services with data that a command, such as an interrupted recovery, has stopped and not started again."""
 
     @property
     def silent_nodes(self) -> tuple[str, ...]:
@@ -271,6 +276,22 @@ def build_surviving_state(
     awaited = frozenset((service, node) for node, holdings in nodes.items() for service in holdings.awaited)
     unknown = tuple(service for service in owner_inventory.services if service.volumes and service.name not in names)
     return SurvivingState(inventory, services, nodes, awaited=awaited, choices=choices, installed=installed, unknown=unknown)
+
+
+def add_stops(state: SurvivingState, snapshots: Collection[ClusterSnapshot]) -> SurvivingState:
+    """Return the state with who has stopped which services.
+
+    Only the owner's stops are stored on the cards. So a stop that no card has is a command's, unless a node has not written
+    it yet, or its release stores none.
+    """
+    stopped = [view for snapshot in snapshots for view in snapshot.services if view.stopped and not view.absence]
+    storages = [node.order_storage for snapshot in snapshots for node in list_present_nodes(snapshot)]
+    by_owner = frozenset(view.name for view in stopped if view.order_stored_on)
+    settled = frozenset(
+        view.name for view in stopped if all(storage and view.name not in storage.pending for storage in storages)
+    )
+    with_data = {service.name for service in state.services}
+    return replace(state, stopped_by_owner=by_owner, left_stopped=(settled & with_data) - by_owner)
 
 
 def add_repository_listing(

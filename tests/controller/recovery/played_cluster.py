@@ -18,6 +18,7 @@ from picluster.controller.commands import recover
 from picluster.controller.edits.holdings import Holdings, Journal
 from picluster.controller.recovery.commands import node_actions, survey
 from picluster.core.console import dialogue
+from picluster.core.model.services import OrderStorage
 from picluster.core.model.snapshot import QuorumView
 from picluster.errors import AccessError, BackupError, ProvisionError
 from picluster.inventory.files import read_for_nodes
@@ -106,6 +107,8 @@ class PlayedCluster(Agents):
         self.steps_left = -1
         self.holder = None
         self.is_stopped = False
+        self.is_stop_lasting = False
+        self.order_storage = OrderStorage()
         self.absence = None
         self.has_listed_backups = False
         self.installations = 0
@@ -201,11 +204,15 @@ class PlayedCluster(Agents):
         states = {name: STOPPED if name in installed else None for name in NAMES}
         if self._started_s is not None:
             states[self.holder] = RUNNING if self.is_serving else STARTING
+        stored_on = tuple(installed) if self.is_stop_lasting and self.order_storage == OrderStorage() else ()
         snapshot = cluster(
-            once(**states, name="diary", stopped=self.is_stopped, absence=self.absence),
+            once(**states, name="diary", stopped=self.is_stopped, absence=self.absence, order_stored_on=stored_on),
             holder=self.holder,
             quorum=QuorumView(newest.voters, tuple(installed.keys() & newest.voters), len(newest.voters) // 2 + 1),
-            **{name: {"epoch": configuration.epoch} for name, configuration in installed.items()},
+            **{
+                name: {"epoch": configuration.epoch, "order_storage": self.order_storage}
+                for name, configuration in installed.items()
+            },
             **dict.fromkeys(set(NAMES) - self.heard, SILENT),
         )
         return SimpleNamespace(cluster=snapshot)
@@ -217,6 +224,7 @@ class PlayedCluster(Agents):
         match request:
             case StopService() | StartService():
                 self.is_stopped = isinstance(request, StopService)
+                self.is_stop_lasting = self.is_stopped and (self.is_stop_lasting or request.lasting)
             case Move():
                 self._give_address(request.to)
         self.finish_step()

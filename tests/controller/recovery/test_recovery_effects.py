@@ -7,10 +7,11 @@ from itertools import count
 
 import pytest
 
-from picluster.agent.requests import StartService
+from picluster.agent.requests import StopService
 from picluster.controller.edits.holdings import Journal
 from picluster.controller.recovery.plan_description import describe_node_replacement
 from picluster.core.app_marks import AppMark, AppPlace
+from picluster.core.model.services import OrderStorage
 from picluster.errors import PiclusterError, ProvisionError, TrustError
 from picluster.inventory.editing import force_voters_in_inventory
 from picluster.inventory.stored import load_installed
@@ -67,20 +68,42 @@ def test_no_interruption_lets_the_service_start_on_the_copy_that_the_backup_repl
             home.recover()
         except Interrupted:
             home.recover()
-            home.ask(None, StartService("diary"))
             assert home.starts == [("pi2", "backup")], f"after {steps} steps"
         else:
             break
     assert steps > 6
 
 
-@pytest.mark.xfail(raises=AssertionError, reason="once the restore has ended the hold, the stop looks like the owner's")
-def test_a_second_run_starts_a_service_that_the_first_has_stopped_and_restored(home_with):
+def test_a_second_run_starts_a_service_that_the_first_has_stopped_and_restored(home_with, capsys):
     home = home_with(pi2=COPY, backups=[NEWER])
     home.steps_left = 5
     with pytest.raises(Interrupted):
         home.recover()
     assert (home.recover(), home.is_serving) == (0, True)
+    assert "diary will be started" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("steps", range(1, 7))
+@pytest.mark.parametrize("is_stopped_first", [False, True])
+def test_what_the_owner_has_stopped_gets_its_data_and_stays_stopped(home_with, steps, is_stopped_first):
+    home = home_with(pi2=COPY, backups=[NEWER])
+    if is_stopped_first:
+        home.ask(None, StopService("diary", lasting=True))
+    home.steps_left = steps
+    with pytest.raises(Interrupted):
+        home.recover()
+    if not is_stopped_first:
+        home.ask(None, StopService("diary", lasting=True))
+    assert (home.recover(), home.starts, home.pis["pi2"].data, home.pis["pi2"].held) == (0, [], "backup", set())
+    assert home.clock.passed_s < 90, "nothing waits for its start"
+
+
+@pytest.mark.parametrize("storage", [None, OrderStorage(pending=("diary",))], ids=["earlier release", "hanging card"])
+def test_a_stop_that_may_be_the_owners_is_left_alone(home_with, storage):
+    home = home_with(pi1=COPY, pi2=COPY)
+    home.order_storage = storage
+    home.ask(None, StopService("diary", lasting=True))
+    assert (home.recover(), home.questions, home.is_stopped) == (0, [], True)
 
 
 def test_an_app_that_has_gone_back_to_docker_is_not_started(home_with):

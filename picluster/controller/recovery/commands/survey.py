@@ -19,6 +19,7 @@ from picluster.controller.recovery.surviving_state import (
     CANNOT_LIST_YET,
     SurvivingState,
     add_repository_listing,
+    add_stops,
     build_holdings_request,
     build_surviving_state,
 )
@@ -59,6 +60,7 @@ def survey_cluster(session: Session, agents: Cluster, choices: Mapping[str, str]
         running=frozenset(running),
         epochs=epochs,
     )
+    state = add_stops(state, snapshots.values())
     session.watcher.clear_display()
     needs_backups = state.has_backups and state.services and state.nodes and not state.is_interrupted
     return replace(_add_backup_listings(session, state) if needs_backups else state, now_s=time.time())
