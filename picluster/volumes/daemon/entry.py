@@ -98,7 +98,8 @@ def run_replicator(path: Path) -> None:
     server = ReplicationServer(place.node.port + PORT_OFFSET, key, answer, place.node.name)
     daemon.serve(request_socket, requests.KINDS, partial(handle_local_request, served_volumes))
     agent = ExecutorEnd(REPLICATOR_SOCKET)
-    daemon.watch(agent, partial(dispatch_handover_requests, agent, Handovers(served_volumes.replicator.send_to, agent.say)))
+    handovers = Handovers(served_volumes.replicator.send_to, agent.say)
+    daemon.watch(agent, partial(dispatch_handover_requests, agent, handovers, daemon.supervisor.reset_watchdog))
     daemon.call_every(WATCHDOG_RESET_S, daemon.supervisor.reset_watchdog)
     daemon.run()
     for listener in (agent, request_socket, server):
@@ -224,10 +225,11 @@ def apply_newest_snapshot(node: LocalNode, volume: Volume) -> str:
     return "".join(list_applied(PLACE / volume.name)[-1:])
 
 
-def dispatch_handover_requests(agent: ExecutorEnd, handovers: Handovers) -> None:
+def dispatch_handover_requests(agent: ExecutorEnd, handovers: Handovers, reset_watchdog: Callable[[], object]) -> None:
     for request in agent.requests():
         if isinstance(request, SendData):
             handovers.handle(request)
+            reset_watchdog()  # a standby starts a thread for each address, and on a busy board each start takes long
 
 
 def has_data(node: LocalNode, volume: Volume) -> bool:

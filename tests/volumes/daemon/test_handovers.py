@@ -1,11 +1,14 @@
 """The replicator's part of a planned move: the agent hears "done" only when every volume has arrived."""
 
+from itertools import pairwise
 from queue import SimpleQueue
+from types import SimpleNamespace
 
 import pytest
 
 from picluster.core.model.executor_messages import DataSent, SendData
 from picluster.errors import VolumeError
+from picluster.volumes.daemon.entry import dispatch_handover_requests
 from picluster.volumes.daemon.handovers import Handovers
 from tests.patience import PATIENCE_S
 
@@ -54,3 +57,17 @@ def test_the_first_failure_ends_it_and_a_later_request_begins_anew(error):
         assert link.next_answer() == progress("photos 40 %")
         assert link.next_answer() == DataSent("web", 7, done=True, text="photos cannot be copied to pi2 (its card is full)")
     assert link.sent == [("photos", "pi2")] * 2
+
+
+def test_thirty_slow_starts_of_threads_do_not_outlast_the_watchdog():
+    start_s = 1.0
+    requests = [SendData(f"app{number}", number, "pi2", ("notes",)) for number in range(30)]
+    started = []
+    resets_s = [-4.0]
+    dispatch_handover_requests(
+        SimpleNamespace(requests=lambda: requests),
+        SimpleNamespace(handle=started.append),
+        lambda: resets_s.append(len(started) * start_s),
+    )
+    assert started == requests
+    assert max(later - earlier for earlier, later in pairwise([*resets_s, len(started) * start_s])) < 30
