@@ -50,7 +50,7 @@ class CacheRecord:
         try:
             fields = json.loads(text)
             fields["date"] = datetime.date.fromisoformat(fields["date"])
-            record = cls(**{name: fields.pop(name) for name in cls.__slots__})
+            record = cls(**{name: fields.pop(name) for name in cls.__match_args__})
         except (KeyError, TypeError, RecursionError) as error:
             raise ValueError(f"no record of an image: {error!r}") from None
         texts = (record.name, record.recipe)
