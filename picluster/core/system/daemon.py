@@ -22,6 +22,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from picluster.core.signal_orders import Order
+from picluster.core.stagger import compute_staggered_pause_s
 from picluster.core.system.sd_notify import Supervisor
 from picluster.core.system.signals import Signals
 
@@ -205,34 +206,31 @@ class Daemon:
 
 
 class RegularJobs:
-    """Many jobs with one period, which a thread of their own starts.
-
-    Whoever starts a thread waits until that runs. On a busy board, dozens of starts would keep the main thread from its
-    requests and from systemd's watchdog.
-    """
+    """Many jobs with one period. Each keeps a thread of its own, so one that hangs holds up no other."""
 
     def __init__(self, daemon: Daemon, period_s: float) -> None:
         self._daemon = daemon
         self._period_s = period_s
         self._jobs: list[Job] = []
-        self._starter = daemon.create_job(self._start_all)
+        self._ended = threading.Event()
 
-    def add(self, job: Job) -> None:
-        """Start the job now, and then once in each period. Call this in the main thread."""
-        if not self._jobs:
-            self._daemon.call_every(self._period_s, self._starter)
+    def add(self, name: str, work: Step) -> None:
+        """Do the work now, and then once in each period. Call this in the main thread."""
+        job = self._daemon.create_job(partial(self._repeat, name, work))
         job()
         self._jobs.append(job)
+        self._daemon.supervisor.reset_watchdog()  # on a busy board, each of dozens of new threads takes long
 
     def end(self, timeout_s: float) -> None:
-        """Start no more jobs, and wait up to `timeout_s` for a start that is under way. Running jobs go on."""
-        self._jobs.clear()
-        self._starter.join(timeout_s)
-
-    def _start_all(self) -> None:
-        """Start each job whose previous run has ended."""
+        """Begin no more work, and wait up to `timeout_s` for each job that is under way."""
+        self._ended.set()
         for job in self._jobs:
-            job()
+            job.join(timeout_s)
+
+    def _repeat(self, name: str, work: Step) -> None:
+        while not self._ended.is_set():
+            work()
+            self._ended.wait(compute_staggered_pause_s(name, self._period_s, time.monotonic()))
 
 
 def log(text: str) -> None:

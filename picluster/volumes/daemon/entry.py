@@ -132,8 +132,9 @@ class ServedVolumes:
         self._space = SpaceWatch(PLACE, (), write_log)
         self.replicator = Replicator(self._node, self._starts, self._space)
         self._guard = WriteGuard(partial(has_data, self._node), log)
-        self._regular_jobs = RegularJobs(daemon, POLL_INTERVAL_S)
-        self._poll_jobs: list[Job] = []
+        self._polls = RegularJobs(daemon, POLL_INTERVAL_S)
+        self._checks = RegularJobs(daemon, POLL_INTERVAL_S)
+        self._has_jobs = False
         self._ended = threading.Event()
         self._reloading = threading.Lock()
         self._apply_assignment(self._assignment)
@@ -153,9 +154,8 @@ class ServedVolumes:
         """Stop the watches, apply the spooled snapshots and release the unused volumes, before the replicator exits."""
         self._ended.set()
         self._guard.end()
-        self._regular_jobs.end(POLL_INTERVAL_S)
-        for job in self._poll_jobs:
-            job.join(POLL_INTERVAL_S)  # or it would mount its volume again
+        self._checks.end(0.0)
+        self._polls.end(POLL_INTERVAL_S)  # or a poll would mount its volume again
         self._space.end()
         apply_spools(self._node, self._assignment.local_volumes)
         self.replicator.end()
@@ -180,7 +180,8 @@ class ServedVolumes:
         Each volume has jobs of its own, so that a slow disk delays no other volume, and not the watch on that disk.
         """
         daemon = self._daemon
-        if not self._poll_jobs:
+        if not self._has_jobs:
+            self._has_jobs = True
             daemon.call_every(
                 TICK_S,
                 partial(
@@ -188,11 +189,9 @@ class ServedVolumes:
                 ),
             )
             Job(partial(self._starts.run_until_ended, self._ended))()
-        job = daemon.create_job(partial(poll_volume, self.replicator, self._guard, volume, {volume.name}))
-        self._poll_jobs.append(job)
-        self._regular_jobs.add(job)
-        check = daemon.create_job(self.storage[volume.name].checks.poll)
-        daemon.call_later(POLL_INTERVAL_S, partial(self._regular_jobs.add, check))  # after `resume`
+        self._polls.add(volume.name, partial(poll_volume, self.replicator, self._guard, volume, {volume.name}))
+        add_check = partial(self._checks.add, f"check of {volume.name}", self.storage[volume.name].checks.poll)
+        daemon.call_later(POLL_INTERVAL_S, add_check)  # after `resume`
 
 
 def apply_spools(node: LocalNode, volumes: Iterable[Volume]) -> None:

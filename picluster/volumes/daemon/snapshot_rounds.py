@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
+from picluster.core.stagger import compute_staggered_pause_s
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.turn_state import NEVER_NS, PeerCopy, TurnState
@@ -93,7 +94,7 @@ class SnapshotRounds:
         """Look for changes and lack of space every second while the volume is open, until the turn ends."""
         problem = ""
         while True:
-            pause_s = CHANGE_CHECK_S - self._node.now_ns() / NS_PER_S % CHANGE_CHECK_S  # all volumes share one wake-up
+            pause_s = compute_staggered_pause_s(self._volume.name, CHANGE_CHECK_S, self._node.now_ns() / NS_PER_S)
             with self._turn.changed:
                 if self._turn.changed.wait_for(lambda: self._turn.has_ended, pause_s):
                     return

@@ -128,31 +128,20 @@ def test_a_file_that_is_replaced_is_noticed(daemon, tmp_path):
     assert seen == ["old", "new"]
 
 
-def test_jobs_that_are_slow_to_start_delay_no_timer(daemon):
-    released = threading.Event()
-    starts = []
-    ticks = []
+def test_a_regular_job_starts_one_thread_and_its_end_is_awaited(daemon):
+    threads = []
 
-    def start_slowly():
-        starts.append("slow")
-        if starts.count("slow") > 1:
-            released.wait(PATIENCE_S)
-
-    def tick():
-        if starts.count("slow") > 1:
-            ticks.append(1)
-        if len(ticks) == 10:
+    def note_thread():
+        threads.append(threading.current_thread())
+        if len(threads) == 10:
             daemon.stop()
 
     jobs = RegularJobs(daemon, 0.001)
-    jobs.add(start_slowly)
-    jobs.add(lambda: starts.append("next"))
-    daemon.call_every(0.001, tick)
+    jobs.add("note", note_thread)
     daemon.run()
-    jobs.end(0.0)
-    released.set()
     jobs.end(PATIENCE_S)
-    assert starts == ["slow", "next", "slow"]
+    [thread] = set(threads)
+    assert not thread.is_alive()
 
 
 def test_a_regular_job_that_hangs_holds_up_no_other(daemon):
@@ -165,9 +154,9 @@ def test_a_regular_job_that_hangs_holds_up_no_other(daemon):
             daemon.stop()
 
     jobs = RegularJobs(daemon, 0.001)
-    jobs.add(Job(lambda: (starts.append("hanging"), released.wait(PATIENCE_S))))
-    jobs.add(Job(count))
+    jobs.add("hanging", lambda: (starts.append("hanging"), released.wait(PATIENCE_S)))
+    jobs.add("quick", count)
     daemon.run()
-    jobs.end(PATIENCE_S)
+    jobs.end(0.0)
     released.set()
     assert starts.count("hanging") == 1
