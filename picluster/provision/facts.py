@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import field, fields
+from itertools import chain
+from operator import attrgetter
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.provision.answer_reader import AnswerReader
@@ -48,6 +50,9 @@ class FactsQuery:
     """Virtual environments of which is asked whether they are damaged."""
     ports: tuple[str, ...] = ()
     """Numbers of TCP ports, or `all`; the answer has the programs that listen there."""
+    active_units: tuple[str, ...] = ()
+    """Units that the answer leaves out if they are inactive, and for which it has no `enabled`. systemd tells that much
+    without loading them, which is far quicker."""
 
 
 @frozen_dataclass
@@ -199,10 +204,11 @@ class Facts:
 def merge_queries(questions: Iterable[FactsQuery]) -> FactsQuery:
     """Combine queries for facts into one that has each entry once, in the order of first mention. A file whose content is
     requested is not also requested as a digest."""
-    entries_by_field: dict[str, dict[str, None]] = {member.name: {} for member in fields(FactsQuery)}
-    for question in questions:
-        for name, entries in entries_by_field.items():
-            entries.update(dict.fromkeys(getattr(question, name)))
+    queries = list(questions)
+    entries_by_field = {
+        member.name: dict.fromkeys(chain.from_iterable(map(attrgetter(member.name), queries)))
+        for member in fields(FactsQuery)
+    }
     for path in entries_by_field["files"]:
         entries_by_field["secrets"].pop(path, None)
     return FactsQuery(**{name: tuple(entries) for name, entries in entries_by_field.items()})

@@ -14,7 +14,7 @@ import os
 import stat
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -64,7 +64,10 @@ def collect_facts(node: Node, question: dict[str, list[str]]) -> Fact:
         "sizes": _collect_requested(question, "sizes", lambda path: _measure_file(node.locate(path))),
         "space": _collect_requested(question, "space", lambda path: _measure_free_bytes(node.locate(path))),
         "packages": _collect_requested(question, "packages", packages.installed.get),
-        "units": _collect_requested(question, "units", _read_unit_facts(node, question.get("units", ())).get),
+        "units": {
+            **_list_active_units(node, question.get("active_units", ())),
+            **_read_unit_facts(node, question.get("units", ())),
+        },
         "sysctls": _collect_requested(question, "sysctls", lambda name: read_sysctl(node, name)),
         "stamps": _collect_requested(question, "stamps", lambda name: _read_stamp(node, name)),
         "blobs": [
@@ -300,6 +303,13 @@ def _read_unit_facts(node: Node, names: Iterable[str]) -> Fact:
         name: {"load": unit["LoadState"], "enabled": unit["UnitFileState"], "active": unit["ActiveState"]}
         for name, unit in units.items()
     }
+
+
+def _list_active_units(node: Node, names: Sequence[str]) -> Fact:
+    command = ("systemctl", "list-units", "--plain", "--full", "--no-legend", "--")
+    output = node.commands.ask(*command, *names, most_s=60.0) if names else None
+    rows = (line.split() for line in (output or "").splitlines())
+    return {row[0]: {"load": row[1], "enabled": "", "active": row[2]} for row in rows if len(row) > 2}
 
 
 def _read_stamp(node: Node, name: str) -> str | None:

@@ -229,6 +229,12 @@ class OnceUnit(Service):
     """Whether picluster did not control the unit before."""
 
     @property
+    def question(self) -> FactsQuery:
+        if service_of_unit(self.name):
+            return FactsQuery(active_units=(self.name,), stamps=tuple(self.dependencies))
+        return FactsQuery(units=(self.name,), stamps=tuple(self.dependencies))  # the name may be an alias
+
+    @property
     def dependencies(self) -> Mapping[str, tuple[Dependency, ...]]:
         """The files whose change restarts or reloads the unit, by the name of their stamp."""
         return _map_stamps_to_files(self)

@@ -54,6 +54,11 @@ if words[0] == "show":
         print("systemctl", file=asked)
     print("\\n\\n".join("\\n".join(f"{key}={value}" for key, value in read(name).items()) for name in words[1:]))
     sys.exit()
+if words[0] == "list-units":
+    for name in words[1:]:
+        if read(name)["ActiveState"] != "inactive":
+            print(name, read(name)["LoadState"], read(name)["ActiveState"], "running A description")
+    sys.exit()
 with open(HOME + "/log", "a") as log:
     print("systemctl", *words, file=log)
 if words[0] == "daemon-reload":

@@ -81,6 +81,14 @@ def test_packages_and_units_are_each_asked_once(node: Pretended) -> None:
     assert (told["architecture"], told["packages_broken"]) == ("amd64", False)
 
 
+def test_active_units_are_told_without_loading_any(node: Pretended) -> None:
+    node.unit("a.service", active="active")
+    node.unit("b.service", active="inactive")
+    told = facts(node, active_units=("a.service", "b.service", "none.service"))
+    assert told["units"] == {"a.service": {"load": "loaded", "enabled": "", "active": "active"}}
+    assert "systemctl" not in (node.home / "asked").read_text()
+
+
 def test_settings_stamps_blobs_and_groups(node: Pretended) -> None:
     node.put("/proc/sys/net/ipv4/tcp_rmem", "1\t2\t3\n")
     node.do(Stamp("agent", "7"), Stamp("empty", ""))
