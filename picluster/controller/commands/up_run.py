@@ -202,10 +202,9 @@ class UpRun:
     def plan_and_apply(self, limit: Sequence[str]) -> UpRound:
         """Survey the nodes in `limit` (all if it is empty), show the plan, ask for confirmation, and apply it.
 
-        Plans again if the inventory was edited meanwhile, so that only confirmed changes are applied. The result has no
-        report after a dry run, or if the user declines. The user may also be asked about sudo's password and about erasing
-        disks. Raises PiclusterError if the inventory keeps changing. Each surveyed node's processor is stored in
-        `architectures`.
+        Plans again if the inventory was edited while the user read the plan. The result has no report after a dry run, or if
+        the user declines. The user may also be asked about sudo's password and about erasing disks. Raises PiclusterError if
+        the inventory keeps changing. Each surveyed node's processor is stored in `architectures`.
         """
         if self._names:
             self._settings = replace(self._settings, installed=self._fetch_installed_except_named(), keeps_versions=True)
@@ -226,7 +225,8 @@ class UpRun:
             if not self._confirm_plan(survey):
                 show_message("nothing was done")
                 return UpRound(survey.plan)
-            if self._read_inventory() == (planned.inventory, planned.content):
+            has_asked = not self._settings.yes and any(node.steps or node.needs_reboot for node in survey.plan.nodes)
+            if not has_asked or self._read_inventory() == (planned.inventory, planned.content):
                 return self._fetch_images_and_apply(planned, limit)
             show_message(f"{self._session.path} has been edited since it was read; planning again")
         raise PiclusterError(f"{self._session.path} keeps changing; run this again when you have finished editing")
