@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from enum import StrEnum
+from functools import lru_cache
 
 from picluster.core.model.containers import SECRET_WORD
 
@@ -51,6 +52,7 @@ class UnitStep(StrEnum):
     ALLOW_VPN_NETWORKS = "allow-vpn-networks"
 
 
+@lru_cache(maxsize=1_024)
 def format_step(step: UnitStep, *arguments: str | int) -> str:
     """Return the command line by which a unit calls this step."""
     return " ".join(_quote_word(str(word)) for word in (SCRIPT, step, *arguments))

@@ -186,9 +186,7 @@ class EditGuard:
         if not closing:
             return
         users = [
-            service
-            for service in situation.installed_services()
-            if any(volume.name in closing for volume in service.volumes)
+            service for service in situation.installed_services if any(volume.name in closing for volume in service.volumes)
         ]
         with suppress(ControlError):  # in maintenance the agents stop nothing
             stop_running_services(self._connect_to_agents(situation.seen), situation.changeable, users, [])
@@ -235,12 +233,10 @@ class EditGuard:
         verdict = self.verdict
         is_first_attempt = not any(holdings.journal for holdings in situation.seen.values())
         services = [
-            service
-            for service in (*situation.installed_services(), *self.inventory.services)
-            if service.name in verdict.stops
+            service for service in (*situation.installed_services, *self.inventory.services) if service.name in verdict.stops
         ]
         try:
-            stopped_by_hand = self._list_stopped_services() & {service.name for service in situation.installed_services()}
+            stopped_by_hand = self._list_stopped_services() & {service.name for service in situation.installed_services}
             self._stopped = tuple(name for name in verdict.stops if name in self._stopped or name not in stopped_by_hand)
             # The journal comes first, so that the next run knows what to start if this one is interrupted.
             journal = Journal(verdict.nodes, self._stopped, verdict.carries, verdict.first_starts)

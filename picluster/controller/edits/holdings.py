@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any, TypeVar
 
 from picluster.core.app_marks import AppMark, find_latest_marks, parse_marks
@@ -156,7 +157,7 @@ def _rebuild_values(kind: type[Value], entries: Mapping[str, Any]) -> dict[str, 
     return {name: from_plain(kind, fields) for name, fields in entries.items()}
 
 
-@frozen_dataclass
+@dataclass(frozen=True)
 class EditSituation:
     """All that the verdict on an edit depends on: the requested inventory, and what the nodes have."""
 
@@ -188,8 +189,9 @@ class EditSituation:
         """
         return witness in nodes or any(node not in self.seen or self.seen[node].inventory is None for node in nodes)
 
-    def installed_services(self) -> dict[Service, tuple[str, ...]]:
-        """Return each installed form of each service, with the nodes that may run it."""
+    @cached_property
+    def installed_services(self) -> Mapping[Service, tuple[str, ...]]:
+        """Each installed form of each service, with the nodes that may run it."""
         nodes_by_service: dict[Service, tuple[str, ...]] = {}
         for node, inventory in self.list_inventories():
             for service in inventory.services:

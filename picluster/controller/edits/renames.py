@@ -34,7 +34,7 @@ def match_edited_services(situation: EditSituation) -> dict[Service, Service]:
     """Map each installed service that stays to its form in the requested inventory, where it may have another name."""
     requested = {service.name: service for service in situation.asked.services}
     successors = {}
-    for old in situation.installed_services():
+    for old in situation.installed_services:
         # A node that was off may still have the old name, while the others have the new one.
         installed_names = {
             other.name

@@ -16,7 +16,7 @@ from picluster.sites.settings import HTTP_PORTS, Sites
 
 def judge_services(situation: EditSituation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
     """Yield the notices, stops and refusals for each installed service that the edit removes, renames or changes."""
-    for old, nodes in situation.installed_services().items():
+    for old, nodes in situation.installed_services.items():
         new = successors.get(old)
         if new is None:
             yield Notice(f"{old.name} stops, and is removed")
@@ -194,7 +194,7 @@ def _judge_legacy_node_folders(
                 RefusalCode.DATA_ELSEWHERE, new.name, reason, f"Name {sources[0]} first in the nodes of [apps.{new.app}]"
             )
         elif sources:
-            yield from (RequiredStop(part.name) for part in situation.installed_services() if part.app == new.app)
+            yield from (RequiredStop(part.name) for part in situation.installed_services if part.app == new.app)
             yield FirstStart(new.name, str(new.address), sources[0])
             yield Notice(f"the files of {new.name} in {target} go from {sources[0]} into the volume {volume.name}")
 
@@ -209,7 +209,7 @@ def _refuse_if_no_node_can_run(
     before the edit.
     """
     together = situation.asked.services_of(new.address, RunMode.ONCE) if new.address and new.run is RunMode.ONCE else (new,)
-    installed_names = {service.name for service in situation.installed_services()}
+    installed_names = {service.name for service in situation.installed_services}
     is_edited = _summarize_requirements(old) != _summarize_requirements(new) or set(old_nodes) != set(
         runners(situation.asked, new)
     )
@@ -246,7 +246,7 @@ def _find_obstacle(situation: EditSituation, service: Service, node: str) -> str
     if node not in situation.seen:
         return "it does not answer"
     hardware = {
-        (other.devices, other.memory_mb) for other in situation.installed_services() if other.name == service.name
+        (other.devices, other.memory_mb) for other in situation.installed_services if other.name == service.name
     } or {((), 0)}
     is_unknown = node not in situation.changeable and (service.devices, service.memory_mb) not in hardware
     return "it is left out of this run" if is_unknown else ""

@@ -83,7 +83,7 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
         return EditVerdict(tuple(dict.fromkeys(refusals)))
     stops = tuple(dict.fromkeys(finding.service for finding in findings if isinstance(finding, RequiredStop)))
     notices = [finding.text for finding in findings if isinstance(finding, Notice)]
-    if running := [service.name for service in situation.installed_services() if service.name in stops]:
+    if running := [service.name for service in situation.installed_services if service.name in stops]:
         notices.insert(0, f"{describe_stopped_services(running)} until all nodes have this edit, which has no trial")
     nodes = {node for need in needs for node in need.nodes}
     nodes |= {

@@ -62,7 +62,7 @@ def judge_volumes(situation: EditSituation, successors: Mapping[Service, Service
                 for target, origin in moves.items()
                 if (target.key[0], origin.key[0]) != (volume.name, earlier)
             }
-    in_use = {place.key for service in situation.installed_services() for place in map_mounted_folders(service).values()}
+    in_use = {place.key for service in situation.installed_services for place in map_mounted_folders(service).values()}
     moves = {target: origin for target, origin in moves.items() if target.key not in in_use}
     unclaimed = [name for name in removed if name not in {origin.key[0] for origin in moves.values()}]
     for volume in collect_used_volumes(situation.asked).values():
@@ -252,9 +252,7 @@ def _judge_copied_volume_edit(
         for node in volume.nodes
         if all(node in runners(situation.asked, user) for user in list_requested_users(situation, volume))
     ]
-    was_eligible = all(
-        source in nodes for service, nodes in situation.installed_services().items() if old in service.volumes
-    )
+    was_eligible = all(source in nodes for service, nodes in situation.installed_services.items() if old in service.volumes)
     if leaves_disk:
         others = tuple(node for node in eligible if node != source and volume.disk_on(node) == old.disk_on(node))
         yield _refuse_leaving_data_behind(

@@ -13,7 +13,7 @@ from picluster.provision.plan import Refusal
 
 def list_installed_users(situation: EditSituation, name: str) -> list[Service]:
     """Return the installed services that use the named volume."""
-    return [service for service in situation.installed_services() if any(volume.name == name for volume in service.volumes)]
+    return [service for service in situation.installed_services if any(volume.name == name for volume in service.volumes)]
 
 
 def list_requested_users(situation: EditSituation, volume: Volume) -> list[Service]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from functools import lru_cache
 
 from picluster.agent.install.agent import INVENTORY
 from picluster.core.model.inventory import Inventory
@@ -56,8 +57,9 @@ def describe_new_apps(inventory: Inventory, facts: Mapping[str, Facts], *, verbo
         )
 
 
-def _read_service_names(text: bytes) -> set[str]:
+@lru_cache(maxsize=4)
+def _read_service_names(text: bytes) -> frozenset[str]:
     """Return the names of the services in the text of a stored inventory; none if it is invalid."""
     with suppress(InventoryError):
-        return set(StoredInventory.read(text.decode(errors="replace")).services)
-    return set()
+        return frozenset(StoredInventory.read(text.decode(errors="replace")).services)
+    return frozenset()

@@ -28,6 +28,7 @@ TOKEN = re.compile(
     re.DOTALL,
 )
 """Strings, comments, brackets and line ends. A string that is never closed matches too, so that the text is read once."""
+ESCAPE = re.compile(r"\\.", re.DOTALL)
 NEWER_HELP = "Use the picluster that wrote it, or a newer one; on nodes, `picluster upgrade` installs it"
 SYNTAX_HELP = 'Text needs double quotes, a list [ ], and a section starts with a line such as [nodes.pi1]; comments with "#"'
 
@@ -113,7 +114,7 @@ def _find_toml_1_1_syntax(text: str, source: str) -> Mistake | None:
         elif token[0].startswith(","):
             problem = "an inline table { } must not end with a comma"
             fix = "Delete the last comma"
-        elif escapes := [escape for escape in re.findall(r"\\.", token["escaping"] or "", re.DOTALL) if escape[1] in "ex"]:
+        elif escapes := [escape for escape in ESCAPE.findall(token["escaping"] or "") if escape[1] in "ex"]:
             problem = f"{escapes[0]} is not allowed in double quotes"
             fix = r"Write \\ for a backslash, or \u001b for that character"
         if problem:

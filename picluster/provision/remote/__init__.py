@@ -69,7 +69,7 @@ def payload() -> bytes:
         for path in sorted(package.rglob("*.py"))
         if path.stem != "__init__"
     }
-    return zlib.compress(json.dumps(sources).encode(), 9)
+    return zlib.compress(json.dumps(sources).encode())
 
 
 def _strip_documentation(source: str) -> str:

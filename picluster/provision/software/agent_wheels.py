@@ -284,13 +284,18 @@ def _read_cached_wheel(cache: Path, library: str, version: str, platform: Platfo
     name = choose_best_wheel(_list_wheel_names(cache), library, version, platform.tags)
     if name is None:
         return None
-    content = (cache / name).read_bytes()
+    wheel = Blob((cache / name).read_bytes(), name)
+    verified = cache / f".{wheel.digest}.verified"
+    if verified.exists():
+        return wheel
     try:
-        wheel_archive.unpack(content)
+        wheel_archive.unpack(wheel.data)
     except ValueError:
         (cache / name).unlink(missing_ok=True)
         return None
-    return Blob(content, name)
+    with suppress(OSError):  # it only saves time
+        verified.touch()
+    return wheel
 
 
 def _cache_wheel(cache: Path, wheel: Blob) -> None:
