@@ -12,7 +12,7 @@ import argparse
 import sys
 
 from benchmarks.apps.installation import build_registry, install_apps
-from benchmarks.apps.measurement import measure_row
+from benchmarks.apps.measurement import measure_row, report
 from benchmarks.apps.rows import NOT_MEASURED, ROWS
 from benchmarks.apps.window import PERIOD_S
 from benchmarks.apps.world import ClusterStage, WorldWithDocker
@@ -32,7 +32,7 @@ def run_row(name: str, periods: int) -> int:
     def measure(world: WorldWithDocker) -> int:
         stage = ClusterStage(world)
         try:
-            install_apps(stage, row, registry)
+            report(f"the first up takes {install_apps(stage, row, registry):.0f} s")
             return measure_row(stage, row, periods)
         except (LabError, AssertionError, OSError) as error:
             print(error, file=sys.stderr, flush=True)

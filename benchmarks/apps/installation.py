@@ -30,7 +30,8 @@ def build_registry(row: Row) -> Images:
     return many_apps.registry()
 
 
-def install_apps(stage: FreshStage, row: Row, registry: Images) -> None:
+def install_apps(stage: FreshStage, row: Row, registry: Images) -> float:
+    """Return the seconds that `up` has taken."""
     new(stage)
     put_cards_in(stage, *CLUSTER)
     for name in row.apps:
@@ -44,10 +45,11 @@ def install_apps(stage: FreshStage, row: Row, registry: Images) -> None:
             settings = {"name": name, "address": address, "nodes": f"{HOLDER},{SUCCESSOR}", "keep": row.keep}
             options = (f"--set={key}={value}" for key, value in settings.items() if value)
             stage.picluster("services", "add", f"./{name}", "--yes", *options)
-        stage.picluster("up", "--yes", most_s=PATIENCE_S)
+        up_s = stage.picluster("up", "--yes", most_s=PATIENCE_S).took_s
     for first_address in (FIRST_ADDRESS, FIRST_DOCKER_ADDRESS) if row.is_zoo else ():
         for name, address in _assign_addresses(row, first_address).items():
             _use_once(stage, APPS[name](address))
+    return up_s
 
 
 def _assign_addresses(row: Row, first: int) -> dict[str, str]:
@@ -60,7 +62,8 @@ def _write_files(stage: FreshStage, name: str) -> None:
         put_files(APPS[name], folder)
     else:
         folder.mkdir()
-        (folder / "compose.yml").write_text(many_apps.COMPOSE.format(registry=f"127.0.0.1:{PORT}"))
+        with_log = many_apps.COMPOSE.replace("date >>/files/lines;", "date >>/files/lines; echo a line was appended;")
+        (folder / "compose.yml").write_text(with_log.format(registry=f"127.0.0.1:{PORT}"))
 
 
 def _copy_to_docker(stage: FreshStage, name: str, address: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import statistics
 import time
 from dataclasses import replace
 
@@ -32,6 +33,8 @@ def report(*lines: str) -> None:
 def measure_row(stage: FreshStage, row: Row, periods: int) -> int:
     """Return the exit code. Raises LabError."""
     wear = measure_rest(stage, periods)
+    idle_s = statistics.median(stage.picluster("up", "--yes").took_s for _ in range(3))
+    report(f"an up with nothing to do takes {idle_s:.1f} s")
     measure_rounds(stage)
     wear = replace(wear, apply_bytes=measure_applying(stage))
     report(*describe_wear(row, wear))
