@@ -263,7 +263,7 @@ def _list_seed_notes(services: Sequence[Service], inventory: Path, compose: str)
     """
     sources = dict.fromkeys(seed.source for service in services for seed in service.seeds if seed.read_only)
     return [
-        Mistake(compose, None, source, "the Pis get a copy", "After an edit there, run picluster up")
+        Mistake(compose, None, source, "the Pis get a copy of it", "After you edit it on this computer, run picluster up")
         for source in sources
         if (inventory.parent / source).exists() and not is_marked_as_data(inventory.parent / source)
     ]

@@ -141,5 +141,5 @@ def warn_of_open_links(inventory: Inventory, app: str) -> list[str]:
     names = join_with_and(list(dict.fromkeys(partner.app for partner in partners)))
     return [
         f"! What {app} exchanges with {names} crosses your network unencrypted while they run on different Pis.",
-        f'  With one address they stay together: write address = "{partners[0].address}" in [apps.{app}]',
+        f'  If you want them on one Pi, write address = "{partners[0].address}" in [apps.{app}] of the inventory',
     ]

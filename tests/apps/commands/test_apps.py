@@ -94,7 +94,7 @@ def test_add_says_how_a_folder_of_settings_and_its_edits_arrive(desk, capsys):
     file = "services: {news: {image: a, ports: [80], volumes: ['./conf.d:/etc/conf.d:ro']}}"
     desk.write({"news/compose.yml": file, "news/conf.d/site.conf": "title = Home"})
     assert main(ADD) == 0
-    assert "news/conf.d: the Pis get a copy. After an edit there, run picluster up" in capsys.readouterr().out
+    assert "news/conf.d: the Pis get a copy of it. After you edit it on this computer, run" in capsys.readouterr().out
 
 
 def test_a_volume_leaves_the_free_space_that_its_program_demands(desk, capsys):
