@@ -113,10 +113,11 @@ def start_due_services(
     each service's unit, by service name.
     """
     wanted_tasks = [task for task in held_address.tasks if not task.stopped]
-    states = {task.name: "active" if (view := views.get(task.name, GONE)).resting else view.state for task in wanted_tasks}
-
     for task in wanted_tasks:
         held_address.forget_starts_after_long_run(task.name, views.get(task.name, GONE), now_ns)
+    if all(views.get(task.name, GONE).state == "active" for task in wanted_tasks):
+        return []
+    states = {task.name: "active" if (view := views.get(task.name, GONE)).resting else view.state for task in wanted_tasks}
 
     def is_dependency_ready(task: Task, name: str) -> bool:
         """Tell whether the service `name`, which `task` needs, is active and not about to be stopped."""
@@ -162,7 +163,7 @@ def sort_by_start_order(tasks: Iterable[Task]) -> tuple[Task, ...]:
     waiting = {task.name: task for task in tasks}
     ordered = []
     while waiting:
-        ready = [task for task in waiting.values() if not waiting.keys() & set(task.after)] or list(waiting.values())
+        ready = [task for task in waiting.values() if waiting.keys().isdisjoint(task.after)] or list(waiting.values())
         ordered += ready
         for task in ready:
             del waiting[task.name]

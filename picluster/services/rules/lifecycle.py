@@ -131,21 +131,8 @@ class ServiceLifecycle:
         if held_address.leaving:
             held_address.leaving = UNSET
             held_address.asked.clear()
-        units = {task.name: task.unit for task in ordered}
-        at_other_addresses = {
-            task.name for other in self._addresses.values() if other is not held_address for task in other.tasks
-        }
-        # A service that has left the inventory is stopped with its own `stop_s`, and stays stopped here; but its unit is
-        # spared if that goes on under another name. What still runs under the old name is killed when its last permit ends.
-        removed_tasks = (task for task in held_address.tasks if task.name not in at_other_addresses | units.keys())
-        units_in_use = {
-            task.unit for other in self._addresses.values() for task in other.tasks if task.name in at_other_addresses
-        }
-        tasks_to_stop = [
-            replace(task, stopped=True) for task in removed_tasks if task.unit not in units_in_use.union(units.values())
-        ]
-        self._renamed += [task for task in held_address.tasks if units.get(task.name, task.unit) != task.unit]
-        held_address.tasks = (*ordered, *tasks_to_stop)
+        if ordered != held_address.tasks:
+            self._change_tasks(held_address, ordered)
         held_address.until_ns = max(held_address.until_ns, until_ns)
         life_end_ns = self._compute_life_end_ns(held_address)
         permits: list[Effect] = [
@@ -159,6 +146,23 @@ class ServiceLifecycle:
         self._renamed = []
         return [*permits, *map(Stop, renamed)]
 
+    def _change_tasks(self, held_address: HeldAddress, ordered: tuple[Task, ...]) -> None:
+        """A service that has left the inventory is stopped with its own `stop_s`, and stays stopped here; but its unit is
+        spared if that goes on under another name. What still runs under the old name is killed when its last permit ends."""
+        units = {task.name: task.unit for task in ordered}
+        at_other_addresses = {
+            task.name for other in self._addresses.values() if other is not held_address for task in other.tasks
+        }
+        remaining_names = at_other_addresses | units.keys()
+        removed_tasks = (task for task in held_address.tasks if task.name not in remaining_names)
+        units_in_use = {
+            task.unit for other in self._addresses.values() for task in other.tasks if task.name in at_other_addresses
+        }
+        units_in_use.update(units.values())
+        tasks_to_stop = [replace(task, stopped=True) for task in removed_tasks if task.unit not in units_in_use]
+        self._renamed += [task for task in held_address.tasks if units.get(task.name, task.unit) != task.unit]
+        held_address.tasks = (*ordered, *tasks_to_stop)
+
     def _may_prolong_permits(self, address: str, lease: ServiceLease, tasks: Sequence[Task]) -> bool:
         """Tell whether this lease may prolong the permits of the address's services and of `tasks`.
 
@@ -166,12 +170,10 @@ class ServiceLifecycle:
         recorded, and a paused service that comes from another address is marked for a kill.
         """
         names = {task.name for task in tasks}
-        for other_address, other in self._addresses.items():
-            for task in other.tasks if other_address != address else ():
-                if task.name in names:
-                    self.pauses.mark_for_kill(
-                        task.name, KillCause.STOPPED
-                    )  # the history of this address says nothing about it
+        for name in filter(self.pauses.is_paused, names):
+            others = (other for other_address, other in self._addresses.items() if other_address != address)
+            if any(task.name == name for other in others for task in other.tasks):
+                self.pauses.mark_for_kill(name, KillCause.STOPPED)  # the history of this address says nothing about it
         names.update(task.name for task in (self._addresses[address].tasks if self.holds(address) else ()))
         interrupted = [name for name in names if (end_ns := self._life_ends_ns.get(name)) and not lease.continues(end_ns)]
         self._interrupted.update(interrupted)
@@ -290,7 +292,8 @@ class ServiceLifecycle:
                 stopped = [
                     task for task in held_address.tasks if task.stopped and views.get(task.name, GONE).is_running_or_changing
                 ]
-                effects += stop_in_reverse_order(held_address, stopped, now_ns)
+                if stopped:
+                    effects += stop_in_reverse_order(held_address, stopped, now_ns)
         return [*effects, *self._end_services_without_lease(now_ns, guarded, views)]
 
     def _update_start_queue(self, now_ns: int, views: Mapping[str, UnitView]) -> None:
