@@ -61,22 +61,23 @@ class StartQueue:
             if app in self._finished or now_ns >= began_ns + TURN_NS or all(task.name in settled for task in apps[app])
         }
         self.waiting = {}
-        for app in sorted(apps.keys() - self._began_ns.keys(), key=lambda app: (*_rank_app(apps[app]), app)):
-            if wait_reason := self._reserve_or_defer(now_ns, apps, app):
+        pending = apps.keys() - self._began_ns.keys()
+        ranks = {app: _rank_app(tasks) for app, tasks in apps.items()} if pending else {}
+        for app in sorted(pending, key=lambda app: (*ranks[app], app)):
+            begun = () if app in self._expedited else self._began_ns
+            ahead = {other for other in begun if ranks[other][0] <= ranks[app][0]}
+            if wait_reason := self._reserve_or_defer(now_ns, app, apps[app], ahead):
                 self.waiting.update((task.name, wait_reason) for task in apps[app])
             else:
                 self._began_ns[app] = now_ns
         self._expedited.clear()
 
-    def _reserve_or_defer(self, now_ns: int, apps: Mapping[str, Sequence[Task]], app: str) -> Reason | None:
+    def _reserve_or_defer(self, now_ns: int, app: str, tasks: Sequence[Task], ahead: set[str]) -> Reason | None:
         """Return why the app has to wait, for a core or for memory. If it need not, reserve its memory and return None.
 
-        Only apps with at least its priority hold it back. None does if it may pass the queue. Earlier reservations are
-        dropped once no app has begun within `GROWING_NS`.
+        Only the apps `ahead` hold it back: those with at least its priority that have begun, or none if it may pass the
+        queue. Earlier reservations are dropped once no app has begun within `GROWING_NS`.
         """
-        tasks = apps[app]
-        begun = () if app in self._expedited else self._began_ns
-        ahead = {other for other in begun if _rank_app(apps[other])[0] <= _rank_app(tasks)[0]}
         if len(ahead - self._finished) >= self.cores:
             return Reason(Code.QUEUED)
         is_growing = any(now_ns < began_ns + GROWING_NS for began_ns in self._began_ns.values())
