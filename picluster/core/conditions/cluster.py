@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache, partial
@@ -37,15 +38,27 @@ UNSETTLED_KINDS = (
         ConditionKind.ONE_COPY,
     ),
 )
+_latest_result: deque[tuple[ClusterSnapshot, tuple[Condition, ...]]] = deque(maxlen=1)
+"""Callers ask many times about one snapshot, and `lru_cache` would hash all of it each time."""
 
 
-@lru_cache(maxsize=4)
 def list_conditions(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
     """Return everything that is wrong in the cluster, the worst first. If `snapshot.is_waiting`, all conditions but those of
     single nodes and boards are marked as explained.
 
     Among equals, nodes come before services, since they are usually the cause.
     """
+    if _latest_result:
+        known_snapshot, conditions = _latest_result[0]
+        if known_snapshot is snapshot:
+            return conditions
+    conditions = _collect_conditions(snapshot)
+    _latest_result.append((snapshot, conditions))
+    return conditions
+
+
+@lru_cache(maxsize=4)
+def _collect_conditions(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
     all_conditions = [
         condition for node in snapshot.nodes for condition in (*_check_node(node, snapshot), *_check_board(node, snapshot))
     ]
