@@ -233,4 +233,7 @@ class HasReasons:
 
     def find_reason(self, *codes: Code) -> Reason | None:
         """Return the first reason with one of these codes, or None."""
-        return next((cause for cause in self.reasons if cause.code in codes), None)
+        for cause in self.reasons:
+            if cause.code in codes:
+                return cause
+        return None

@@ -230,6 +230,8 @@ class ServiceMonitor:
         # A start that fails before its container runs leaves no note.
         is_resting = restarts.is_resting and (is_paused or view.state != "failed")
         is_resting |= view.state == "deactivating" and name in self._started and restarts.has_run and not task.serves
+        if not (has_failed or is_paused or is_resting):
+            return view
         state = "inactive" if is_paused else view.state
         return replace(view, state=state, crashing=view.crashing or has_failed, paused=is_paused, resting=is_resting)
 
