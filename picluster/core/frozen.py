@@ -6,10 +6,12 @@ picluster's imports. Here only the constructor is compiled, and only when it is 
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Sequence
 from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields, is_dataclass
+from functools import cache
 from operator import attrgetter
-from typing import Any, NoReturn, TypeVar, cast, dataclass_transform
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast, dataclass_transform
 
 Value = TypeVar("Value")
 
@@ -47,6 +49,35 @@ def freeze_class(kind: type[Value], *, slots: bool = False, kw_only: bool = Fals
         if vars(kind).get(name) is None:
             setattr(kind, name, method)
     return kind
+
+
+if TYPE_CHECKING:  # mypy checks the names and types of the changes only for the original
+    from dataclasses import replace as replace  # noqa: PLC0414
+else:
+
+    def replace(value: Value, /, **changes: object) -> Value:
+        """Do what `dataclasses.replace` does, without its inspection of each field. This is for code that runs often."""
+        get_contents, places, keywords = _inspect_constructor(type(value))
+        if not places or not changes.keys() <= places.keys():
+            return dataclasses.replace(value, **changes)
+        contents = list(get_contents(value))
+        for name, content in changes.items():
+            contents[places[name]] = content
+        if not keywords:
+            return type(value)(*contents)
+        by_keyword = {name: contents.pop() for name in reversed(keywords)}
+        return type(value)(*contents, **by_keyword)
+
+
+@cache
+def _inspect_constructor(kind: Any) -> tuple[Callable[[object], tuple[object, ...]], dict[str, int], tuple[str, ...]]:
+    """Return a getter for its arguments, the place of each, and the names of those that need a keyword. All are empty unless
+    it takes exactly the fields."""
+    expected_names = {member.name for member in fields(kind) if member.init}
+    code = kind.__init__.__code__
+    names = code.co_varnames[1 : code.co_argcount + code.co_kwonlyargcount]
+    names = names if set(names) == expected_names else ()
+    return _make_tuple_getter(names), {name: place for place, name in enumerate(names)}, names[code.co_argcount - 1 :]
 
 
 class _DeferredConstructor:
@@ -88,7 +119,7 @@ def _compile_constructor(kind: Any) -> Any:
     return constructor
 
 
-def _make_tuple_getter(names: Sequence[str]) -> Callable[[object], object]:
+def _make_tuple_getter(names: Sequence[str]) -> Callable[[object], tuple[object, ...]]:
     return attrgetter(*names) if len(names) > 1 else lambda value: tuple(getattr(value, name) for name in names)
 
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 
+from picluster.core.frozen import replace
 from picluster.errors import ProvisionError
 from picluster.provision import steps
 from picluster.provision.facts import Facts, FactsQuery, FileFact, merge_queries

@@ -7,6 +7,7 @@ from typing import ClassVar
 
 import pytest
 
+from picluster.core import frozen
 from picluster.core.frozen import frozen_dataclass
 
 
@@ -79,3 +80,24 @@ def test_any_number_of_fields_is_compared_and_own_methods_stay(names):
     assert (kind(*names) == kind(*names.upper())) is (not names)
     assert hash(kind(*names)) == hash(tuple(names))
     assert repr(kind(*names)) == "hidden"
+
+
+@pytest.mark.parametrize("decorate", [frozen_dataclass, dataclass(frozen=True), dataclass(frozen=True, kw_only=True)])
+@pytest.mark.parametrize("changes", [{}, {"name": "pi2"}, {"rank": 4, "port": None}])
+def test_replace_makes_the_same_copy(decorate, changes):
+    base = define_node(decorate)
+
+    class WithOwnConstructor(base):
+        def __init__(self, **given):
+            super().__init__(**given)
+
+    for kind in (base, derive(base, decorate), WithOwnConstructor):
+        node = kind(name="pi1", port=2, password="secret", rank=3)
+        changed = frozen.replace(node, **changes)
+        assert (type(changed), asdict(changed)) == (kind, asdict(replace(node, **changes)))
+
+
+@pytest.mark.parametrize("name", ["unknown", "title", "limit"])
+def test_replace_refuses_what_the_constructor_does_not_take(name):
+    with pytest.raises((TypeError, ValueError), match=name):
+        frozen.replace(define_node(frozen_dataclass)("pi1"), **{name: 1})

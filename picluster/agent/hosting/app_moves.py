@@ -16,9 +16,9 @@ Times are CLOCK_BOOTTIME in nanoseconds.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import replace
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.services import Service, ServiceReport, ServiceState
 from picluster.inventory.app_parts import App

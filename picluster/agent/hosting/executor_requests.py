@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 
+from picluster.core.frozen import replace
 from picluster.core.model.executor_messages import Extend, Hold, Leave, Request, Task
 
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from contextlib import suppress
-from dataclasses import replace
 
 from picluster.agent.hosting.manual_orders import ServiceOrders
 from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
+from picluster.core.frozen import replace
 from picluster.core.interfaces import BootRecord, OrderCard
 from picluster.core.majority import is_majority
 from picluster.core.measures import NS_PER_S

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from picluster.agent.requests import Rehearse, Rehearsed, Rehearsing
+from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.messages import DataReports
 from picluster.core.model.services import Rehearsal

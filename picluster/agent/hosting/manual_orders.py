@@ -7,8 +7,8 @@ up with the same orders: a node that was off receives those it missed as soon as
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 
+from picluster.core.frozen import replace
 from picluster.core.model.services import ServiceOrder
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
 
 from picluster.core.conditions.reasons import Code
+from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.events import AFTER_KILL, PAUSED, Event, EventKind, Severity
 from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState

@@ -5,10 +5,9 @@ The companions try these ways (`picluster.services.witness`). A way is blocked o
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from picluster.agent.requests import Witnessed
 from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.messages import DataReports
 from picluster.core.model.services import Service, ServiceReport, ServiceState

@@ -9,9 +9,10 @@ The companion makes the checks (`picluster.services.worker`).
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.services import Check, Service, ServiceReport, ServiceState
 

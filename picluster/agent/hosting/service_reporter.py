@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 
 from picluster.agent.hosting.kept_orders import KeptOrders
 from picluster.agent.hosting.local_rehearsals import LocalRehearsals
@@ -13,6 +12,7 @@ from picluster.agent.hosting.service_leases import ServiceLeases
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.agent.hosting.user_orders import UserOrders
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.frozen import replace
 from picluster.core.model import messages
 from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
 

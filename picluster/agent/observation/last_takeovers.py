@@ -8,9 +8,9 @@ since the void report may be the only one left. So this class keeps the latest t
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 
 from picluster.agent.observation.snapshot_builder import PeerReport
+from picluster.core.frozen import replace
 from picluster.core.model.messages import Held
 from picluster.failover.configuration_step import supersedes
 

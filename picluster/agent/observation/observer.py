@@ -12,7 +12,6 @@ import time
 from bisect import insort
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import replace
 from random import Random
 
 from picluster import __version__
@@ -21,7 +20,7 @@ from picluster.agent.messenger import Identity, Messenger
 from picluster.agent.observation.last_takeovers import LastTakeovers
 from picluster.agent.observation.snapshot_builder import collect_peer_reports, take_snapshot
 from picluster.agent.observation.snapshot_diff import ClusterChange, SnapshotDiff
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.interfaces import Beacon, Clock, Datagrams
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory, Role

@@ -6,7 +6,6 @@ Every node and every observer receives the heartbeats of all nodes, so each can 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from types import MappingProxyType
 
 from picluster.agent.hosting.maintenance import Maintenance
@@ -16,7 +15,7 @@ from picluster.agent.observation.service_data import build_data_view
 from picluster.agent.observation.service_urls import build_service_url
 from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
 from picluster.core.conditions.reasons import Code, Reason
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
 from picluster.core.model.membership import PeerView

@@ -7,7 +7,7 @@ import ipaddress
 import posixpath
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
 
 from picluster.apps.compose.conversion import ConvertedProject
@@ -27,6 +27,7 @@ from picluster.apps.mounts.folder_keys import (
     warn_of_single_node_folders,
     warn_of_split_folders,
 )
+from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     Container,
     Seed,

@@ -6,13 +6,13 @@ import posixpath
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from itertools import chain, count
 from typing import Protocol
 
 from picluster.apps.compose.section import ConversionNotes
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model import containers
 from picluster.core.model.containers import (
     Container,

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from itertools import pairwise
 
 from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.section import HOME_FOLDERS, Section
 from picluster.apps.compose.variables import parse_environment_file, parse_raw_file
+from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     mounted_file_path,
 )

@@ -7,7 +7,6 @@ from __future__ import annotations
 import math
 import re
 import shlex
-from dataclasses import replace
 from urllib.parse import urlsplit
 
 from picluster.apps.compose.differences import Difference
@@ -15,6 +14,7 @@ from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.durations_and_modes import parse_compose_duration
 from picluster.apps.compose.environment import has_password, has_secret
 from picluster.apps.compose.section import Section
+from picluster.core.frozen import replace
 from picluster.core.model.services import Check, CheckKind
 from picluster.services.containers.image_facts import read_image_facts
 from picluster.services.containers.inventory import IMAGE_CHECK, is_argument

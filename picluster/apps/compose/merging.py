@@ -5,11 +5,11 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import replace
 from typing import Any, Protocol
 
 from picluster.apps.compose.document import Document, Replacement
 from picluster.apps.compose.variables import interpolate_variables
+from picluster.core.frozen import replace
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import format_key_path, quote_value

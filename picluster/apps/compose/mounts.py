@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import posixpath
 import re
-from dataclasses import replace
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import ServiceDraft, Stack, join_name_parts
 from picluster.apps.compose.durations_and_modes import parse_file_mode
 from picluster.apps.compose.section import Section
+from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     Tmpfs,
     UnmanagedMount,

@@ -12,11 +12,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 from itertools import combinations, product
 
 from picluster.apps.compose.draft import ServiceDraft, Stack, normalize_project_name
 from picluster.apps.compose.section import Section
+from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     Network,
     NetworkMode,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.section import Section
+from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     Container,
     Host,

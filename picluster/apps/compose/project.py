@@ -9,7 +9,6 @@ import posixpath
 import stat
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
@@ -20,6 +19,7 @@ from picluster.apps.compose.environment import UNREADABLE_FILE_ADVICE, UNSET_VAR
 from picluster.apps.compose.merging import convert_to_mapping, merge_compose_files, remove_services
 from picluster.apps.compose.section import HOME_FOLDERS
 from picluster.apps.compose.variables import parse_environment_file
+from picluster.core.frozen import replace
 from picluster.core.model.text_encoding import decode
 from picluster.core.portable.node_files import format_relative_path
 from picluster.core.portable.permissions import is_private

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import replace
 
 from picluster.apps.compose.draft import ServiceDraft
 from picluster.apps.compose.section import Section
+from picluster.core.frozen import replace
 from picluster.inventory.apps import Weight
 from picluster.inventory.value_reader import quote_value
 from picluster.services.containers.limits import (

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.document import Document
 from picluster.apps.compose.variables import RequiredError, interpolate_variables
+from picluster.core.frozen import replace
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.apps import Weight
 from picluster.inventory.toml.positions import KeyPath

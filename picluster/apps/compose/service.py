@@ -6,7 +6,6 @@ import re
 import stat
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import DeclaredFile, ServiceDraft, Stack, join_name_parts
@@ -19,6 +18,7 @@ from picluster.apps.compose.ports import read_ports
 from picluster.apps.compose.resources import read_resources
 from picluster.apps.compose.section import Reasons, Section
 from picluster.apps.compose.start_order import read_lifecycle
+from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     WORDS_FILE,
     Container,

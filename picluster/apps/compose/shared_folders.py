@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
 from picluster.apps.compose.draft import ServiceDraft, Stack, Volume
 from picluster.apps.compose.section import Section
+from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     image_folder,
     is_within,

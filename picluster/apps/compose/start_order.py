@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import replace
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import ServiceDraft, Stack
 from picluster.apps.compose.durations_and_modes import parse_compose_duration
 from picluster.apps.compose.section import Section
+from picluster.core.frozen import replace
 from picluster.core.model.services import STOP_S
 from picluster.inventory.value_reader import quote_value, suggest_option
 from picluster.services.containers.install import STOPPING_S

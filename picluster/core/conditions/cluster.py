@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import lru_cache, partial
 
 from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.conditions.reasons import Code, describe_reasons, make_reason
 from picluster.core.conditions.services import RECOVER_COMMAND, UP_COMMAND, list_service_conditions
+from picluster.core.frozen import replace
 from picluster.core.model.events import Severity
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView

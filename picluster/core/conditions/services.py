@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
 from functools import partial
 
 from picluster.core.app_marks import advise_on_absence, describe_absence
@@ -17,6 +16,7 @@ from picluster.core.conditions.successors import (
     predict_address_succession,
     predict_service_succession,
 )
+from picluster.core.frozen import replace
 from picluster.core.model.events import Severity
 from picluster.core.model.services import Rehearsal
 from picluster.core.model.snapshot import (

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from picluster.core.conditions.fitness import judge_fitness
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, RehearsalVerdict, judge_takeover_rehearsal
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.services import RunMode
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, NodeState, ServiceNodeView, ServiceView
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import field, replace
+from dataclasses import field
 
 from picluster.core.app_marks import AppMark
 from picluster.core.conditions.notes import ReportWithNote
 from picluster.core.conditions.reasons import Code, Reason, make_reason
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.containers import Container, Port, Seed, Volume
 
 STOP_S = 20

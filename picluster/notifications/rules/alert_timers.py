@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable
-from dataclasses import replace
 from functools import partial
 
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.events import Severity
 from picluster.notifications.rules.absences import BOOT_S
 from picluster.notifications.rules.alert import Alert, Topic, topic_of

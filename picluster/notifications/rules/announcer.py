@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import replace
 
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.events import Severity
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.notifications.rules.absences import BOOT_S

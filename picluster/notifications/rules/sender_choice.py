@@ -9,9 +9,8 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 
-from picluster.core.frozen import frozen_dataclass
+from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.events import Severity
 from picluster.notifications.rules.ledger import MOST_MESSAGES, Message
 from picluster.notifications.rules.reports import Turn

@@ -6,11 +6,11 @@ The verdicts are those of the conditions and the sensor readings. This module on
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import replace
 
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
 from picluster.core.conditions.reasons import Code, describe_reasons
+from picluster.core.frozen import replace
 from picluster.core.model.backup import LATE_S
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory

@@ -15,9 +15,9 @@ import os
 import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 
+from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.executor_messages import Answer, Drain, Guard, Hold, Leave, Request, Task
 from picluster.core.model.services import drain_unit

@@ -8,8 +8,8 @@ the kernel has to work.
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import replace
 
+from picluster.core.frozen import replace
 from picluster.core.model.executor_messages import (
     Drain,
     Drained,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import replace
 
 from picluster.core.conditions.notes import parse_reasons
 from picluster.core.conditions.reasons import Code, Reason, make_reason
+from picluster.core.frozen import replace
 from picluster.core.model.executor_messages import (
     Task,
 )

@@ -1,8 +1,7 @@
 """Snapshots of three Pis and one address, for tables of cases. By default, pi1 holds it and all is well."""
 
-from dataclasses import replace
-
 from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.frozen import replace
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import (

@@ -1,11 +1,11 @@
 """Three Pis that rehearse one takeover, in virtual time. The companion, the agent's part and all rules are real."""
 
-from dataclasses import replace
 from types import SimpleNamespace
 
 from picluster.agent.hosting.local_rehearsals import LocalRehearsals
 from picluster.agent.requests import Rehearse
 from picluster.core.conditions.rehearsals import find_node_rehearsal, judge_takeover_rehearsal
+from picluster.core.frozen import replace
 from picluster.core.model.messages import DataReports
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
 from picluster.core.model.snapshot import DataView, ServiceNodeView
