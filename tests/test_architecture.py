@@ -17,7 +17,7 @@ import pytest
 import picluster
 from picluster.provision.remote.steps.environment import FOR_CONTROLLERS
 from tests.cli.declared import COMMANDS
-from tests.support.syntax import statements
+from tests.support.syntax import read_outline
 
 HOUSE = Path(picluster.__file__).parent
 MODULES = sorted(HOUSE.rglob("*.py"))
@@ -109,9 +109,9 @@ def parts_of(path: Path) -> tuple[str, ...]:
     return path.relative_to(HOUSE).with_suffix("").parts
 
 
-def imports(path: Path, nodes: list[ast.AST]) -> Iterator[str]:
+def imports(path: Path) -> Iterator[str]:
     """The full names of all modules that it imports, wherever in it."""
-    for node in nodes:
+    for node in read_outline(path).imports:
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -141,10 +141,9 @@ def test_the_page_lists_every_package() -> None:
 def test_every_module_keeps_the_rules(package: str) -> None:
     broken = []
     for path in (path for path in MODULES if parts_of(path)[0] == package):
-        nodes = list(statements(ast.parse(path.read_text(encoding="utf-8"))))
         for check in (check_imports, check_docstring_and_lengths):
             try:
-                check(path, nodes)
+                check(path)
             except AssertionError as error:
                 broken.append(f"{place(path)}: {error}")
     assert not broken, "\n".join(broken)
@@ -165,7 +164,7 @@ def test_no_verb_starts_another() -> None:
     entries = {(function.__module__, name) for function in functions for name in (function.__name__, "COMMAND")}
     for path in MODULES:
         text = path.read_text(encoding="utf-8")
-        imported = [node for node in statements(ast.parse(text)) if isinstance(node, ast.ImportFrom)]
+        imported = [node for node in read_outline(path).imports if isinstance(node, ast.ImportFrom)]
         assert not entries & {(node.module, alias.name) for node in imported for alias in node.names}, place(path)
         if '"picluster.cli.main"' in text:
             is_front_end = parts_of(path)[0] == "cli"
@@ -181,7 +180,8 @@ def test_only_the_transport_and_the_owners_commands_use_a_shell() -> None:
         text = path.read_text(encoding="utf-8")
         if re.search(r"(?<!def )run_everywhere\(", text):
             users.add(place(path))
-        for node in ast.walk(ast.parse(text)) if re.search("[Ss]hell|pool", text) else ():
+        may_use_shell = re.search(r"\.(run|feed|exchange|talk)\b", text) and re.search("[Ss]hell|pool", text)
+        for node in ast.walk(ast.parse(text)) if may_use_shell else ():
             match node:
                 case ast.Call(ast.Attribute(receiver, "run" | "feed" | "exchange" | "talk" as method), _, keywords):
                     if method == "talk" or "shell" in ast.unparse(receiver) or any(word.arg == "root" for word in keywords):
@@ -212,7 +212,7 @@ def test_no_modules_import_each_other_in_a_circle() -> None:
     modules = {".".join(("picluster", *parts_of(path))).removesuffix(".__init__"): path for path in MODULES}
     needs = {}
     for name, path in modules.items():
-        nodes = list(statements(ast.parse(path.read_text(encoding="utf-8"))))
+        nodes = read_outline(path).imports
         members = [(node.module, one.name) for node in nodes if isinstance(node, ast.ImportFrom) for one in node.names]
         sources = {f"{module}.{member}" if f"{module}.{member}" in modules else module for module, member in members}
         needs[name] = (sources & modules.keys()) - {name}
@@ -226,16 +226,16 @@ def test_the_tests_import_no_benchmark() -> None:
     assert [file for file in files if importing.search(file.read_text(encoding="utf-8"))] == []
 
 
-def check_docstring_and_lengths(path: Path, nodes: list[ast.AST]) -> None:
-    assert not path.stat().st_size or ast.get_docstring(nodes[0]) or path.name == "__init__.py", "it has no docstring"
-    for node in nodes:
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            assert (node.end_lineno or 0) - node.lineno < LONGEST_FUNCTION, node.name
+def check_docstring_and_lengths(path: Path) -> None:
+    outline = read_outline(path)
+    assert not path.stat().st_size or outline.has_docstring or path.name == "__init__.py", "it has no docstring"
+    for name, length in outline.function_lengths:
+        assert length < LONGEST_FUNCTION, name
 
 
-def check_imports(path: Path, nodes: list[ast.AST]) -> None:
+def check_imports(path: Path) -> None:
     """They point down, and touch only what the module's role allows."""
-    parts, imported = parts_of(path), set(imports(path, nodes))
+    parts, imported = parts_of(path), set(imports(path))
     below = PACKAGES[PACKAGES.index(parts[0]) :] if len(parts) > 1 else []
     ours = [name.split(".")[1:] for name in imported if name.startswith("picluster.")]
     assert [name for name in ours if name[0] in PACKAGES and name[0] not in below] == []
@@ -257,6 +257,7 @@ def test_only_packages_list_their_names() -> None:
     assert [place(path) for path in listing if path.name != "__init__.py"] == []
 
 
+@cache
 def loaded_by(*modules: str) -> set[str]:
     """All modules that the command line loads with these."""
     program = f"import picluster.cli.main, {', '.join(modules)}, sys; print(*sys.modules)"

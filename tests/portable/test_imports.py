@@ -11,7 +11,7 @@ from picluster.cli.main import LIMITED
 from picluster.cli.verbs import VERBS, module_of
 from picluster.features import FEATURES
 from tests.portable.node_modules import LEFT_OUT, is_left_out
-from tests.support.syntax import statements
+from tests.support.syntax import read_outline
 
 PACKAGE = Path(picluster.__file__).parent
 FILES = {
@@ -30,11 +30,8 @@ IMPORTABLE = ("picluster.provision.remote.marks",)
 @cache
 def imports(module):
     """Those at its top level and outside of an `if`, with its package; and those inside its functions."""
-    text = FILES[module].read_text(encoding="utf-8")
-    tree = ast.parse(text)
-    functions = [node for node in statements(tree) if isinstance(node, ast.FunctionDef)] if "    from pic" in text else []
-    inner = [node for function in functions for node in statements(function)]
-    return [module.rpartition(".")[0], *named(tree.body)], list(named(inner))
+    outline = read_outline(FILES[module])
+    return [module.rpartition(".")[0], *named(outline.top_level_imports)], list(named(outline.imports_in_functions))
 
 
 def named(nodes):
