@@ -62,6 +62,7 @@ def list_lines(verb):
     from picluster.cli.main import load, parser_of, parts_of  # noqa: PLC0415  only the release has these
 
     parser = parser_of(verb)
+    parser.usage = verb  # or argparse would compose it for each line
     parse = parser.parse_intermixed_args if parts_of(verb) else parser.parse_args
     respell = getattr(load(verb), "respelled", list)
     for command, words, inner in list_commands(verb, parser):

@@ -240,8 +240,9 @@ class Home:
     @property
     def members(self):
         """The Pis of the newest epoch, if they have a majority."""
-        newest_one = max((pi.inventory.configuration for pi in self.agents), key=lambda some: some.epoch, default=None)
-        members = [pi for pi in self.agents if pi.inventory.configuration.epoch == newest_one.epoch]
+        known = {pi: inventory.configuration for pi in self.pis.values() if pi.is_on and (inventory := pi.inventory)}
+        newest_one = max(known.values(), key=lambda some: some.epoch, default=None)
+        members = [pi for pi, configuration in known.items() if configuration.epoch == newest_one.epoch]
         return members if members and sum(pi.name in newest_one.voters for pi in members) >= newest_one.majority else []
 
     def runs_on(self, name):
@@ -328,14 +329,16 @@ class Home:
 
     def note(self, pi, volume, record):
         pi.written[volume.name] = record
-        for voter in (one for one in self.members if one.name in pi.inventory.configuration.voters):
+        voters = pi.inventory.configuration.voters
+        for voter in (one for one in self.members if one.name in voters):
             records = {**holdings.read_json_note(voter.node, holdings.RECORDS), volume.name: record.plain()}
             voter.at(holdings.RECORDS).write_text(json.dumps(records))
 
     def _peer(self, name, volume):
         """That node and its form of the volume. Raises VolumeError."""
         pi = self.pis[name]
-        known = (own for service in pi.inventory.services for own in service.volumes) if pi in self.agents else ()
+        inventory = pi.is_on and pi.inventory
+        known = (own for service in inventory.services for own in service.volumes) if inventory else ()
         own = next((own for own in known if own.name == volume.name and own.is_copied and name in own.nodes), None)
         if own is None:
             raise VolumeError("no answer")

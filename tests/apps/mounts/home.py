@@ -70,7 +70,8 @@ class Home:
         self.path.write_text(self.path.read_text().replace(old, new))
 
     def group(self, *names):
-        return [(apps_of(self.inventory)[name], self.project(name)) for name in names]
+        apps = apps_of(self.inventory)
+        return [(apps[name], self.project(name)) for name in names]
 
     def service(self, name):
         return services_named(self.inventory, name)[0]
@@ -79,9 +80,14 @@ class Home:
         return {mount.target: mount.source for mount in self.service(name).container.mounts}
 
     def nodes(self, name):
-        return list_possible_hosts(self.inventory, self.service(name))
+        inventory = self.inventory
+        return list_possible_hosts(inventory, services_named(inventory, name)[0])
 
     def plan(self, name):
+        inventory = self.inventory
         return "\n".join(
-            [*describe_mounts(self.decisions[name]), describe_survival(self.inventory, name, [self.service(name)])]
+            [
+                *describe_mounts(self.decisions[name]),
+                describe_survival(inventory, name, [services_named(inventory, name)[0]]),
+            ]
         )

@@ -97,7 +97,8 @@ class Pi:
 
     @property
     def service(self):
-        return self.inventory.services[0] if self.is_on and self.inventory and self.inventory.services else None
+        inventory = self.is_on and self.inventory
+        return inventory.services[0] if inventory and inventory.services else None
 
     def top(self, volume):
         """What its file system has. The file itself is empty."""

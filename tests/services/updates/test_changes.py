@@ -3,6 +3,7 @@
 import hashlib
 import re
 from dataclasses import replace
+from functools import cache
 
 import pytest
 
@@ -46,9 +47,14 @@ def groups(text):
     return group_services_by_data(load(INVENTORY + text, "home.toml").services)
 
 
+@cache
+def plan_first_steps(text, version):
+    return planned(text, BOOKWORM, version)[1].nodes[0].steps
+
+
 def installed(text, before=BOOKWORM, version="1"):
     """The facts after an `up`."""
-    steps = planned(text, before, version)[1].nodes[0].steps
+    steps = plan_first_steps(text, version) if before is BOOKWORM else planned(text, before, version)[1].nodes[0].steps
     files = {
         step.path: FileFact(hashlib.sha256(step.content).hexdigest(), step.mode, step.owner, step.content)
         for step in steps
