@@ -3,7 +3,7 @@
 ## Most people need only these:
 ##   make demo                 virtual Pis on this machine: pull a plug, and watch the address move
 ##   make quick                the fast tests, for use between edits; a minute
-##   make test                 all tests except the long ones; three minutes. As root it installs the programs that they need
+##   make test                 all tests except the long ones; up to ten minutes on two cores. As root it installs the programs that they need
 ##   make check                formatting, lint and types; the controller's types also for macOS and Windows
 ##   make format               fix what the formatter and the linter can fix
 ##   make clean                remove what make has set up here, and the tools' caches
