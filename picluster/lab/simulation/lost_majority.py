@@ -14,6 +14,7 @@ from random import Random
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.timing import LONGEST_LEASE_MS, grant_length_ns
 from picluster.failover.configuration_step import compute_recovery_epoch
+from picluster.failover.retry_limits import DISCOVERY_NS
 from picluster.lab.simulation.machine import Machine
 from picluster.lab.simulation.reconfiguration import Controller
 from picluster.lab.simulation.safety_checker import Breach, Violation
@@ -53,6 +54,7 @@ class LostMajority:
         then on, the simulation's `meet` and `started` callbacks are replaced to watch them."""
         shared = self._shared
         chance = self._chance
+        discovery_ns = DISCOVERY_NS if self._controller.newest.tie_breaker else 0
         self._record_event("deaths", self._dead)
         for name in self._dead:
             self._machines[name].is_dead = True
@@ -70,7 +72,7 @@ class LostMajority:
         for name in self._dead:
             self._machines[name].is_dead = False
             self._machines[name].boot(chance.randrange(lease_ns))
-        yield LONGEST_GRANT_NS + chance.randrange(3 * lease_ns, 10 * lease_ns)
+        yield discovery_ns + LONGEST_GRANT_NS + chance.randrange(3 * lease_ns, 10 * lease_ns)
         shared.network.mend(links)
         yield LONGEST_GRANT_NS + 4 * lease_ns
 
