@@ -29,6 +29,8 @@ def frozen_dataclass(kind: type[Value]) -> type[Value]:
 def freeze_class(kind: type[Value], *, slots: bool = False, kw_only: bool = False) -> type[Value]:
     """Without `slots`, the class is changed in place, as `__init_subclass__` needs it."""
     kind.__doc__ = kind.__doc__ or kind.__name__  # or `dataclass` would inspect the constructor to write one
+    if "__init__" not in vars(kind):  # Python 3.14.1 adds no slots unless the constructor is a Python function
+        cast("Any", kind).__init__ = _refuse_change
     kind = dataclass(init=False, repr=False, eq=False, slots=slots, kw_only=kw_only)(kind)
     members = fields(cast("Any", kind))
     get_compared = _make_tuple_getter([member.name for member in members if member.compare])
@@ -46,7 +48,7 @@ def freeze_class(kind: type[Value], *, slots: bool = False, kw_only: bool = Fals
         "__setstate__": _set_state,
     }
     for name, method in methods.items():
-        if vars(kind).get(name) is None:
+        if vars(kind).get(name) in (None, _refuse_change):
             setattr(kind, name, method)
     return kind
 
@@ -106,7 +108,7 @@ def _compile_constructor(kind: Any) -> Any:
             continue
         given = name if member.init else f"_default_{name}"
         content = f"_make_{name}() if {given} is _MISSING else {given}" if has_factory else given
-        if name in vars(kind).get("__slots__", ()):  # twice as fast as `_set`
+        if name in vars(kind).get("__slots__", ()):  # this spares the lookup by name
             scope[f"_set_{name}"] = vars(kind)[name].__set__
             lines.append(f"_set_{name}(_self, {content})")
         else:
