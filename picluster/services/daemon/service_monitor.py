@@ -151,8 +151,7 @@ class ServiceMonitor:
     def _is_dormant(self, task: Task) -> bool:
         """Tell whether the service is stopped, and only this executor would start it.
 
-        Then systemd is rarely asked about it, since it loads the unit from its files for each answer. Without a lease, the
-        kernel is still asked for its processes in every turn.
+        Then systemd is rarely asked about it. Without a lease, the kernel is still asked for its processes in every turn.
         """
         if not task.once or task.name in self._started:
             return False

@@ -2,7 +2,7 @@
 
 The protocol is D-Bus (dbus.freedesktop.org/doc/dbus-specification.html), as used by `systemctl` for root, without a bus: so
 it works while the bus daemon is down, and takes microseconds, while a program might have to be read from a card that hangs.
-Only the parts for four calls are implemented.
+Only the parts for a few calls are implemented.
 
 systemd can be busy for seconds, for example while it reloads its units. So calls are sent without waiting, and answers are
 read later. That includes its greeting, until which calls are kept here.
@@ -29,6 +29,8 @@ UNIT_PATH = re.compile(rf"{ROOT}/unit/\w+".encode())
 STATE = "ActiveState"
 JOB = "Job"
 """Its value is the number of the unit's job, or 0."""
+LOADED = "is loaded"
+"""This stands for a property in the query whether systemd has a unit in memory."""
 PROPERTIES = "org.freedesktop.DBus.Properties"
 METHOD_CALL = 1
 METHOD_RETURN = 2
@@ -85,9 +87,19 @@ class Systemd:
         self._call_method(ROOT, MANAGER, "RestartUnit", (unit, "replace"))
 
     def request_states(self, units: Sequence[str]) -> None:
-        """Request the units' states, except for those that are requested already."""
+        """Request the units' states, except for those that are requested already.
+
+        systemd drops an inactive unit from its memory, and would read all of its files again for each query of a property.
+        So it is first asked whether it has such a unit; if not, that is still inactive.
+        """
+        pending = set(self._pending_queries.values())
         for unit in units:
-            self._request_property(unit, UNIT, STATE)
+            if self.state(unit) != "inactive":
+                self._request_property(unit, UNIT, STATE)
+            elif pending.isdisjoint(((unit, LOADED), (unit, STATE))) and (
+                serial := self._call_method(ROOT, MANAGER, "GetUnit", (unit,), answer=True)
+            ):
+                self._pending_queries[serial] = (unit, LOADED)
 
     def state(self, unit: str) -> str:
         """Return the unit's last known ActiveState, or an empty string if none is known."""
@@ -253,6 +265,10 @@ class Systemd:
             kind not in (METHOD_RETURN, ERROR)
             or (key := self._pending_queries.pop(_parse_reply_serial(fields), None)) is None
         ):
+            return
+        if key[1] == LOADED:
+            if kind == METHOD_RETURN:
+                self._request_property(key[0], UNIT, STATE)
             return
         with suppress(ValueError, struct.error):
             fallback = "inactive" if key[1] == STATE else ""  # an unknown unit is not running

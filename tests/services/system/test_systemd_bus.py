@@ -20,12 +20,12 @@ def test_a_unit_is_an_object(unit, path):
     assert unit_path(unit) == f"/org/freedesktop/systemd1/unit/{path}"
 
 
-def answer(serial, state):
+def answer(serial, state, kind=2):
     """As systemd answers a question for a text: a reply that names the question, with a variant."""
     text = struct.pack("<I", len(state)) + state.encode() + b"\0"
     body = b"\x01s\0\0" + text
     fields = b"\x05\x01u\0" + struct.pack("<I", serial) + b"\x08\x01g\0\x01v\0\0"
-    return struct.pack("<4BIII", ord("l"), 2, 1, 1, len(body), 9, 15) + fields + body
+    return struct.pack("<4BIII", ord("l"), kind, 1, 1, len(body), 9, 15) + fields + body
 
 
 class Manager:
@@ -37,6 +37,7 @@ class Manager:
         self._listener.listen()
         self._states, self._slow = list(states), slow
         self.heard = []
+        self.has_unit = True
         self._thread = threading.Thread(target=self._serve)
         self._thread.start()
 
@@ -49,6 +50,8 @@ class Manager:
             connection.sendall(b"OK 1234\r\n")
             while data := connection.recv(65_536):
                 self.heard.append(data)
+                if b"GetUnit" in data:
+                    connection.sendall(answer(struct.unpack_from("<I", data, 8)[0], "", 2 if self.has_unit else 3))
                 if b"ActiveState" in data:
                     reply = answer(struct.unpack_from("<I", data, 8)[0], self._states.pop(0))
                     for piece in [reply[at : at + 1] for at in range(len(reply))] if self._slow else [reply]:
@@ -75,7 +78,27 @@ def test_states_are_asked_for_and_taken_in_when_they_come(tmp_path, slow):
     until(lambda: is_now("active"), "the second")
     systemd.close()
     manager.close()
-    assert len(manager.heard) == 2
+    assert b"".join(manager.heard).count(b"ActiveState") == 2
+
+
+def test_a_unit_that_systemd_has_dropped_is_not_loaded_again_but_its_start_is_seen(tmp_path):
+    manager = Manager(tmp_path / "private", ["inactive", *["active"] * 9])
+    manager.has_unit = False
+    systemd = Systemd(tmp_path / "private")
+
+    def poll():
+        systemd.request_states(["a.service"])
+        systemd.read()
+
+    try:
+        until(lambda: len(manager.heard) >= 4, "four questions", meanwhile=poll)
+        assert b"".join(manager.heard).count(b"ActiveState") == 1
+        assert systemd.state("a.service") == "inactive"
+        manager.has_unit = True
+        until(lambda: systemd.state("a.service") == "active", "the start", meanwhile=poll)
+    finally:
+        systemd.close()
+        manager.close()
 
 
 def test_an_answer_that_is_under_way_is_forgotten_too(tmp_path):
