@@ -13,6 +13,7 @@ from functools import lru_cache
 
 from picluster.agent.install import companion, sudo_rules
 from picluster.core.model.services import ORDERS_DIR
+from picluster.core.texts.amounts import join_with_and
 from picluster.features import load_feature_parts
 from picluster.provision.needs import AgentFiles, Needs
 from picluster.provision.node_context import NodeContext
@@ -137,7 +138,7 @@ def _parse_address_names(text: str) -> Mapping[str, str]:
 def _describe_handover(context: NodeContext) -> str:
     """Return the plan's remark on the addresses that the agent hands over before a restart; empty if it holds none."""
     held = context.facts.agent.holds if context.facts.agent else ()
-    return f"hands {' and '.join(held)} over to another node first" if held else ""
+    return f"hands {join_with_and(held)} over to another node first" if held else ""
 
 
 def _explain_needed_reload(context: NodeContext) -> str:
