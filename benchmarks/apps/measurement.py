@@ -19,10 +19,11 @@ from picluster.lab.booted.card_storage import CardStorage
 from tests.machines.support.fresh import FreshStage
 from tests.machines.support.many_apps import PATIENCE_S, ManyApps
 
-SETTLING_S = 90
-"""After two rounds, the cards have got all that the installation wrote."""
+SETTLING_S = 180
+"""The first rounds spool the apps' new files, and it takes some more until those are applied."""
 ROUND_S = 45
 LEASE_S = 3.0
+SHARES = ("daemons", "the whole holder", "the whole successor", "Docker's Pi")
 REPLICATOR = "picluster-volumes"
 
 
@@ -63,6 +64,7 @@ def measure_rest(stage: FreshStage, periods: int) -> Wear:
             "seconds": time.monotonic(),
             STRAY_FLUSHES: counters.count_flushes(unused_card.device),
             "the whole holder": counters.read_whole_processor_s(stage.pi(HOLDER)),
+            "the whole successor": counters.read_whole_processor_s(stage.pi(SUCCESSOR)),
             "Docker's Pi": counters.read_whole_processor_s(stage.pi(DOCKER)),
             **{unit: counters.read_processor_s(pid) for unit, pid in daemons.items()},
             **{name: counters.read_written_bytes(world.card_device(name)) for name in (HOLDER, SUCCESSOR, DOCKER)},
@@ -80,7 +82,7 @@ def measure_rest(stage: FreshStage, periods: int) -> Wear:
     rates["daemons"] = sum(rates[unit] for unit in daemons)
     settle(stage)
     report(
-        "of a core: " + describe_shares({name: rates[name] for name in ("daemons", "the whole holder", "Docker's Pi")}),
+        "of a core: " + describe_shares({name: rates[name] for name in SHARES}),
         "  " + describe_shares({unit: rates[unit] for unit in daemons}),
         f"memory of the daemons: {sum(map(proportional_bytes, daemons.values())) / 1e6:.0f} MB",
         f"load average of this machine: {os.getloadavg()[1]:.1f}",
