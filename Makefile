@@ -157,7 +157,7 @@ bench-planned-work: $(VENV)/dev
 	@$(BIN)/python -m benchmarks.programs.planned_work $(ARGS)
 
 bench-apps: $(VENV)/dev
-	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq strace
+	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq
 	@$(BIN)/python -m benchmarks.apps $(ARGS)
 
 bench-idle: $(VENV)/dev

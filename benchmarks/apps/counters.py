@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import os
-import subprocess
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 from pathlib import Path
 
 from benchmarks.programs.costs import UNITS
 from picluster.lab.booted.machine import Machine
+from picluster.provision.remote.edits.copies import list_applied
 
 SECTOR_BYTES = 512
 WRITTEN_SECTORS = 6
@@ -45,16 +43,7 @@ def read_whole_processor_s(pi: Machine) -> float:
     return int((pi.group / "cpu.stat").read_text().split()[1]) / 1e6
 
 
-@contextmanager
-def tracing(pids: Sequence[int], file: Path) -> Iterator[None]:
-    command = ["strace", "--follow-forks", "--quiet=all", "--trace=execve,ioctl", "--successful-only", f"--output={file}"]
-    with subprocess.Popen([*command, *(f"--attach={pid}" for pid in pids)]) as tracer:
-        try:
-            yield
-        finally:
-            tracer.terminate()
-
-
-def count_rounds(trace: str) -> tuple[int, int]:
-    """Return how many snapshots were sent, and how many programs were started."""
-    return trace.count("BTRFS_IOC_SEND"), trace.count("execve(")
+def count_snapshots(volumes: Path) -> int:
+    """Return how many snapshots the volumes in this folder have had in their present turns, also deleted ones."""
+    newest = (name for top in volumes.iterdir() if top.is_dir() for name in list_applied(top)[-1:])
+    return sum(int(name.partition("-")[2]) for name in newest)

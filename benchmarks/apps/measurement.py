@@ -16,6 +16,7 @@ from benchmarks.programs.costs import proportional_bytes
 from picluster.core.measures import DAY_S
 from picluster.errors import LabError
 from picluster.lab.booted.card_storage import CardStorage
+from picluster.provision.remote.edits.places import VOLUMES_ROOT
 from tests.machines.support.fresh import FreshStage
 from tests.machines.support.many_apps import PATIENCE_S, ManyApps
 
@@ -36,7 +37,6 @@ def measure_row(stage: FreshStage, row: Row, periods: int) -> int:
     wear = measure_rest(stage, periods)
     idle_s = statistics.median(stage.picluster("up", "--yes").took_s for _ in range(3))
     report(f"an up with nothing to do takes {idle_s:.1f} s")
-    measure_rounds(stage)
     wear = replace(wear, apply_bytes=measure_applying(stage))
     report(*describe_wear(row, wear))
     if not row.is_zoo:
@@ -63,6 +63,7 @@ def measure_rest(stage: FreshStage, periods: int) -> Wear:
         return {
             "seconds": time.monotonic(),
             STRAY_FLUSHES: counters.count_flushes(unused_card.device),
+            "snapshots": counters.count_snapshots(stage.pi(HOLDER).host_path_of(VOLUMES_ROOT)),
             "the whole holder": counters.read_whole_processor_s(stage.pi(HOLDER)),
             "the whole successor": counters.read_whole_processor_s(stage.pi(SUCCESSOR)),
             "Docker's Pi": counters.read_whole_processor_s(stage.pi(DOCKER)),
@@ -74,7 +75,10 @@ def measure_rest(stage: FreshStage, periods: int) -> Wear:
         before = read_counters()
         rest(world, PERIOD_S)
         period = {name: value - before[name] for name, value in read_counters().items()}
-        report(f"a period: the holder wrote {period[HOLDER] / 1e6:.1f} MB, with {period[STRAY_FLUSHES]} {STRAY_FLUSHES}")
+        written = f"the holder wrote {period[HOLDER] / 1e6:.1f} MB for {period['snapshots']} snapshots"
+        report(
+            f"a period: {written}, the successor {period[SUCCESSOR] / 1e6:.1f} MB; {period[STRAY_FLUSHES]} {STRAY_FLUSHES}"
+        )
         return period
 
     growth = measure_window(measure_period, periods)
@@ -104,15 +108,6 @@ def measure_applying(stage: FreshStage) -> int:
     settle(stage)
     flush_card(stage.world, SUCCESSOR)
     return counters.read_written_bytes(device) - before
-
-
-def measure_rounds(stage: FreshStage) -> None:
-    """Tracing slows the replicators, so it follows the window."""
-    file = stage.desk / "rounds.trace"
-    with counters.tracing([counters.find_daemons(stage.pi(name))[REPLICATOR] for name in (HOLDER, SUCCESSOR)], file):
-        time.sleep(ROUND_S)
-    rounds, processes = counters.count_rounds(file.read_text())
-    report(f"both replicators started {processes} processes for {rounds} rounds, in {ROUND_S} s")
 
 
 def measure_takeover(stage: FreshStage, row: Row) -> None:

@@ -1,14 +1,10 @@
-"""The verdict of `make bench-apps`, and how it counts processes."""
-
-import subprocess
-from pathlib import Path
+"""The verdict of `make bench-apps`, and how it counts snapshots."""
 
 import pytest
 
-from benchmarks.apps.counters import count_rounds, tracing
+from benchmarks.apps.counters import count_snapshots
 from benchmarks.apps.rows import MET, MISSED, NOT_MEASURED, ROWS, Wear, describe_wear, judge_wear
 from benchmarks.apps.window import STRAY_FLUSHES, measure_window
-from tests.patience import until
 
 
 @pytest.mark.parametrize(
@@ -34,12 +30,9 @@ def test_a_disturbed_period_is_repeated_twice_at_most(flushes, written, left):
     assert measure_window(periods.__next__, 2) == {STRAY_FLUSHES: left, "written": written}
 
 
-@pytest.mark.needs("strace", "root")
-def test_each_program_that_a_daemon_starts_is_counted(tmp_path):
-    line = "echo ready; read word; /bin/true; /bin/true; exit"
-    with subprocess.Popen(["sh", "-c", line], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as daemon:
-        daemon.stdout.readline()
-        with tracing([daemon.pid], tmp_path / "trace"):
-            until(lambda: "TracerPid:\t0" not in Path(f"/proc/{daemon.pid}/status").read_text(), "it is traced")
-            daemon.communicate(b"go\n")
-    assert count_rounds((tmp_path / "trace").read_text()) == (0, 2)
+def test_deleted_snapshots_count_and_unfinished_ones_do_not(tmp_path):
+    for name in ("wiki/2-9", "wiki/2-10", "notes/1-3", "notes/1-4", "empty/live"):
+        (tmp_path / name).mkdir(parents=True)
+    for name in ("wiki/2-9.done", "wiki/2-10.done", "notes/1-3.done", "wiki.btrfs"):
+        (tmp_path / name).touch()
+    assert count_snapshots(tmp_path) == 13
