@@ -1,5 +1,4 @@
-"""Real programs on three virtual Pis with slow cards and links: how long their clients wait after a power cut, and how
-long the edit of an app takes.
+"""Real programs on three virtual Pis with slow cards and links: how long their clients wait after a power cut.
 
     make bench-programs
     make bench-programs ARGS="--only mosquitto --cuts 5"
@@ -23,13 +22,12 @@ from contextlib import ExitStack
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from benchmarks.programs import costs, edits
+from benchmarks.programs import costs
 from benchmarks.programs.outages import Program, Takeover, power_cut, warm_start_s
 from picluster.errors import LabError
 from picluster.lab.booted.fresh_pis import FreshWorld, run_fresh_lab
 from tests.household import clients, images
 from tests.household.home import DATABASE_PASSWORD, SERVICES, Home, until
-from tests.machines.apps.miniflux import MINIFLUX
 from tests.machines.support.fresh import FreshStage
 from tests.machines.support.image_server import serving
 from tests.scenarios.stage import Setting
@@ -37,7 +35,6 @@ from tests.scenarios.stage import Setting
 KEEP_S = 45
 BEYOND_START_S = 3.0
 SUBSCRIBER_S = 6.0
-EDIT_S = 3.0
 SILENCE_S = 90.0
 """Longer than a subscriber takes to notice by its keepalive."""
 COMMANDS_S = {"status": 0.5, "services": 0.5, "doctor": 4.0}
@@ -98,15 +95,7 @@ def home_assistant(home: Home, cuts: int) -> Iterator[Row]:
     yield from measured_with_listener(home, program, cuts, home.assistant, "the next login of an idle websocket")
 
 
-def app(home: Home, _cuts: int) -> Iterator[Row]:
-    edits.add_app(home)
-    install(home)
-    restart_s = edits.podman_restart_s(home)
-    yield Row("Miniflux: podman restart", restart_s, "s")
-    yield Row("Miniflux: picluster up after a changed variable", edits.up_s(home), "s", round(2 * restart_s + EDIT_S, 2))
-
-
-PROGRAMS = {"mosquitto": mosquitto, "postgres": postgres, "home-assistant": home_assistant, edits.APP: app}
+PROGRAMS = {"mosquitto": mosquitto, "postgres": postgres, "home-assistant": home_assistant}
 
 
 def measured_with_listener(
@@ -179,7 +168,7 @@ def main() -> int:
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results")
     arguments = parser.parse_args()
     try:
-        registry = images.Registry(images.HOME_ASSISTANT, images.POSTGRESQL, MINIFLUX)
+        registry = images.Registry(images.HOME_ASSISTANT, images.POSTGRESQL)
         return run_fresh_lab(Setting(3), lambda world: measure(world, registry, arguments), print)
     except LabError as error:
         print(error, file=sys.stderr)
