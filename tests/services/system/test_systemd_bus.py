@@ -78,7 +78,7 @@ def test_states_are_asked_for_and_taken_in_when_they_come(tmp_path, slow):
     until(lambda: is_now("active"), "the second")
     systemd.close()
     manager.close()
-    assert b"".join(manager.heard).count(b"ActiveState") == 2
+    assert [b"ActiveState" in call for call in manager.heard] == [True, False, True]
 
 
 def test_a_unit_that_systemd_has_dropped_is_not_loaded_again_but_its_start_is_seen(tmp_path):
