@@ -25,7 +25,6 @@ from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.timing import STOPPING_MS
 from picluster.services.rules.effects import Effect, Freeze, Kill, Permit, Reset, Start, Stop, Thaw
 from picluster.services.rules.held_address import (
-    FORGET_NS,
     GRACE_NS,
     UNSET,
     HeldAddress,
@@ -36,6 +35,7 @@ from picluster.services.rules.held_address import (
 )
 from picluster.services.rules.pauses import DYING_NS, KillCause, Pauses
 from picluster.services.rules.start_queue import StartQueue
+from picluster.services.rules.state_history import StateHistory, translate_unit_state
 from picluster.services.rules.stop_queue import StopQueue
 from picluster.services.rules.unit_view import GONE, UnitView
 
@@ -54,14 +54,6 @@ SIGKILL_TIMEOUT_NS = 900_000_000
 """A process that still exists this long after SIGKILL is blocked in the kernel, such as by a disk that hangs."""
 CARD_PAUSE_NS = 25_000_000_000
 """A worn card may pause for so long. While the lease lasts, a killed process gets this time to finish its write."""
-STATES = {
-    "active": ServiceState.RUNNING,
-    "reloading": ServiceState.RUNNING,
-    "inactive": ServiceState.STOPPED,
-    "deactivating": ServiceState.STOPPING,
-    "failed": ServiceState.FAILED,
-}
-"""The reported state for each ActiveState of systemd, for services that systemd alone starts and stops."""
 NEVER_NS = 1 << 63
 
 
@@ -86,9 +78,7 @@ class ServiceLifecycle:
         self._life_ends_ns = dict(life_ends_ns or {})
         self._interrupted: set[str] = set()
         """Services whose old permit stands in the way of a new lease."""
-        self._state_since: dict[str, tuple[ServiceState, int]] = {}
-        self._failed_ns: dict[str, int] = {}
-        """The time at which each service last failed to start or to keep running."""
+        self._history = StateHistory()
         self._overdue_processes: dict[str, dict[int, int]] = {}
         """The processes of each service that should not exist, and when each was first seen."""
         self._maintenance = False
@@ -101,7 +91,7 @@ class ServiceLifecycle:
         """Begin or end maintenance. During it services are stopped only where their lease ends, and none is started. After
         it running services are adopted, and earlier failures are forgotten."""
         if self._maintenance and not on:
-            self._failed_ns.clear()
+            self._history.forget_all_failures()
             for held_address in self._addresses.values():
                 held_address.asked.clear()
         self._maintenance = on
@@ -126,7 +116,7 @@ class ServiceLifecycle:
         if not self._may_prolong_permits(address, ServiceLease(until_ns, alone_since_ns), ordered):
             return []
         for task in () if self.holds(address) else ordered:
-            self._failed_ns.pop(task.name, None)  # an old failure says nothing about a new start
+            self._history.forget_failure(task.name)  # an old failure says nothing about a new start
         held_address = self._addresses.setdefault(address, HeldAddress(ordered, until_ns))
         if held_address.leaving:
             held_address.leaving = UNSET
@@ -252,7 +242,7 @@ class ServiceLifecycle:
         `tick` starts it again, without a wait in the start queue. The result is empty if its address is not held here, or is
         leaving.
         """
-        self._failed_ns.pop(service, None)
+        self._history.forget_failure(service)
         for address, held_address in self._addresses.items():
             for task in held_address.tasks:
                 if task.name == service and not held_address.leaving:
@@ -264,7 +254,7 @@ class ServiceLifecycle:
 
     def unblock(self, service: str) -> None:
         """Forget the service's failure and the attempts to start it, so that the next attempt is made at once."""
-        self._failed_ns.pop(service, None)
+        self._history.forget_failure(service)
         for held_address in self._addresses.values():
             held_address.retries.pop(service, None)
             if held_address.asked.get(service, (None,))[0] is Start:
@@ -314,7 +304,7 @@ class ServiceLifecycle:
             {name for name, view in views.items() if view.is_settled or view.resting},
         )
         for name in queued_before.keys() - self.get_queue_reasons().keys():
-            self._state_since.pop(name, None)  # its start begins only now
+            self._history.restart_timer(name)  # its start begins only now
 
     def get_queue_reasons(self) -> dict[str, Reason]:
         """Return, for each service that waits in the start queue, why it is not its turn."""
@@ -384,21 +374,13 @@ class ServiceLifecycle:
             if task.once:
                 state = self._determine_state(task, view, held_address, now_ns)
             else:
-                state = ServiceState.FAILED if view.crashing else STATES.get(view.state, ServiceState.STARTING)
-            last_state, since_ns = self._state_since.get(task.name, (None, now_ns))
-            if state is not last_state:
-                since_ns = now_ns
-                self._state_since[task.name] = (state, now_ns)
-            reports.append(ServiceReport(task.name, state, (now_ns - since_ns) // 1_000_000_000))
+                state = ServiceState.FAILED if view.crashing else translate_unit_state(view)
+            reports.append(self._history.record_state(task.name, state, now_ns))
         return reports
 
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _determine_state(self, task: Task, view: UnitView, held_address: HeldAddress | None, now_ns: int) -> ServiceState:
-        """Return the state to report for a service that runs once, and update the record of its last failure.
-
-        A failure is reported for a while (`FORGET_NS`), so that the address does not return here at once.
-        """
         if self.pauses.is_ending(task.name):
             return ServiceState.STOPPING
         if task.name in self._stop_queue.waiting and view.state == "active" and not (task.stopped or view.crashing):
@@ -406,21 +388,8 @@ class ServiceLifecycle:
         is_inherited = held_address is None and view.has_processes and now_ns < self._life_ends_ns.get(task.name, 0)
         is_maintained = self._maintenance and held_address is not None and not held_address.leaving and not view.resting
         if is_inherited or is_maintained:
-            return STATES.get(view.state, ServiceState.STARTING)
-        if task.stopped or (task.restart and (held_address is None or held_address.leaving)):
-            self._failed_ns.pop(task.name, None)
-            return ServiceState.STOPPING if view.is_running_or_changing else ServiceState.STOPPED
-        is_active = (view.state in ("active", "reloading") or view.resting) and not view.crashing
-        if is_active and held_address is not None and not held_address.leaving:
-            self._failed_ns.pop(task.name, None)
-            return ServiceState.RUNNING
-        if held_address is not None and held_address.has_failed_to_run(task.name, view, now_ns):
-            self._failed_ns[task.name] = now_ns
-        if now_ns < self._failed_ns.get(task.name, -FORGET_NS) + FORGET_NS:
-            return ServiceState.FAILED
-        if held_address is None or held_address.leaving or view.state == "deactivating":
-            return ServiceState.STOPPING if view.is_running_or_changing else ServiceState.STOPPED
-        return ServiceState.STARTING
+            return translate_unit_state(view)
+        return self._history.judge_state(task, view, held_address, now_ns)
 
     def _compute_life_end_ns(self, held_address: HeldAddress) -> int:
         """Return the time, shortly before the address's lease ends, at which its services are paused or killed."""
