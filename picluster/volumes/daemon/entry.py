@@ -7,12 +7,12 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
 from picluster.agent.configuration import NodeSettings, read_node_settings
-from picluster.agent.requests import DataDamaged, DataKept, HolderPaused, LowSpace, StorageFailed, VolumeUse
+from picluster.agent.requests import DataDamaged, LowSpace, StorageFailed
 from picluster.agent.system.control import ask, fetch_local_status
 from picluster.agent.system.executor_socket import REPLICATOR_SOCKET, ExecutorEnd
 from picluster.agent.system.service_processes import ServiceProcesses
@@ -29,6 +29,7 @@ from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError, VolumeError
 from picluster.provision.remote.edits.copies import list_applied
 from picluster.volumes import requests
+from picluster.volumes.daemon.agent_reports import AgentReports
 from picluster.volumes.daemon.daemon import POLL_INTERVAL_S, Replicator
 from picluster.volumes.daemon.endpoints import PORT_OFFSET, Endpoint, Endpoints
 from picluster.volumes.daemon.handovers import Handovers
@@ -70,8 +71,6 @@ ANSWER_TIMEOUTS_S = {
 """How long answers may take, where that is not `ANSWER_S`."""
 REQUESTS_AFTER_LEASE = (messages.NotePause, messages.NoteLastChanges, messages.ListSnapshots, messages.TakeSnapshot)
 """The requests that a writer still sends after it has lost its lease."""
-USAGE_REPORT_S = 5.0
-"""How often a volume's use is reported. The agent forgets a report after three times as long."""
 WATCHDOG_RESET_S = 4.0
 """How often systemd's watchdog is reset: its 30 s then allow a pause of `HANGING_TICKS`."""
 MOST_CALLERS = 256
@@ -118,7 +117,7 @@ class ServedVolumes:
         self._daemon = daemon
         self._path = path
         self._assignment = Assignment(place.inventory, place.node.name)
-        self._reports = AgentReports(place)
+        self._reports = build_agent_reports(place)
         self._node = replace(
             build_local_node(place, lambda: self._assignment, path.with_name(KEY_FILE_NAME), self._reports),
             log=write_log,
@@ -385,73 +384,14 @@ def build_local_node(
     )
 
 
-class AgentReports:
-    """Queues events and usage figures for the agent, which at a boot may start after the first copy has arrived."""
+def build_agent_reports(place: NodeSettings) -> AgentReports:
+    @cache
+    def follow_write_rate(volume: str) -> WriteRate:
+        return WriteRate(partial(read_written_bytes, PLACE / volume))
 
-    def __init__(self, place: NodeSettings) -> None:
-        self._run_dir = place.run_dir
-        self._pending_events: list[Request] = []
-        self._pending_usage: dict[str, VolumeUse] = {}
-        """The latest undelivered report of each volume."""
-        self._last_usage: dict[str, tuple[VolumeUse, float]] = {}
-        self._rates: dict[str, WriteRate] = {}
-
-    @property
-    def has_pending(self) -> bool:
-        return bool(self._pending_events or self._pending_usage)
-
-    def report_kept_data(self, volume: str, place: str, reason: str = "") -> None:
-        """Log that data of a volume was set aside at `place`, and queue an event for the agent.
-
-        `reason` is a code for the event, such as `LAST_SECONDS`.
-        """
-        log(f"{volume}: what this node had beyond the others is in {place} for a week")
-        self._pending_events.append(DataKept(volume, place, reason))
-
-    def report_event(self, kind: Callable[[str], Request], text: str) -> None:
-        """Log the text, and queue it for the agent as an event of this kind."""
-        log(text)
-        self._pending_events.append(kind(text))
-
-    def report_pause(self, holder: str) -> None:
-        """Tell the agent that another node has paused its services.
-
-        This is not queued, since the takeover is a second away. An agent that does not run takes nothing over.
-        """
-        with suppress(ControlError):
-            ask(self._run_dir, HolderPaused(holder))
-
-    def report_usage(self, volume: str, fill_percent: int, copy_age_s: float | None) -> None:
-        """Queue a report of a volume's fill level, copy age and write rate for the agent. It is skipped if the copy has only
-        grown a little older, which is no news and would wake the agent.
-
-        The report replaces any queued one of the volume. It is never skipped if `fill_percent` has changed, if `copy_age_s`
-        is None, which means no known age, or if the last one is `USAGE_REPORT_S` old.
-        """
-        if volume not in self._rates:
-            self._rates[volume] = WriteRate(partial(read_written_bytes, PLACE / volume))
-        age_s = None if copy_age_s is None else max(0, round(copy_age_s))
-        usage = VolumeUse(volume, fill_percent, age_s, self._rates[volume].mb_a_day())
-        last_usage, last_report_s = self._last_usage.get(volume, (VolumeUse(volume), 0.0))
-        has_aged = (
-            usage.copy_age_s is not None and last_usage.copy_age_s is not None and usage.copy_age_s >= last_usage.copy_age_s
-        )
-        if (
-            not has_aged
-            or usage.fill_percent != last_usage.fill_percent
-            or time.monotonic() > last_report_s + USAGE_REPORT_S
-        ):
-            self._pending_usage[volume] = usage
-            self._last_usage[volume] = (usage, time.monotonic())
-
-    def deliver(self) -> None:
-        """Send the queued reports to the agent. If it does not answer, the events stay queued."""
-        with suppress(ControlError):
-            while self._pending_events:
-                ask(self._run_dir, self._pending_events[0])
-                del self._pending_events[0]
-            while self._pending_usage:
-                ask(self._run_dir, self._pending_usage.popitem()[1])
+    return AgentReports(
+        partial(ask, place.run_dir), lambda volume: follow_write_rate(volume).mb_a_day(), time.monotonic, log
+    )
 
 
 def ask_addresses(place: NodeSettings) -> dict[str, str]:

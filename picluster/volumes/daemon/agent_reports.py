@@ -1,0 +1,84 @@
+"""Brings the replicator's events and figures to the agent of its node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from picluster.agent.requests import DataKept, HolderPaused, VolumeUse
+from picluster.core.requests import Request
+from picluster.errors import ControlError
+
+USAGE_REPORT_S = 5.0
+"""How often a volume's use is reported. The agent forgets a report after three times as long."""
+
+
+class AgentReports:
+    """Queues events and usage figures for the agent, which at a boot may start after the first copy has arrived."""
+
+    def __init__(
+        self,
+        ask_agent: Callable[[Request], object],
+        measure_mb_a_day: Callable[[str], int | None],
+        now_s: Callable[[], float],
+        log: Callable[[str], None],
+    ) -> None:
+        self._ask_agent = ask_agent
+        self._measure_mb_a_day = measure_mb_a_day
+        self._now_s = now_s
+        self._log = log
+        self._pending_events: list[Request] = []
+        self._pending_usage: dict[str, VolumeUse] = {}
+        """The latest undelivered report of each volume."""
+        self._last_usage: dict[str, tuple[VolumeUse, float]] = {}
+
+    @property
+    def has_pending(self) -> bool:
+        return bool(self._pending_events or self._pending_usage)
+
+    def report_kept_data(self, volume: str, place: str, reason: str = "") -> None:
+        """Log that data of a volume was set aside at `place`, and queue an event for the agent.
+
+        `reason` is a code for the event, such as `LAST_SECONDS`.
+        """
+        self._log(f"{volume}: what this node had beyond the others is in {place} for a week")
+        self._pending_events.append(DataKept(volume, place, reason))
+
+    def report_event(self, kind: Callable[[str], Request], text: str) -> None:
+        """Log the text, and queue it for the agent as an event of this kind."""
+        self._log(text)
+        self._pending_events.append(kind(text))
+
+    def report_pause(self, holder: str) -> None:
+        """Tell the agent that another node has paused its services.
+
+        This is not queued, since the takeover is a second away. An agent that does not run takes nothing over.
+        """
+        with suppress(ControlError):
+            self._ask_agent(HolderPaused(holder))
+
+    def report_usage(self, volume: str, fill_percent: int, copy_age_s: float | None) -> None:
+        """Queue a report of a volume's fill level, copy age and write rate for the agent. It is skipped if the copy has only
+        grown a little older, which is no news and would wake the agent.
+
+        The report replaces any queued one of the volume. It is never skipped if `fill_percent` has changed, if `copy_age_s`
+        is None, which means no known age, or if the last one is `USAGE_REPORT_S` old.
+        """
+        age_s = None if copy_age_s is None else max(0, round(copy_age_s))
+        usage = VolumeUse(volume, fill_percent, age_s, self._measure_mb_a_day(volume))
+        last_usage, last_report_s = self._last_usage.get(volume, (VolumeUse(volume), 0.0))
+        has_aged = (
+            usage.copy_age_s is not None and last_usage.copy_age_s is not None and usage.copy_age_s >= last_usage.copy_age_s
+        )
+        if not has_aged or usage.fill_percent != last_usage.fill_percent or self._now_s() > last_report_s + USAGE_REPORT_S:
+            self._pending_usage[volume] = usage
+            self._last_usage[volume] = (usage, self._now_s())
+
+    def deliver(self) -> None:
+        """Send the queued reports to the agent. If it does not answer, the events stay queued."""
+        with suppress(ControlError):
+            while self._pending_events:
+                self._ask_agent(self._pending_events[0])
+                del self._pending_events[0]
+            while self._pending_usage:
+                self._ask_agent(self._pending_usage.popitem()[1])
