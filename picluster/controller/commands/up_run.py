@@ -9,21 +9,18 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from picluster import features
 from picluster.agent.commands.own_machine import confirm_own_machine
 from picluster.backup.commands.over_ssh import relist_backups
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
-from picluster.backup.secrets import read_host_keys
 from picluster.controller.cluster.installed_inventory import InstalledServices, find_installed_services_except
 from picluster.controller.commands.generated_secrets import (
     HAD_DATA,
-    load_backup_secrets,
-    load_volume_key,
     record_that_cluster_had_data,
 )
 from picluster.controller.edits.guard import EditGuard
 from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.plan.new_apps import describe_new_apps, find_new_apps
 from picluster.controller.plan.next_commands import suggest_next_commands
@@ -36,7 +33,6 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.system.files import replace_file_without_backup
 from picluster.core.system.network.tcp_check import probe_host_by_tcp
-from picluster.core.system.scratch_copy import open_scratch_copy
 from picluster.core.texts.layout import format_next_steps, join_paragraphs
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory import load
@@ -46,28 +42,22 @@ from picluster.inventory.commands.region_warnings import list_region_mistakes
 from picluster.inventory.files import read_document, read_for_nodes, read_with_warnings
 from picluster.inventory.loader import LoadedInventory
 from picluster.inventory.toml.editor import TomlEditor
-from picluster.power.commands.node_outlets import read_plug_secrets
 from picluster.provision.commands.chosen_nodes import select_nodes
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.facts import Facts
-from picluster.provision.needs import Needs
 from picluster.provision.node_context import Material
 from picluster.provision.nodes.calls import send
 from picluster.provision.plan import Plan
 from picluster.provision.plan_text import describe_plan
-from picluster.provision.secrets import Secrets
 from picluster.provision.software.agent_wheels import collect_agent_wheels
-from picluster.provision.software.unit_files import read_unit_files
 from picluster.provision.steps import Blob, MakeEnvironment
 from picluster.services.commands.container_images import open_container_images
 from picluster.services.commands.rollback import new_update_id
-from picluster.services.install.service_files import read_service_files
 from picluster.services.system.image_registry import layer_directory
 from picluster.services.system.node_images import NodeImages
 from picluster.services.updates.planner import UpdatePlanner
 from picluster.services.updates.rollout import Rollout
 from picluster.services.updates.update import UpdateContext
-from picluster.sites.commands.site_certificates import prepare_certificates
 from picluster.sites.dns_records import list_manual_dns_entries
 from picluster.volumes.commands.disk_erasure import DiskErasureConsent
 
@@ -454,45 +444,10 @@ class UpRun:
         return confirm(question, yes=self._settings.yes)
 
     def _prepare_material(self, inventory: Inventory, content: bytes) -> Material:
-        """Return the keys, secrets and files that nodes get. Missing keys and certificates are created, in a dry run only in
-        a copy of the secrets."""
-        path = self._session.path
-        if not self._settings.dry_run:
-            prepare_certificates(path, inventory, self._show_message_once)
-            return self._read_material(inventory, content, self._session.secrets)
-        with open_scratch_copy(self._session.secrets.directory, "lock") as copy:
-            prepare_certificates(copy.with_name(path.name), inventory, lambda _text: None)
-            material = self._read_material(inventory, content, Secrets(copy))
-        # Host keys are read later, after the logins that may add some.
-        return replace(material, backup=replace(material.backup, host_keys=partial(read_host_keys, self._session.secrets)))
-
-    def _read_material(self, inventory: Inventory, content: bytes, secrets: Secrets) -> Material:
-        """Collect what the controller installs on nodes: keys, secrets, units, and the files of services and features. The
-        result also names the disks that the owner has agreed to erase.
-
-        Missing keys for volumes and backups are created in `secrets`. `content` is the inventory's text for the nodes.
-        """
-        service_files = read_service_files(inventory, self._session.path, secrets, self._show_message_once)
-        units = read_unit_files()
-        public_key_path = Path(f"{secrets.controller_key_path}.pub")
-        return Material(
-            cluster_key=secrets.read_cluster_key(),
-            inventory_text=content,
-            authorized_key=public_key_path.read_text(encoding="utf-8").strip(),
-            units=units,
-            sysusers=units["sysusers.conf"],
-            service_files=service_files.files,
-            service_secrets=service_files.secrets,
-            volume_key=load_volume_key(secrets, inventory),
-            plug_secrets=read_plug_secrets(self._session.path, inventory),
-            backup=load_backup_secrets(inventory, self._session.path, secrets),
-            erasable=self._erasure.list_confirmed_disks(inventory),
-            supplies=tuple(
-                needs.supply(str(self._session.path), inventory)
-                for needs in features.load_feature_parts("install", Needs)
-                if needs.supply
-            ),
+        material = prepare_material(
+            self._session, inventory, content, self._show_message_once, dry_run=self._settings.dry_run
         )
+        return replace(material, erasable=self._erasure.list_confirmed_disks(inventory))
 
     def _fetch_wheels(self, facts: Mapping[str, Facts]) -> Mapping[str, tuple[Blob, ...]]:
         """Return the Python wheels that each of these nodes needs, by node.

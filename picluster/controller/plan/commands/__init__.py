@@ -1,0 +1,1 @@
+"""Reads and creates the controller's files from which a plan is made."""
