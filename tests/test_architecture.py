@@ -10,11 +10,13 @@ from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from graphlib import TopologicalSorter
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 
 import picluster
+from picluster.features import FEATURES
 from picluster.provision.remote.steps.environment import FOR_CONTROLLERS
 from tests.cli.declared import COMMANDS
 from tests.support.syntax import read_outline
@@ -307,3 +309,10 @@ def test_a_cluster_is_begun_without_the_libraries_for_ssh() -> None:
 def test_a_job_begins_without_the_libraries_for_ssh() -> None:
     """OpenSSH connects, and its first piece is to run soon after Enter."""
     assert not {"fabric", "paramiko", "rich"} & loaded_by("picluster.jobs.commands.spread")
+
+
+@pytest.mark.parametrize("part", ["inventory", "worker", "checks"])
+def test_what_features_do_on_a_pi_needs_no_library_of_the_controller(part) -> None:
+    modules = [f"{feature}.{part}" for feature in FEATURES if find_spec(f"{feature}.{part}")]
+    loaded = loaded_by("picluster.monitoring.commands.doctor_on_node", *modules)
+    assert not {"bcrypt", "cryptography", "fabric", "paramiko", "rich", "segno", "yaml"} & loaded

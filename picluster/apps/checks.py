@@ -6,10 +6,9 @@ import shlex
 from collections.abc import Iterator
 
 from picluster.apps.evidence import OldSide, OwnFiles
-from picluster.apps.links.link_decisions import join_first_few
 from picluster.apps.links.tasks import describe_tasks_after_move, list_dns_files
 from picluster.apps.moves.projects import MOVED_NETWORK
-from picluster.core.texts.amounts import join_with_and
+from picluster.core.texts.amounts import join_first_few, join_with_and
 from picluster.monitoring.doctor.checks import Check, Checks
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, bad, for_each_node, good, unknown, warning

@@ -13,6 +13,7 @@ from picluster.apps.links.port_decisions import find_new_port_number, is_loopbac
 from picluster.apps.moves.projects import OldContainer
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Port, is_within
+from picluster.core.texts.amounts import join_first_few
 from picluster.services.links.calls import Link
 from picluster.services.links.peers import DOCKER_GATEWAY
 
@@ -158,8 +159,3 @@ def _find_replacement_target(link: OldLink, machine: OldMachine) -> tuple[str, s
         if number:
             return f"{address}:{number}", f"Write {address}:{number} there"
     return "", f"Publish that port of {callee.name} and call it at {address}"
-
-
-def join_first_few(names: Sequence[str], most: int = 3) -> str:
-    """Join the first `most` names with commas, and count the rest, as in "a, b, c and 2 more"."""
-    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")

@@ -13,13 +13,13 @@ from picluster.apps.links.link_decisions import (
     decide_link_decision,
     find_old_links,
     is_link_preserved,
-    join_first_few,
 )
 from picluster.apps.links.old_machine import OldMachine, PlacedContainer, place_containers
 from picluster.apps.links.port_decisions import list_port_decisions
 from picluster.apps.routes.decisions import append_doubt
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
+from picluster.core.texts.amounts import join_first_few
 from picluster.inventory import load
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.syntax import parse_toml

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 NUMBER_WORDS = ("no", "one", "two", "three", "four", "five", "six")
 
@@ -38,6 +38,11 @@ def format_bytes_per_second(rate: float) -> str:
 def spell_count(count: int) -> str:
     """Write a count up to six as a word, and a higher one in digits: `no`, `one`, `12`."""
     return NUMBER_WORDS[count] if count < len(NUMBER_WORDS) else str(count)
+
+
+def join_first_few(names: Sequence[str], most: int = 3) -> str:
+    """Join the first `most` names with commas, and count the rest, as in "a, b, c and 2 more"."""
+    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")
 
 
 def join_with_and(names: Iterable[str]) -> str:
