@@ -34,7 +34,7 @@ FILES = {
 }
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def machine():
     with old_machine() as (docker, host):
         for name, services in PROJECTS.items():
