@@ -53,7 +53,7 @@ from picluster.core.system.time_zones import time_zone, time_zones
 from picluster.core.texts.layout import format_next_steps, format_table
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, KINDS, Host, merge_into_hosts
 from picluster.discovery.scan.mdns_diagnosis import BEHIND_WSL, is_hidden_by_wsl
-from picluster.discovery.system.local_network import find_occupied_addresses, find_uplink
+from picluster.discovery.system.local_network import find_occupied_addresses, find_uplink, look_up_neighbours
 from picluster.errors import InventoryError, KernelError, PiclusterError
 from picluster.failover.wire import Keyring
 from picluster.inventory import load
@@ -234,8 +234,8 @@ def scan_network() -> NetworkScan:
     from picluster.discovery.system.browser import browse  # noqa: PLC0415  with --no-look nobody listens
 
     def scan_once() -> tuple[Host, ...]:
-        """Return the hosts that one mDNS search and the neighbour table show."""
-        return merge_into_hosts(browse(KINDS, LISTEN_S, DEFAULT_NAMES), neighbours())
+        services = browse(KINDS, LISTEN_S, DEFAULT_NAMES)
+        return merge_into_hosts(services, look_up_neighbours(services))
 
     show_message("looking for Pis in this network …")
     try:

@@ -8,17 +8,16 @@ from ipaddress import IPv4Address
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import DEFAULT_SSH_PORT
 from picluster.core.model.local_network import MdnsReception, MdnsService
-from picluster.core.portable.network import is_behind_wsl, neighbours
+from picluster.core.portable.network import is_behind_wsl
 from picluster.core.system.network.tcp_check import find_listening_hosts
 from picluster.discovery.scan.hosts import DEFAULT_NAMES, KINDS, Host, merge_into_hosts
 from picluster.discovery.scan.mdns_diagnosis import BEHIND_WSL, find_unannounced_pis, is_hidden_by_wsl
 from picluster.discovery.system.browser import browse
-from picluster.discovery.system.local_network import fill_neighbour_table, list_nearby_addresses
+from picluster.discovery.system.local_network import fill_neighbour_table, list_nearby_addresses, look_up_neighbours
 from picluster.discovery.system.multicast_check import check_mdns_reception
 from picluster.errors import KernelError
 
 MULTICAST_CHECK_S = 0.5
-ARP_S = 0.5
 SSH_CHECK_S = 1.0
 
 
@@ -51,8 +50,7 @@ class NetworkScan:
         # The kernel sends its ARP requests while `_browse_mdns` listens.
         fill_neighbour_table(self._addresses_to_probe, 0)
         services, failure = self._browse_mdns()
-        fill_neighbour_table(_collect_ipv4_addresses(services), ARP_S)
-        neighbour_table = neighbours()
+        neighbour_table = look_up_neighbours(services)
         self._addresses_to_probe = frozenset(neighbour.address for neighbour in neighbour_table)
         hosts = merge_into_hosts(services, neighbour_table)
         if is_hidden_by_wsl(hosts, is_behind_wsl):
@@ -70,7 +68,3 @@ class NetworkScan:
             return browse(KINDS, self._seconds, DEFAULT_NAMES), ()
         except KernelError as error:
             return (), (str(error),)
-
-
-def _collect_ipv4_addresses(services: Sequence[MdnsService]) -> frozenset[IPv4Address]:
-    return frozenset(IPv4Address(host) for service in services for host in service.addresses if "." in host)

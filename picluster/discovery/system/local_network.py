@@ -17,12 +17,13 @@ from contextlib import closing, suppress
 
 import ifaddr
 
-from picluster.core.model.local_network import Uplink
+from picluster.core.model.local_network import MdnsService, Neighbour, Uplink
 from picluster.core.portable.host import LINUX
 from picluster.core.portable.network import default_routes, neighbours
 from picluster.errors import KernelError
 
 DISCARD_PORT = 9
+ARP_S = 0.5
 SECOND_QUERY_S = 1.3
 """The kernel repeats a lost ARP query after a second (man 7 arp, retrans_time_ms)."""
 ROUNDS = 3
@@ -65,6 +66,13 @@ def fill_neighbour_table(addresses: Collection[ipaddress.IPv4Address], seconds: 
     """Have the kernel look up these addresses by ARP, which fills its neighbour table; waits until all are known, at most
     `seconds`. The machines receive one empty datagram at the discard port."""
     _probe_by_datagram(addresses, seconds)
+
+
+def look_up_neighbours(services: Sequence[MdnsService]) -> tuple[Neighbour, ...]:
+    """Return the neighbour table with these services' machines in it. An answer by multicast leaves no entry there."""
+    addresses = {ipaddress.IPv4Address(host) for service in services for host in service.addresses if "." in host}
+    fill_neighbour_table(addresses, ARP_S)
+    return neighbours()
 
 
 def find_occupied_addresses(

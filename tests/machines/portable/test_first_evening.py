@@ -97,9 +97,9 @@ def check_new(stage, controller, name):
     """It finds the network, the router and the Pis by itself."""
     controller.picluster("new", name, "--yes", "--address", f"web={WEB}")
     inventory = (stage.desk / f"{name}.toml").read_text()
-    for found in ("10.77.0.0/24", "10.77.0.1", *map(stage.world.address, stage.names)):
-        assert f'"{found}"' in inventory
-    stage.host_key("pi1")  # now the kernel knows its MAC
+    macs = [stage.pi(pi).run("cat", "/sys/class/net/eth0/address").strip() for pi in stage.names]
+    for found in ("10.77.0.0/24", "10.77.0.1", *macs):
+        assert f'"{found}"' in inventory, inventory
     with stage.world.controller.enter():
         table = {f"{one.address} {one.mac}" for one in neighbours() if str(one.address) == stage.world.address("pi1")}
     known = controller.python("-c", NEIGHBOURS)
