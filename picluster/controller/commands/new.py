@@ -346,6 +346,8 @@ def complete_draft(draft: Draft, scan: NetworkScan, flags: Sequence[str], *, ask
 
 def format_proposal_as_options(question: SetupQuestion, draft: Draft) -> str:
     """Return the options that would give the proposed answer to a question, such as `--node pi1 --node pi2`."""
+    if question.flag == "--node" and any(node.mac for node in draft.members):
+        return f"--nodes {len(draft.members)}"  # a name alone would not lead to a Pi that does not have it yet
     return " ".join(f"{question.flag} {word}" for word in question.proposal(draft).split()) or f"{question.flag} …"
 
 

@@ -7,6 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from picluster.cli.command_line import parse_line
+from picluster.controller.commands.new import apply_command_line_answers, format_proposal_as_options
 from picluster.controller.setup.draft import Draft, NewAddress, NewNode, render_inventory, split_name_and_value
 from picluster.controller.setup.proposal import (
     list_address_candidates,
@@ -15,6 +17,7 @@ from picluster.controller.setup.proposal import (
     replace_floating_address,
     select_fresh_pis,
 )
+from picluster.controller.setup.questions import list_open_questions
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.local_network import MdnsService, Neighbour, Uplink, suggest_floating_addresses
 from picluster.discovery.scan.hosts import Host, merge_into_hosts
@@ -156,3 +159,13 @@ def test_a_floating_address_is_high_in_the_subnet_and_nobodys() -> None:
 def test_an_answer_is_a_name_and_perhaps_a_value() -> None:
     assert split_name_and_value("pi1") == ("pi1", "")
     assert split_name_and_value(" pi1 = 192.168.1.21 ") == ("pi1", "192.168.1.21")
+
+
+@pytest.mark.parametrize(
+    "found", [NewNode("kitchen"), NewNode("pi1", "192.168.1.21"), NewNode("pi1", mac="b8:27:eb:00:00:01")]
+)
+def test_the_options_that_are_proposed_without_a_terminal_lead_to_the_same_pis(found):
+    draft = Draft("home", nodes=(found, NewNode("attic")))
+    [question] = [one for one in list_open_questions((), draft) if one.flag == "--node"]
+    options = parse_line("new", ["home", *format_proposal_as_options(question, draft).split()])[1]
+    assert apply_command_line_answers(draft, options).nodes == draft.nodes
