@@ -96,6 +96,24 @@ def test_a_container_gets_its_files_or_the_damage_is_found_and_mended(damage):
     assert wrong == []
 
 
+@pytest.mark.parametrize("name", ["link", "lower"])
+def test_a_container_that_a_power_cut_has_left_unwritten_raises_no_alarm(name):
+    with boot_pi() as pi:
+        pi.up("other")
+        store = pi.node.locate(STORE)
+        of_images = set(store.glob(f"overlay/*/{name}"))
+        pi.run("podman", "create", "--network=none", "--name=young", "localhost/old:1")
+        reboot(pi)
+        [of_container] = set(store.glob(f"overlay/*/{name}")) - of_images
+        of_container.write_text("")
+        assert verify(pi) == []
+        pi.run("podman", "rm", "young")
+        assert verify(pi) == []
+        load(pi, "newer", *(test_interrupted_loading.make_layer(layer).data for layer in ("base", "newer")))
+        assert can_start(pi)
+        assert verify(pi) == []
+
+
 def pack_odd_layer():
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", errors="surrogateescape", format=tarfile.GNU_FORMAT) as archive:

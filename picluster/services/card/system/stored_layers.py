@@ -68,7 +68,7 @@ def _name_file(key: str) -> str:
 def is_layer_whole(store: Path, layer: Mapping[str, Any]) -> bool:
     folder = store / "overlay" / layer["id"]
     try:
-        if not (store / "overlay/l" / (folder / "link").read_text(encoding="ascii")).samefile(folder / "diff"):
+        if not _is_link_usable(folder):
             return False
         if layer.get("parent") and is_blank(folder / "lower"):
             return False
@@ -76,6 +76,16 @@ def is_layer_whole(store: Path, layer: Mapping[str, Any]) -> bool:
     except (OSError, ValueError, EOFError, LookupError, zlib.error):
         return False
     return digest in (None, layer["diff-digest"])
+
+
+def _is_link_usable(folder: Path) -> bool:
+    """A layer is mounted through a short link, which may be missing: Podman makes it again from the name in the layer's
+    folder. It deletes the links of all layers when it removes a container whose own name a power cut has left empty."""
+    name = (folder / "link").read_text(encoding="ascii")
+    if not name.isalnum() or not (folder / "diff").is_dir():
+        return False
+    link = folder.parent / "l" / name
+    return not os.path.lexists(link) or link.samefile(folder / "diff")
 
 
 def _hash_archive(headers: Path, files: Path) -> str | None:
