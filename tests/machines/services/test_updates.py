@@ -72,7 +72,7 @@ def test_home_assistant_outlives_versions_that_crash_hang_and_rewrite_its_data(s
             home.registry.publish(PROGRAM, version(PROGRAM))
             home.must("services", "update")
             with writing(home, home.assistant, numbers) as (confirmed, errors):
-                [result] = home.run(home.picluster("up", "--yes"))
+                [result] = home.run(home.picluster("up", "--yes", "--verbose"))
             assert result.code == 1
             assert f"| {broken_versions.ERROR}" in result.output
             assert "another version, 0 MB" in result.output, "the nodes have its layer"
