@@ -10,12 +10,15 @@ from dataclasses import replace
 from picluster.core.model.containers import Port
 from picluster.core.model.services import WATCH_S, Check, CheckKind, Service, StartingPage
 from picluster.inventory.images.known_images import KnownImage, find_known_image
+from picluster.inventory.service_spec import START_S
 
 
 def apply_known_times(service: Service) -> Service:
+    """The owner's own times hold. But an app's `start_s` may have been derived from its Compose file, so it is raised."""
     known = _look_up(service)
+    start_s = max(service.start_s, known.start_s) if service.app or service.start_s == START_S else service.start_s
     watch_s = known.watch_s if known.watch_s and service.watch_s == WATCH_S else service.watch_s
-    return replace(service, start_s=max(service.start_s, known.start_s), watch_s=watch_s)
+    return replace(service, start_s=start_s, watch_s=watch_s)
 
 
 def find_port_check(service: Service) -> Check | None:

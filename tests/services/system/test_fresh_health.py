@@ -84,6 +84,11 @@ def test_home_assistant_is_tried_at_its_port_and_for_longer_unless_the_owner_has
     assert find_port_check(service_of("homeassistant/home-assistant")) is None
 
 
+@pytest.mark.parametrize(("app", "start_s"), [("", 300), ("home", 600)])
+def test_a_shorter_start_holds_unless_it_may_come_from_a_compose_file(app, start_s):
+    assert apply_known_times(service_of("homeassistant/home-assistant", app=app, start_s=300)).start_s == start_s
+
+
 def test_the_owner_is_told_where_a_new_program_waits():
     adguard = service_of("adguard/adguardhome", Port(53, 53), Port(3030, 3000, at="192.0.2.53"))
     assert advise_on_setup(adguard) == "a new app waits until you have set it up at http://192.0.2.53:3030"
