@@ -116,6 +116,7 @@ class Story:
     def take_over(self):
         self.print_in("pi1", "web", "printf 'last words'")
         self.wait(lambda: "last words" in self.read_file("pi1"), "the line is written")
+        self.stage.pi("pi1").run("sync", log_path("cloud-web"))  # a cut may lose the last 30 s
         self.stage.until(lambda: time.time() % 60 > 57, "the commands are nearly due", TWO_TURNS_S)
         self.stage.world.cut("pi1")
         runs = self.read_file("pi2").count("/proc/1/")
