@@ -47,8 +47,9 @@ class Plugs:
             if wanted:
                 order.unlink()
                 self.orders.append((name, wanted))
-                (self._stage.world.plug if wanted == "on" else self._stage.world.cut)(name)
+                # A cut takes effect at once, but the lab may then need seconds to copy the card.
                 (self._place / name).write_text(f"{wanted}\n")
+                (self._stage.world.plug if wanted == "on" else self._stage.world.cut)(name)
 
 
 def nothing() -> None:
