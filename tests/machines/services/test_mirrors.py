@@ -239,8 +239,9 @@ def test_what_is_written_all_the_time_is_backed_up_as_of_one_moment_and_comes_ba
         after = client.confirmed
         goes_on(stage, client, "it goes on after its pause")
         checked(client, writer, "paused for a backup")
-    stage.picluster("restore", "diary", "--yes", most_s=240.0)
-    restored = writer.run("cat", f"{DATA}/lines").split()
+    with reporting_journals(writer, other):
+        print(stage.picluster("restore", "diary", "--yes", most_s=240.0).text)
+        restored = writer.run("cat", f"{DATA}/lines").split()
     assert before <= len(restored) <= after + 1
     assert restored == [str(number) for number in range(1, len(restored) + 1)]
     stage.picluster("rehearse", "diary", most_s=240.0)
