@@ -20,7 +20,7 @@ from zlib import crc32
 from picluster.lab.booted.disk import write_readable_file
 from picluster.lab.booted.root_system import LAB, cache_directory_of, code_name, ensure_root_system
 from picluster.lab.processes import start_program
-from tests.machines.support.own_kernel import Board
+from tests.machines.support.own_kernel import Board, mask_units
 from tests.own_network import outside
 
 QEMU = "qemu-system-aarch64"
@@ -126,9 +126,7 @@ class ArmBoard(Board):
         subprocess.run(["cp", "--archive", "--remove-destination", tree / "usr", card], check=True)
         self._write_settings(card, addresses, "btrfs loop nf_tables")
         units = card / "etc/systemd/system"
-        for unit in IDLE:
-            (units / unit).unlink(missing_ok=True)
-            (units / unit).symlink_to("/dev/null")
+        mask_units(units, IDLE)
         write_readable_file(units / "picluster.service.d/patient.conf", PATIENT)
         write_readable_file(units / "board-shell.service", SHELL)
         (units / "multi-user.target.wants/board-shell.service").symlink_to("../board-shell.service")

@@ -127,6 +127,15 @@ def reporting_journals(*boards):
         raise
 
 
+def mask_units(folder, units):
+    """The masks go into a folder that takes precedence. In place of picluster's files, they would count as damage."""
+    masks = folder.with_name("system.control")
+    masks.mkdir(exist_ok=True)
+    for unit in units:
+        (masks / unit).unlink(missing_ok=True)
+        (masks / unit).symlink_to("/dev/null")
+
+
 class Board:
     """One Pi of the play, which has no power there any more."""
 
@@ -161,9 +170,7 @@ class Board:
         add = "".join(f"ip address add {address} dev eth0;" for address in addresses)
         (units / "board-network.service").write_text(NETWORK.format(add=add, modules=modules))
         (units / "multi-user.target.wants/board-network.service").symlink_to("../board-network.service")
-        for unit in IDLE:
-            (units / unit).unlink(missing_ok=True)
-            (units / unit).symlink_to("/dev/null")
+        mask_units(units, IDLE)
         (root / "etc/fstab").write_text("")
         (root / "etc/systemd/journald.conf.d/lab.conf").write_text("[Journal]\nStorage=volatile\n")
 
