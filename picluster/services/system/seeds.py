@@ -57,6 +57,8 @@ def apply_seed(top: Path, path: str, packed: bytes) -> bool:
     staged = top / STAGED / "seed"
     present_digest = _hash_files(target)
     staged_digest = _hash_files(staged)
+    if not last_archive_digest and present_digest is not None and present_digest == staged_digest:
+        _copy_owners(target, staged)
     is_untouched = present_digest in (None, seeded_digest, staged_digest)
     os.setxattr(
         staged if is_untouched or is_read_only else target,
@@ -74,6 +76,15 @@ def apply_seed(top: Path, path: str, packed: bytes) -> bool:
     for work_folder in (STAGED, REPLACED):
         shutil.rmtree(top / work_folder, ignore_errors=True)
     return is_untouched or is_read_only or not last_archive_digest
+
+
+def _copy_owners(source: Path, target: Path) -> None:
+    """A move brings files with the owners that their app needs. The copies on the controller all belong to its user."""
+    if os.path.lexists(source):
+        status = source.lstat()
+        os.lchown(target, status.st_uid, status.st_gid)
+        for child in target.iterdir() if target.is_dir() and not target.is_symlink() else ():
+            _copy_owners(source / child.name, child)
 
 
 def _has_no_links(top: Path, path: str) -> bool:

@@ -54,6 +54,21 @@ def test_edits_arrive_until_a_container_writes_and_what_it_has_written_always_st
     assert os.listdir(tmp_path / "volume") == ["conf"]  # noqa: PTH208
 
 
+@pytest.mark.needs("root")
+@pytest.mark.parametrize("read_only", [False, True])
+def test_the_same_files_keep_the_owners_that_a_move_has_brought(tmp_path, read_only):
+    write(tmp_path, {"conf/inner/key": b"secret", "volume/conf/inner/key": b"secret"})
+    (tmp_path / "conf/empty").mkdir()
+    moved = [tmp_path / "volume" / name for name in ("conf", "conf/inner", "conf/inner/key")]
+    for path in moved:
+        os.chown(path, 1883, 1884)
+    assert planted(tmp_path, read_only=read_only)
+    assert {(path.stat().st_uid, path.stat().st_gid) for path in moved} == {(1883, 1884)}
+    os.chown(tmp_path / "conf/inner/key", 7, 7)
+    assert planted(tmp_path, read_only=read_only)
+    assert moved[-1].stat().st_uid == 7
+
+
 def test_a_single_file_with_its_mode(tmp_path):
     for content, expected in ((b"", b""), (b"\0\xff", b"\0\xff")):
         write(tmp_path, {"app.db": content})
