@@ -143,6 +143,7 @@ def move_back(stage, house, containers):
     assert [app for app in APPS if f"✓ {app} runs on {OLD_PI}" not in report] == []
     house.notices_nothing(OLD_ADDRESS)
     assert list_running(stage) == containers
+    assert "/home/pi/notes/www is only read, so it is not replaced" in report
     assert run_on_old_pi(stage, "stat --format=%U notes/www notes/www/index.html").split() == ["pi", "pi"]
 
 

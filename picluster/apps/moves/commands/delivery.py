@@ -9,7 +9,7 @@ import tarfile
 import time
 from collections.abc import Mapping
 from functools import partial
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from picluster.apps.compose.project import OUTSIDE
 from picluster.apps.moves.commands.export_preparation import prepare_docker
@@ -66,6 +66,7 @@ class DockerDelivery:
         """
         session = self._group.session
         installed: list[str] = []
+        present = {path for app in self._group.apps for path in self._find_seeds_on_host(app)}
         for app in self._group.apps:
             show_progress(f"bringing the files and images of {app.name} to {self._host.name}")
             installed += self._install_files(app)
@@ -74,7 +75,7 @@ class DockerDelivery:
         moving_apps = [(app, project) for app, _, project in self._group.read_members()]
         for app, project in moving_apps:
             self._check_processor(app, project)
-        copy_plan = plan_export_copies(session.inventory, moving_apps, self._host, installed)
+        copy_plan = plan_export_copies(session.inventory, moving_apps, self._host, installed, present)
         self._copies = copy_plan.pairs
         for note in copy_plan.notes:
             show_message(note)
@@ -156,15 +157,27 @@ class DockerDelivery:
                 for warning in warn_of_indexes(app.name, container, pi_architecture, host_architecture, to_docker=True):
                     show_message(warning)
 
+    def _list_read_only_seeds(self, app: AppSource) -> list[Path]:
+        """Return the files and folders that the app only reads, and that the owner has whole."""
+        session = self._group.session
+        seeds = (seed for service in services_named(session.inventory, app.name) for seed in service.seeds if seed.read_only)
+        sources = (Path(os.path.normpath(session.path.absolute().parent / seed.source)) for seed in seeds)
+        return [source for source in sources if not is_marked_as_data(source)]
+
+    def _find_seeds_on_host(self, app: AppSource) -> set[str]:
+        """The host keeps these, with their owners."""
+        sources = (source for source in self._list_read_only_seeds(app) if source.is_relative_to(app.folder))
+        folder = PurePosixPath(self._home, self._folders[app.name])
+        return find_nonempty_paths(
+            self._host, (str(folder / source.relative_to(app.folder).as_posix()) for source in sources)
+        )
+
     def _list_files(self, app: AppSource) -> list[str]:
         """Return the files in the app's folder that define the app, or that it mounts read-only, by their paths from there.
         The subfolder `OUTSIDE` is left out."""
-        session = self._group.session
         files = set(map(Path, app.sources))
-        for service in services_named(session.inventory, app.name):
-            for source in (session.path.absolute().parent / seed.source for seed in service.seeds if seed.read_only):
-                if not is_marked_as_data(source):
-                    files |= {file for file in (source, *source.rglob("*")) if file.is_file()}
+        for source in self._list_read_only_seeds(app):
+            files |= {file for file in (source, *source.rglob("*")) if file.is_file()}
         folder = Path(app.folder)
         return [
             file.relative_to(folder).as_posix()

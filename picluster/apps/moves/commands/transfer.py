@@ -53,11 +53,16 @@ def plan_copies(
 
 
 def plan_export_copies(
-    inventory: Inventory, moving: MovingApps, host: DockerHost, installed: Collection[str] = ()
+    inventory: Inventory,
+    moving: MovingApps,
+    host: DockerHost,
+    installed: Collection[str] = (),
+    present: Collection[str] = (),
 ) -> ExportCopies:
     """Return the folders that go along when these apps are exported together. Raises PiclusterError.
 
-    `installed` are the files that the export itself has brought. They do not show that the host has the folder around them.
+    `installed` are the files that the export itself has brought. They do not show that the host has the folder around them,
+    unless that is among the `present` ones.
     """
     projects = host.read_projects()
     real_paths = resolve_paths(host, projects)
@@ -65,6 +70,7 @@ def plan_export_copies(
         real_paths[mount.source] for _, project in moving for container in project.containers for mount in container.mounts
     }
     filled = find_nonempty_paths(host, sources, set(resolve_links(host, installed).values()))
+    filled.update(resolve_links(host, present).values())
     return choose_export_copies(inventory, moving, projects, real_paths, filled)
 
 
