@@ -83,7 +83,7 @@ def test_data_in_a_layer_takes_the_tick_until_it_is_kept_or_given_up(stage):
         album.shell("echo a >/var/cache/page; echo a >/log/today; echo a >/tmp/upload; echo a >/etc/app.pid")
         album.look(pi)
         time.sleep(3)
-        album.wait_until_ps_says("runs on", has_tick=True)
+        album.wait_until_ps_says("✓ album", has_tick=True)
 
         album.shell("head -c 3000000 /dev/urandom >/data/sub/photo; rm /data/of-image; echo a >/scratch/thumbnail")
         photo = album.shell("md5sum /data/sub/photo").split()[0]
@@ -99,7 +99,7 @@ def test_data_in_a_layer_takes_the_tick_until_it_is_kept_or_given_up(stage):
         assert "/scratch" not in album.owner.asks("ps")
 
         album.apply("./settings:/settings", "./data:/data", keys='disposable = ["/scratch"]')
-        album.wait_until_ps_says("runs on", has_tick=True)
+        album.wait_until_ps_says("✓ album", has_tick=True)
         assert album.shell("md5sum /data/sub/photo; ls /data; stat -c %u /data").split() == [
             *(photo, "/data/sub/photo", "key", "sub", "1000")
         ]
@@ -118,7 +118,7 @@ def test_data_in_a_layer_takes_the_tick_until_it_is_kept_or_given_up(stage):
         [piece] = kept(album.owner, "outside-volumes")
         assert stage.pi(piece["node"]).run("cat", f"{piece['place']}/www/diary.db") == "diary"
         album.owner.asks(f"services kept --delete {piece['id']} --yes", 0)
-        album.wait_until_ps_says("runs on", has_tick=True)
+        album.wait_until_ps_says("✓ album", has_tick=True)
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
