@@ -13,8 +13,8 @@ from tests.zoo.apps import APPS
 
 DURATIONS = read_durations()
 STORIES = [name for name in DURATIONS if name not in budget.STAGES]
-BACKUP, SITES, JOBS, VOLUMES = (
-    f"{MACHINES}services/test_{name}.py::test" for name in ("backup", "sites", "spread", "volumes")
+BACKUP, SITES, JOBS, SERVICES = (
+    f"{MACHINES}services/test_{name}.py::test" for name in ("backup", "sites", "spread", "services")
 )
 CARDS = "tests/cards/test_writing.py"
 
@@ -87,8 +87,8 @@ def test_the_seed_alone_says_whose_turn_it_is():
     [(-5, []), (59, []), (60, [CARDS]), (80, [SITES, CARDS]), (150, [BACKUP]), (300, [BACKUP, JOBS, SITES, CARDS])],
 )
 def test_fixed_stories_always_run_and_others_if_they_fit(room_s, chosen):
-    durations = {VOLUMES: 100, BACKUP: 200, SITES: 40, CARDS: 30}
-    assert budget.choose([BACKUP, JOBS, SITES, CARDS, VOLUMES], durations, room_s) == [VOLUMES, *chosen]
+    durations = {SERVICES: 100, BACKUP: 200, SITES: 40, CARDS: 30}
+    assert budget.choose([BACKUP, JOBS, SITES, CARDS, SERVICES], durations, room_s) == [SERVICES, *chosen]
 
 
 def test_a_slow_machine_ends_at_the_same_time():
