@@ -26,6 +26,7 @@ from pathlib import Path
 from picluster.core.model.containers import READ_ONLY_SEED
 
 MARK = "user.picluster.seed"
+OWNER_OF_COPY = "user.picluster.owner-of-copy"
 # These two folders are at the top of the volume.
 STAGED = ".picluster-seed"
 REPLACED = ".picluster-seed-replaced"
@@ -57,9 +58,10 @@ def apply_seed(top: Path, path: str, packed: bytes) -> bool:
     staged = top / STAGED / "seed"
     present_digest = _hash_files(target)
     staged_digest = _hash_files(staged)
-    if not last_archive_digest and present_digest is not None and present_digest == staged_digest:
-        _copy_owners(target, staged)
     is_untouched = present_digest in (None, seeded_digest, staged_digest)
+    is_just_moved = not last_archive_digest and present_digest is not None and present_digest == staged_digest
+    if is_untouched or is_read_only:
+        _keep_moved_owners(target, staged, is_just_moved=is_just_moved)
     os.setxattr(
         staged if is_untouched or is_read_only else target,
         MARK,
@@ -78,13 +80,26 @@ def apply_seed(top: Path, path: str, packed: bytes) -> bool:
     return is_untouched or is_read_only or not last_archive_digest
 
 
-def _copy_owners(source: Path, target: Path) -> None:
-    """A move brings files with the owners that their app needs. The copies on the controller all belong to its user."""
-    if os.path.lexists(source):
-        status = source.lstat()
-        os.lchown(target, status.st_uid, status.st_gid)
-        for child in target.iterdir() if target.is_dir() and not target.is_symlink() else ():
-            _copy_owners(source / child.name, child)
+def _keep_moved_owners(present: Path, staged: Path, *, is_just_moved: bool) -> None:
+    """A move brings files with the owners that their app needs, while the copies on the controller all belong to its user.
+
+    So a moved file keeps its owner through all edits, until its copy is given to someone else.
+    """
+    if present.is_symlink() or staged.is_symlink() or not present.exists():
+        return
+    owner_of_copy = _format_owner(staged)
+    was_kept = OWNER_OF_COPY in os.listxattr(present) and os.getxattr(present, OWNER_OF_COPY) == owner_of_copy
+    if (is_just_moved or was_kept) and _format_owner(present) != owner_of_copy:
+        os.setxattr(staged, OWNER_OF_COPY, owner_of_copy)
+        status = present.lstat()
+        os.lchown(staged, status.st_uid, status.st_gid)
+    for child in staged.iterdir() if staged.is_dir() else ():
+        _keep_moved_owners(present / child.name, child, is_just_moved=is_just_moved)
+
+
+def _format_owner(path: Path) -> bytes:
+    status = path.lstat()
+    return f"{status.st_uid}:{status.st_gid}".encode()
 
 
 def _has_no_links(top: Path, path: str) -> bool:

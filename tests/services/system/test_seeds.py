@@ -56,7 +56,7 @@ def test_edits_arrive_until_a_container_writes_and_what_it_has_written_always_st
 
 @pytest.mark.needs("root")
 @pytest.mark.parametrize("read_only", [False, True])
-def test_the_same_files_keep_the_owners_that_a_move_has_brought(tmp_path, read_only):
+def test_files_keep_the_owners_that_a_move_has_brought_until_the_copy_gets_others(tmp_path, read_only):
     write(tmp_path, {"conf/inner/key": b"secret", "volume/conf/inner/key": b"secret"})
     (tmp_path / "conf/empty").mkdir()
     moved = [tmp_path / "volume" / name for name in ("conf", "conf/inner", "conf/inner/key")]
@@ -64,9 +64,15 @@ def test_the_same_files_keep_the_owners_that_a_move_has_brought(tmp_path, read_o
         os.chown(path, 1883, 1884)
     assert planted(tmp_path, read_only=read_only)
     assert {(path.stat().st_uid, path.stat().st_gid) for path in moved} == {(1883, 1884)}
-    os.chown(tmp_path / "conf/inner/key", 7, 7)
-    assert planted(tmp_path, read_only=read_only)
-    assert moved[-1].stat().st_uid == 7
+    for edit in ({"conf/inner/key": b"another"}, {"conf/new": b""}):
+        write(tmp_path, edit)
+        assert planted(tmp_path, read_only=read_only)
+        assert files_in(moved[0]) == files_in(tmp_path / "conf")
+        assert {(path.stat().st_uid, path.stat().st_gid) for path in moved} == {(1883, 1884)}
+    for owner in (7, 0):
+        os.chown(tmp_path / "conf/inner/key", owner, owner)
+        assert planted(tmp_path, read_only=read_only)
+        assert [path.stat().st_uid for path in moved] == [1883, 1883, owner]
 
 
 def test_a_single_file_with_its_mode(tmp_path):
