@@ -11,13 +11,13 @@ from picluster.agent.requests import StopService
 from picluster.controller.edits.holdings import Journal
 from picluster.controller.recovery.plan_description import describe_node_replacement
 from picluster.core.app_marks import AppMark, AppPlace
-from picluster.core.model.services import OrderStorage
+from picluster.core.model.services import OrderStorage, ServiceState
 from picluster.errors import PiclusterError, ProvisionError, TrustError
 from picluster.inventory.editing import force_voters_in_inventory
 from picluster.inventory.stored import load_installed
 from tests.controller.recovery.played_cluster import Interrupted, PlayedCluster
 from tests.controller.recovery.test_decision import COPY, ELSEWHERE, EPOCH, HOUR_S, NEW_CARD, ONLY_PI1, backup
-from tests.core.conditions.snapshots import NAMES
+from tests.core.conditions.snapshots import NAMES, cluster, everywhere
 from tests.support.tables import cases
 
 TEXT = ELSEWHERE.replace("[nodes.pi1]", '[nodes.pi1]\nserial = "10000000abcdef01"')
@@ -104,6 +104,21 @@ def test_a_stop_that_may_be_the_owners_is_left_alone(home_with, storage):
     home.order_storage = storage
     home.ask(None, StopService("diary", lasting=True))
     assert (home.recover(), home.questions, home.is_stopped) == (0, [], True)
+
+
+@cases(
+    "snapshot, code",
+    {
+        "a new router": (cluster(pi1={"note": "web lies outside its network 10.0.0.0/24"}), 1),
+        "a program that fails on the holder": (cluster(everywhere(ServiceState.FAILED)), 1),
+        "a program that fails on another Pi": (cluster(everywhere(pi3=ServiceState.FAILED)), 0),
+    },
+)
+def test_pis_are_said_to_serve_only_if_clients_get_answers(home_with, capsys, snapshot, code):
+    home = home_with(pi1=COPY, pi2=COPY)
+    home.wait = lambda *_, **__: snapshot
+    assert home.recover() == code
+    assert ("✓" in capsys.readouterr().out) is (code == 0)
 
 
 def test_an_app_that_has_gone_back_to_docker_is_not_started(home_with):

@@ -256,7 +256,7 @@ def the_router_is_new(owner):
         )
     with stage.world.controller.enter():
         subprocess.run(["ip", "address", "add", f"{NEW}4/24", "dev", "eth0"], check=True)
-    assert "picluster docs lost" in owner.asks("recover", 1)
+    assert "lies outside" in owner.asks("recover", 1), "the Pis are found at their new addresses, but serve nobody"
     inventory.write_text(re.sub(rf"{re.escape(OLD)}(1[123])\b", rf"{NEW}\1", inventory.read_text()))
     stage.until(lambda: "lies outside" in owner.asks("status"), "status tells of the old addresses", 60.0)
     assert stage.picluster("status", code=None).code != 0

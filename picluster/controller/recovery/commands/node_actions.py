@@ -38,6 +38,7 @@ from picluster.core.conditions.condition import Condition, ConditionKind
 from picluster.core.console.dialogue import confirm, show_lines, show_progress
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
+from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Node
 from picluster.core.model.services import Service
 from picluster.core.model.snapshot import ClusterSnapshot
@@ -63,6 +64,7 @@ MISSING_IMAGE_ADVICE = "If an image has left its registry, run picluster service
 NOT_SERVING = (
     ConditionKind.NO_MAJORITY,
     ConditionKind.ADDRESS_VACANT,
+    ConditionKind.ADDRESS_OUTSIDE,
     ConditionKind.SERVICE_DOWN,
     ConditionKind.SERVICE_CHANGING,
 )
@@ -238,7 +240,7 @@ class Recovery:
         def is_done(snapshot: ClusterSnapshot) -> bool:
             """Return whether the started services run, and only expected outages are left."""
             has_started = all(view.runs_on for view in snapshot.services if view.name in outcome.started - outcome.down)
-            return has_started and all(map(is_expected, list_conditions_of_kind(snapshot, *NOT_SERVING)))
+            return has_started and all(map(is_expected, _list_outages(snapshot)))
 
         self._session.watcher.clear_display()
         if self.has_begun:
@@ -255,7 +257,7 @@ class Recovery:
             troubles.append(f"{service} cannot run: {why}" + (f"\n  {MISSING_IMAGE_ADVICE}" if has_image else ""))
         troubles += [
             str(condition)
-            for condition in list_conditions_of_kind(snapshot, *NOT_SERVING)
+            for condition in _list_outages(snapshot)
             if not condition.explained and condition.subject not in waiting
         ]
         adverb = " alone" if state.silent_nodes else " again"
@@ -322,6 +324,13 @@ class Recovery:
 
     def _select_nodes(self, names: Iterable[str]) -> list[Node]:
         return [node for node in self._session.inventory.nodes if node.name in {*names}]
+
+
+def _list_outages(snapshot: ClusterSnapshot) -> list[Condition]:
+    """A degraded service counts only where it fails on the holder of its address."""
+    degraded = list_conditions_of_kind(snapshot, ConditionKind.SERVICE_DEGRADED)
+    on_holder = (condition for condition in degraded if condition.severity is Severity.BAD)
+    return [*list_conditions_of_kind(snapshot, *NOT_SERVING), *on_holder]
 
 
 def _find_unrunnable_services(plans: Iterable[NodePlan], state: SurvivingState) -> dict[str, str]:
