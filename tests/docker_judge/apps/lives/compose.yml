@@ -73,11 +73,11 @@ services:
     <<: *base
     restart: always
     command: [sh, -c, "trap 'exit 0' TERM; echo >>/log/worker; sleep 11 & wait"]
-  unhealthy:  # for a while
+  unhealthy:  # for a while, and not after the restart of the app
     <<: *base
     restart: unless-stopped
     healthcheck: {test: [CMD-SHELL, "test ! -e /ill"], interval: 2s, retries: 2}
-    command: [sh, -c, "trap 'exit 0' TERM; echo >>/log/unhealthy; sleep 5 & wait; touch /ill; sleep 15 & wait; rm /ill; exec idle"]
+    command: [sh, -c, "trap 'exit 0' TERM; echo >>/log/unhealthy; [ -e /log/reported ] && exec idle; sleep 5 & wait; touch /ill; sleep 15 & wait; rm /ill; exec idle"]
   impatient:
     <<: *base
     restart: unless-stopped
