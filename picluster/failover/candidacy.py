@@ -259,15 +259,16 @@ class Candidacy:
             if self.phase is Phase.WATCHING:
                 self._watch_until(now_ns + self.claims.timing.grant_ns)
 
-    def plan_wait_for_holder(self, cause: str) -> None:
+    def plan_wait_for_holder(self, now_ns: int, cause: str) -> None:
         """Arrange to wait for the last holder before the next takeover, because it may be silent without being dead. This
         applies only to an address with a service that may not run twice."""
         is_unreleased = self.previous_holder.holder is not None or self.previous_holder.cause is Cause.SILENCE
         if self.floating.once and is_unreleased and self.previous_holder.name not in ("", self._member.me.node):
+            self.stop_waiting_for_holder(now_ns)  # the new wait replaces a running one, so that they do not add up
             self.holder_wait.prepare(cause)
 
     def stop_waiting_for_holder(self, now_ns: int) -> None:
-        """End the wait for the last holder, because that node will not take the address again."""
+        """End the wait for the last holder, also if it is only arranged."""
         if self.phase is Phase.WATCHING and now_ns < self.holder_wait.until_ns:
             self.wake_ns = max(now_ns, self.vacant_ns)
         self.holder_wait.end()

@@ -310,7 +310,7 @@ class Member:
         self._expire_leases(now_ns)
         candidacy = self.candidacies.get(address)
         if candidacy and candidacy.previous_holder.name == node and not candidacy.holder_wait.until_ns:
-            candidacy.plan_wait_for_holder("it lives and has paused apps")
+            candidacy.plan_wait_for_holder(now_ns, "it lives and has paused apps")
         return self._take_effects()
 
     def handle_power_off(self, now_ns: int, node: str, *, silent: bool) -> list[Effect]:
@@ -373,7 +373,7 @@ class Member:
             return []
         self._expire_leases(now_ns)
         for address in obstacles.keys() - previous_obstacles.keys():
-            self.candidacies[address].plan_wait_for_holder("the network was away")
+            self.candidacies[address].plan_wait_for_holder(now_ns, "the network was away")
         self._triggers.give_up_addresses(
             now_ns, Cause.UNFIT, [candidacy for name, candidacy in self.candidacies.items() if name in obstacles]
         )
@@ -509,7 +509,7 @@ class Member:
         for candidacy in self.candidacies.values():
             holder = peers.get(candidacy.previous_holder.name)
             if is_cut_off:
-                candidacy.plan_wait_for_holder("the network was away")
+                candidacy.plan_wait_for_holder(now_ns, "the network was away")
             elif holder is not None and holder.standby:
                 candidacy.stop_waiting_for_holder(now_ns)
 

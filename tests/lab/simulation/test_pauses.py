@@ -97,6 +97,19 @@ def test_a_holder_that_does_not_return_is_waited_for_briefly_and_its_app_never_r
     assert home.run(30) == home.pis["pi1"].executor.list_paused_services() == home.oracle.violations == []
 
 
+@pytest.mark.parametrize("carrier", [False, True])
+@pytest.mark.parametrize("between_s", [2, 15, 28])
+def test_the_waits_after_two_outages_do_not_add_up(between_s, carrier):
+    home = Home()
+    home.ports("pi1", up=False)
+    for back_s in (between_s, 29):
+        home.ports("pi2", "pi3", up=False, carrier=carrier)
+        assert home.run(6) == []
+        home.ports("pi2", "pi3", up=True, carrier=carrier)
+        assert home.run(back_s) == []
+    assert home.run(4) == [("pi2", "started")]
+
+
 def test_a_holder_on_standby_is_not_waited_for():
     home = Home()
     home.ports(*PIS, up=False)
