@@ -15,6 +15,7 @@ from picluster.services.layers.system.watch import Look
 from tests.household.images import Registry
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
+from tests.machines.support.fresh import time_takeover
 from tests.machines.support.image_server import PORT, serving
 from tests.zoo.web import png
 
@@ -103,9 +104,7 @@ class Story:
             self.app.write("summer")
         time.sleep(KEEP_S)
         self.settled()
-        self.stage.world.cut("pi1")
-        cut_s = time.time()
-        away_s = self.reads("spring", "summer") - cut_s
+        away_s = time_takeover(self.stage, "pi1", lambda: self.reads("spring", "summer"))
         self.stage.world.plug("pi1")
         self.stage.world.wait_for_ssh("pi1")
         self.settled()

@@ -10,7 +10,7 @@ import pytest
 from tests.docker_judge import images
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import logs_after_a_failure
-from tests.machines.support.fresh import fresh
+from tests.machines.support.fresh import fresh, time_takeover
 from tests.machines.support.image_server import PORT, Images, serving
 
 APP = '[apps.{0}]\ncompose = "{0}"\naddress = "10.77.0.{1}"\nnodes = ["pi1", "pi2"]\nkeep = "4 s"\nsize = "150 MB"\n'
@@ -131,10 +131,12 @@ def test_a_rehearsal_gives_way_to_a_takeover(stage):
         if not is_rehearsing:
             pi.run("systemctl", "stop", "picluster-rehearser.path", "picluster-rehearser.service")
         time.sleep(3)
-        stage.world.cut(holder)
-        began_s = time.monotonic()
-        stage.until(lambda: starts(stage, 61) == before + 1, "it answers", 60.0)
-        took_s = time.monotonic() - began_s
+
+        def await_answer():
+            stage.until(lambda: starts(stage, 61) == before + 1, "it answers", 60.0)
+            return time.time()
+
+        took_s = time_takeover(stage, holder, await_answer)
         assert "sleep 40" not in pi.run("sh", "-c", "cat /proc/[0-9]*/cmdline | tr '\\0' ' ' | sed 's/sleep 40;//g'")
         stage.until(lambda: not traces(pi), "nothing is left of the rehearsal", 60.0)
         stage.world.plug(holder)

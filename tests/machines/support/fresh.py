@@ -21,6 +21,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -447,6 +448,23 @@ def until_named(stage: FreshStage) -> None:
         return {name for title in titles for name in re.findall(r"running \[(\S+)\]", title)}
 
     stage.until(lambda: len(names()) == len(stage.names), "each Pi has a name of its own")
+
+
+def time_takeover(stage: FreshStage, holder: str, await_answer: Callable[[], float]) -> float:
+    """Cuts the holder's power, and returns the seconds until the time of day that `await_answer` returns.
+
+    The lab takes seconds to mount the card again, so the client asks meanwhile.
+    """
+
+    def ask() -> float:
+        time.sleep(1.0)  # by then the holder is dead, and its lease has not ended
+        return await_answer()
+
+    with ThreadPoolExecutor(1) as client:
+        cut_s = time.time()
+        answer = client.submit(ask)
+        stage.world.cut(holder)
+        return answer.result() - cut_s
 
 
 def put_cards_in(stage: FreshStage, *names: str) -> None:
