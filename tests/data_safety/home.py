@@ -422,8 +422,8 @@ class Home:
 
     # ── for the oracle ──────────────────────────────────────────────────────────────────────────────────────────────
 
-    def newest_left(self, app):
-        """The last write to its database that is left, and where. A disk or the NAS may be away just now."""
+    def newest_left(self, app, *, of_files=False):
+        """The last write to its database or its files that is left, and where. A disk or the NAS may be away just now."""
         found = []
         for pi in (pi for pi in self.pis.values() if pi.is_on):
             places = {pi.at(PLACE): "a copy", pi.at("/srv"): "a copy", pi.disk: "a disk", pi.ssd: "a disk"}
@@ -432,7 +432,7 @@ class Home:
         written = (
             (oracle.read(file.parent), kind)
             for file, kind in found
-            if file.parent.name == "db" and "_set-aside" not in file.parts
+            if (file.parent.name != "db") == of_files and "_set-aside" not in file.parts
         )
         return max(((data.number, kind) for data, kind in written if data.app == app), default=(0, ""))
 

@@ -47,6 +47,8 @@ class Oracle:
         """By app, its last write."""
         self.floor = {}
         """By app, the write that it has to find, and what it is called if it finds an earlier one."""
+        self.files_left = {}
+        """By app, the last write to its second folder that an accident has left. Its disk may have been away."""
         self.tried, self.taken_back = defaultdict(set), defaultdict(set)
         """By app, the tags that had a trial or were known to get none; and those that the owner has agreed to go back to."""
 
@@ -54,6 +56,7 @@ class Oracle:
         self.number += 1
         self.last[app] = self.number
         self.floor[app] = (self.number, "lost data")
+        self.files_left.pop(app, None)
         return self.number
 
     def agree_to_loss(self, app, floor=0, called="lost data"):
@@ -69,7 +72,7 @@ class Oracle:
         if app not in self.last:
             self.tried[app].add(tag)
         found = list(found)
-        for data in found:
+        for place, data in enumerate(found):
             if data and data.app != app:
                 raise Fault("foreign data", f"{app} starts on the data of {data.app}")
             if data is None and app in self.last:
@@ -79,5 +82,7 @@ class Oracle:
             if data and data.schema < tag and tag not in self.tried[app]:
                 raise Fault("untried version", f"version {tag} of {app} migrates its data without a trial")
             floor, called = self.floor.get(app, (0, ""))
+            if place and called.endswith("is passed over"):
+                floor = min(floor, self.files_left.get(app, floor))
             if data and data.number < floor:
                 raise Fault(called, f"{app} starts on write {data.number}, and not on {floor}")

@@ -251,6 +251,7 @@ class Owner:
             number, kind = self.home.newest_left(app)
             if number < self.oracle.floor[app][0] or self.oracle.floor[app][0] == self.oracle.last[app]:
                 self.oracle.agree_to_loss(app, number, f"{kind} is passed over")
+            self.oracle.files_left[app] = self.home.newest_left(app, of_files=True)[0]
 
     def note_recovery(self, voters, copies):
         """What `recover` writes into the inventory."""

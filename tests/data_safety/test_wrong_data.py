@@ -67,6 +67,10 @@ def test_the_oracle_finds_each_fault_of_0_4_0_in_its_story(tmp_path):
     "kinds, steps",
     {
         "the owner's disk is not mounted at a rename": (("mounted",), [("mount_disk",), ("rename", 0), ("up",)]),
+        "the survivor's disk has missed a write that its card has": (
+            COPIED,
+            [("move_files", 0), ("up",), ("plug_disk",), ("surge", 0), ("plug_disk",), ("recover",)],
+        ),
         "the old disk returns after a restore": (
             ("mounted",),
             [("back_up",), ("restore", 0), ("replace_node", 0), ("recover",), ("mount_disk",)],
