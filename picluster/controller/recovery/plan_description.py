@@ -13,6 +13,8 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode
 from picluster.core.texts.amounts import format_duration, join_with_and
 
+SAME_DATE_S = 60
+
 
 def describe_recovery_plan(state: SurvivingState, decision: RecoveryDecision) -> Iterator[str]:
     """Yield the lines that tell the owner which nodes are left, and what the recovery will do with each service.
@@ -158,12 +160,19 @@ def _describe_choice(state: SurvivingState, rescue: Rescue, choice: str) -> str:
 
 def _describe_copy(state: SurvivingState, rescue: Rescue, node: str, noun: str = "copy") -> str:
     """Return a phrase for the service's data on a node, such as "the copy on pi2", with its date and age if they are
-    known."""
-    stamps = [stamp for volume in rescue.service.volumes if (stamp := find_copy_stamp(state, volume, node))]
-    changed_s = max((stamp.time_s for stamp in stamps), default=0.0)
+    known. A much older volume gets its own date, since more of it may be lost, as when its disk was unplugged."""
+    stamps = {volume.name: find_copy_stamp(state, volume, node) for volume in rescue.service.volumes}
+    times_s = {name: stamp.time_s for name, stamp in stamps.items() if stamp and stamp.time_s}
+    changed_s = max(times_s.values(), default=0.0)
+    date = f" of {_format_time_and_age(state, changed_s)})" if changed_s else ""
+    older_dates = "".join(
+        f", whose volume {name} is of {_format_time_and_age(state, time_s)})"
+        for name, time_s in times_s.items()
+        if changed_s - time_s > SAME_DATE_S
+    )
     noun = noun if any(volume.is_copied for volume in rescue.service.volumes) else "folder"
     doubt = ", which may be empty, since an earlier recovery did not end" * state.may_be_failed_restore(rescue.service, node)
-    return f"the {noun} on {node}{f' of {_format_time_and_age(state, changed_s)})' if changed_s else ''}{doubt}"
+    return f"the {noun} on {node}{date}{older_dates}{doubt}"
 
 
 def _describe_backup(state: SurvivingState, version: Version) -> str:

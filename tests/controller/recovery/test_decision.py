@@ -110,6 +110,17 @@ def test_the_newer_of_older_copy_and_backup_is_taken(backup_age_s, source):
     assert said(left).count(" ago") == (2 if backup_age_s else 1)
 
 
+@pytest.mark.parametrize(("age_s", "is_named"), [(2 * HOUR_S + 10, False), (9 * HOUR_S, True)])
+def test_a_volume_whose_disk_was_away_is_not_hidden_by_the_date_of_another(age_s, is_named):
+    text = TEXT.replace('["diary"]', '["diary", "photos"]') + '[volumes.photos]\nnodes = ["pi1", "pi2"]\nkeep = "10 s"\n'
+    left = found(text, backups=[], pi2=COPY)
+    copies = {"diary": COPY, "photos": copy("3-4", age_s)}
+    holdings = replace(left.nodes["pi2"], records={"diary": BOTH, "photos": ONLY_PI1}, copies=copies)
+    plan = said(replace(left, nodes={"pi2": holdings}))
+    assert "(2 h ago)" in plan
+    assert ("whose volume photos is of" in plan, "(9 h ago)" in plan) == (is_named, is_named)
+
+
 def test_an_old_card_is_no_current_copy():
     assert outcome(found(pi2=copy("3-4", HOUR_S)))[:3] == (DataOrigin.OLDER_COPY, "pi2", 1)
 
