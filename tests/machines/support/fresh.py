@@ -455,14 +455,10 @@ def time_takeover(stage: FreshStage, holder: str, await_answer: Callable[[], flo
 
     The lab takes seconds to mount the card again, so the client asks meanwhile.
     """
-
-    def ask() -> float:
-        time.sleep(1.0)  # by then the holder is dead, and its lease has not ended
-        return await_answer()
-
     with ThreadPoolExecutor(1) as client:
         cut_s = time.time()
-        answer = client.submit(ask)
+        stage.world.set_carrier(holder, up=False)  # a cut begins with this, and the client must not reach the holder
+        answer = client.submit(await_answer)
         stage.world.cut(holder)
         return answer.result() - cut_s
 
