@@ -26,9 +26,12 @@ def room_s(durations):
     return BUDGET_S - RESERVE_S - COLLECTING_S - sum(durations[stage] for stage in STAGES)
 
 
-def room_left_s(spent_s, planned_s):
-    """Recorded seconds that still fit, on a machine that has needed `spent_s` for what was `planned_s`."""
-    return (BUDGET_S - RESERVE_S - spent_s) / max(1, spent_s / planned_s)
+def room_left_s(spent_s, planned_s, filling_s=0):
+    """Recorded seconds that still fit, on a machine that has needed `spent_s` for what was `planned_s`.
+
+    The part `filling_s` went into the caches of a new machine, and says nothing about its speed.
+    """
+    return (BUDGET_S - RESERVE_S - spent_s) / max(1, (spent_s - filling_s) / planned_s)
 
 
 def queue(stories, changes, seed):

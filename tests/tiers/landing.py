@@ -26,7 +26,7 @@ make programs .venv/dev
 .venv/bin/python -m tests.machines.support.build_systems
 wait $!
 """
-"""On a new machine this fills the caches, which takes some minutes that the budget does not count."""
+"""On a new machine this fills the caches, which takes some minutes away from the stories."""
 
 
 def changes_since(commit, checkout=ROOT):
@@ -68,6 +68,7 @@ class Landing:
         self._stage("check", ["make", "--jobs=2", "--output-sync", "check", "simulate", "SEEDS=100"])
         self._unit_tests()
         stories, chosen = self.plan()
+        chosen = budget.choose(chosen, self.durations, self._room_left_s(scenarios=[]))
         machines = [story for story in chosen if story.startswith(ON_MACHINES)]
         scenarios = [story for story in chosen if story not in machines]
         self._stories("scenarios", scenarios)
@@ -94,7 +95,7 @@ class Landing:
         """On a slower machine than the recorded one, fewer stories fit."""
         stages_s = sum(self.durations[stage] for stage in budget.STAGES)
         planned_s = stages_s + budget.COLLECTING_S + budget.cost_s(scenarios, self.durations)
-        return budget.room_left_s(self.spent_s - self.filling_s, planned_s)
+        return budget.room_left_s(self.spent_s, planned_s, self.filling_s)
 
     @property
     def filling_s(self):
@@ -139,7 +140,7 @@ def main(words):
             landing.run()
         finally:
             print(*(f"{seconds:5.0f} s  {name}" for name, seconds in landing.seconds.items()), sep="\n")
-            print(f"{landing.spent_s:5.0f} s  in all; the budget is {budget.BUDGET_S} s where the caches are filled")
+            print(f"{landing.spent_s:5.0f} s  in all; the budget is {budget.BUDGET_S} s")
         if arguments.record:
             stages = {name: landing.seconds[name] for name in budget.STAGES if name != "prepare" or not landing.filling_s}
             records.write_durations(landing.durations | stages | records.story_durations(landing.journal.latest().values()))

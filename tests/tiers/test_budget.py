@@ -95,6 +95,10 @@ def test_a_slow_machine_ends_at_the_same_time():
     assert 900 + 1.5 * budget.room_left_s(900, planned_s=600) == 600 + budget.room_left_s(600, planned_s=600) < 25 * 60
 
 
+def test_a_new_machine_ends_at_the_same_time():
+    assert 900 + budget.room_left_s(900, planned_s=600, filling_s=300) == 600 + budget.room_left_s(600, planned_s=600)
+
+
 def test_all_that_is_left_out_is_named():
     stories = ["a.py::one", "a.py::two", "b.py::one", "b.py::two", "c.py", "d.py"]
     assert left_out_lines(stories, ["a.py::one", "d.py"]) == ["  a.py::two", "  b.py (2)", "  c.py"]
