@@ -8,10 +8,12 @@ import os
 import re
 import shutil
 import time
+from contextlib import contextmanager
 from itertools import pairwise
 
 import pytest
 
+from picluster.errors import VolumeError
 from picluster.volumes.system.btrfs import PLACE
 from picluster.volumes.system.certificate import make_certificate
 from tests.machines.support import volume_driver
@@ -116,9 +118,26 @@ def copies_both_ways(stage, volume, *names):
     return sent["sums"]
 
 
+def driver_listens(pi):
+    state = pi.run("systemctl", "show", "--value", "--property=ActiveState", "driver")
+    assert state == "active", pi.run("journalctl", "--unit=driver")
+    return bool(pi.run("ss", "--no-header", "--listening", "--tcp", f"sport = {volume_driver.PORT}"))
+
+
+@contextmanager
+def explained(board):
+    """The report of a play has nothing from the board."""
+    try:
+        yield
+    except VolumeError as error:
+        error.add_note(board.run("sh", "-c", "ps -eo time,stat,wchan,args --sort=-time | head -20; journalctl --lines=40"))
+        raise
+
+
 def copies_volumes(stage, board):
     for pi in (stage.pi("pi1"), board):
-        pi.run("systemd-run", "--no-block", f"{PROGRAMS}/python3", DRIVER)
+        pi.run("systemd-run", "--unit=driver", f"{PROGRAMS}/python3", DRIVER)
+    until(stage, lambda: driver_listens(board), "the board's driver listens")
     last = {
         "small": copies_both_ways(stage, "small", "pi1", "pi2", "pi1", "pi2"),
         "large": copies_both_ways(stage, "large", "pi2", "pi1", "pi2"),
@@ -143,4 +162,5 @@ def test_a_node_with_16k_pages_beside_nodes_with_4k(stage):
     assert board.run("sh", "-c", "uname --machine; getconf PAGESIZE").split() == ["aarch64", "16384"]
     assert stage.pi("pi1").run("getconf", "PAGESIZE") == "4096"
     holds_until_its_lease_ends(stage, board)
-    copies_volumes(stage, board)
+    with explained(board):
+        copies_volumes(stage, board)
