@@ -118,12 +118,10 @@ def play_and_save_picture(scene: Scene, director: Director, operator: DemoOperat
         while time.monotonic() < settled_s:
             operator.snapshot()
             time.sleep(POLL_INTERVAL_S)
-        operator.track_external_action(director.format_title(scene))
-        result = director.play(scene)
-        # The address moves long before its last holder counts as silent.
+        result = director.play(scene, operator.track_external_action)
         snapshot = operator.snapshot()
         deadline_s = time.monotonic() + SETTLING_S
-        while all(node.state is not NodeState.SILENT for node in snapshot.nodes) and time.monotonic() < deadline_s:
+        while not _shows_power_cut(snapshot) and time.monotonic() < deadline_s:
             time.sleep(POLL_INTERVAL_S)
             snapshot = operator.snapshot()
         picture = render_svg(snapshot, PICTURE_WIDTH, PICTURE_HEIGHT, View(keys=Keyboard(operator).keys))
@@ -131,6 +129,12 @@ def play_and_save_picture(scene: Scene, director: Director, operator: DemoOperat
         operator.close()
     save_picture(file, picture)
     return result
+
+
+def _shows_power_cut(snapshot: ClusterSnapshot) -> bool:
+    """The address moves long before its last holder counts as silent, and before the client has counted its losses."""
+    is_counted = snapshot.client is not None and bool(snapshot.client.recent)
+    return is_counted and any(node.state is NodeState.SILENT for node in snapshot.nodes)
 
 
 def play_animation(file: Path, world: World, _choice: ModeChoice) -> int:

@@ -140,10 +140,10 @@ class Director:
         """The Pi on which the sample service runs, or an empty string if it runs nowhere."""
         return sample_service.read_runs(self._world.diary).running_node(time.monotonic_ns())
 
-    def play(self, scene: Scene) -> SceneResult:
+    def play(self, scene: Scene, announce: Callable[[str], None] = lambda _title: None) -> SceneResult:
         """Cause the scene's fault, measure the outage, end the fault, wait until all Pis with power are healthy, and return
         the result. A scene that this lab cannot play is returned as skipped. If nobody answers beforehand, the scene fails
-        without a fault being caused."""
+        without a fault being caused. `announce` gets the title just before a fault that the client measures."""
         reason = self._world.cannot.get(scene.needs, "") if scene.needs else ""
         if reason:
             return SceneResult(scene.name, self.format_title(scene), skipped=reason)
@@ -153,6 +153,7 @@ class Director:
         if not (holder := self.wait_for_holder()):
             return SceneResult(scene.name, self.format_title(scene), failure="nobody answers, even before it began")
         title = self.format_title(scene, holder=holder)
+        announce(title)
         began_ns = time.monotonic_ns()
         doubles_ms = self._world.client.ledger.double_ms
         end_fault = self._start_fault(scene, holder)

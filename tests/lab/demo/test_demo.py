@@ -176,7 +176,7 @@ def assert_drawn(picture: Path, mode: str, cut: dict[str, Any], within_ms: float
     """The dashboard as it stood after the power cut, with what the client said of it."""
     words = without_markup(picture.read_text(encoding="utf-8"))
     told = re.search(rf"{cut['held']}→{cut['took_over']}in(\d+)ms,[\d,]+of[\d,]+requestslost", words)
-    assert told is not None
+    assert told is not None, words
     # Two judges with the same books, of whom one began to look a little earlier: a request that was lost just before counts.
     assert abs(int(told[1]) - cut["outage_ms"]) <= within_ms
     assert f"answeredby{cut['took_over']}" in words
