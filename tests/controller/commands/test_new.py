@@ -199,10 +199,10 @@ def test_what_is_found_on_the_network_is_proposed() -> None:
             )
         assert done.returncode == 0, done.stderr
         inventory = load(Path(place, "home.toml").read_text(), "home.toml")
-    assert [(node.name, str(node.address or "")) for node in inventory.nodes] == [
-        ("attic", ""),
-        ("pi1", PLACES[BOARD]),
-        ("pi2", ""),
+    assert [(node.name, node.address, node.mac) for node in inventory.nodes] == [
+        ("attic", None, None),
+        ("pi1", None, BOARD),
+        ("pi2", None, None),
     ]
     assert (str(inventory.subnet), str(inventory.gateway)) == ("10.77.0.0/24", ROUTER)
     assert [str(floating.address) for floating in inventory.configuration.addresses] == ["10.77.0.252"]

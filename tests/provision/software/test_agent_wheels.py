@@ -229,7 +229,7 @@ def test_a_platforms_wheel_is_fetched_once_and_then_kept(index: Path, environmen
     assert set(first) == {"pi1", "pi2"}
     assert of("zeroconf", first["pi1"]).data == of("zeroconf", first["pi2"]).data == laid.data
     assert first["pi1"][0].digest == build_picluster_wheel().digest
-    assert told == [f"downloading zeroconf {ZEROCONF} for aarch64-python3.11-glibc2.36"]
+    assert told == [f"downloading zeroconf {ZEROCONF} for aarch64-python3.11-glibc2.36 …"]
 
     for wheel in index.iterdir():
         wheel.unlink()
