@@ -52,6 +52,7 @@ def found(stage):
     for name in ("pi1", "pi2"):
         shutil.copy(stage.desk / KEY.name, stage.pi(name).host_path_of(str(KEY)))
         shutil.copy(volume_driver.__file__, stage.pi(name).host_path_of(DRIVER))
+    stage.pi("pi2").run("sync", "--file-system", DRIVER)  # it loses its power next
     return ArmBoard(stage, "pi2")
 
 
