@@ -16,7 +16,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Container, Links
 from picluster.inventory.value_reader import Table, quote_value
 from picluster.services.containers.name_server import GATEWAY
-from picluster.services.links.peers import DOCKER_GATEWAY
+from picluster.services.links.peers import DOCKER_GATEWAY, can_be_called
 
 CALL = re.compile(r"\w[\w.-]*(?::[1-9]\d{0,4})?", re.ASCII)
 PortOwners = dict[int, frozenset[str]]
@@ -115,7 +115,7 @@ def _list_port_numbers(service: ServiceDraft) -> Iterator[int]:
     """Yield each port at which other apps can call the service, whether it is published alone or in a wide range."""
     yield from (port.number for port in service.ports)
     for ports in service.network.unmanaged_ports:
-        if ports.can_be_redirected:
+        if can_be_called(ports):
             yield from range(ports.number, ports.number + ports.count)
 
 

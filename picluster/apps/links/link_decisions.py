@@ -126,7 +126,8 @@ def decide_link_decision(link: OldLink, new_links: Sequence[Link], machine: OldM
     verb = "calls" if link.is_certain else "may call"
     call = f"{caller.name} {verb} {callee.name} at {link.target} (in {join_first_few(link.places)})"
     if is_link_preserved(link, new_links):
-        explanation = f", since the Pis translate it to {callee.new_address}:{link.number}" if link.machine_port else ""
+        is_at_new_address = link.machine_port and find_new_port_number(callee, link.machine_port)
+        explanation = f", since the Pis translate it to {callee.new_address}:{link.number}" if is_at_new_address else ""
         return LinkDecision(apps, link.target, link.target, LinkOutcome.MOVES, f"{call}. That keeps working{explanation}")
     if not callee.service and link.host == machine.address:
         text = f"{call}. That works only while {machine.name} runs"

@@ -143,8 +143,13 @@ def _list_published_ports(service: Service) -> Iterator[PortRange]:
     yield from (
         PortRange(port.number, port.inside, 1, port.protocol) for port in service.ports if port.number not in door_ports
     )
-    yield from (ports for ports in network.unmanaged_ports if ports.can_be_redirected or ports.at == GATEWAY)
+    yield from filter(can_be_called, network.unmanaged_ports)
     yield from (PortRange(number, number) for number in network.links.old_ports)
+
+
+def can_be_called(ports: PortRange) -> bool:
+    """Tell whether other containers may reach these ports by an old address, if only those on the same node."""
+    return ports.can_be_redirected or (ports.at == GATEWAY and bool(ports.number))
 
 
 def list_old_addresses(caller: Service, port: MovedPort) -> tuple[str, ...]:

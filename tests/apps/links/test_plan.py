@@ -163,3 +163,19 @@ def test_listeners_belong_to_the_container_of_their_control_group():
         f"{endpoint} 0::/system.slice/docker-f00.scope" for endpoint in ("0.0.0.0:8123", "[::]:8123", "127.0.0.1:5", "*:7")
     ]
     assert machine_search.read_listening_ports("\n".join([*lines, "0.0.0.0:22 0::/ssh.service"]), "f00") == [7, 8123]
+
+
+@pytest.mark.parametrize(("keys", "words"), [("", "That breaks"), ('address = "mqtt"\n', "That keeps working")])
+def test_a_link_to_a_private_port_needs_one_address_for_both(tmp_path, keys, words):
+    variables = {"BROKER": "172.17.0.1:1883"}
+    projects = [make_project("mqtt", ports=(Port(1883, 1883, at="172.17.0.1"),)), make_project("notes", variables=variables)]
+    write_home(
+        tmp_path,
+        mqtt=("mqtt: {image: a, ports: ['172.17.0.1:1883:1883']}", 'from = "oldpi:mqtt"'),
+        notes=(f"notes: {{image: a, environment: {variables}}}", f'{keys}from = "oldpi:notes"'),
+    )
+    machine = machine_search.search_machine(DockerHost("oldpi", ()), projects, OLD)
+    path = tmp_path / "home.toml"
+    [decision] = plan_links(path.read_text(), str(path), ["mqtt", "notes"], machine).links
+    assert words in decision.text
+    assert f"{NEW}:1883" not in decision.text, "the port is closed there"

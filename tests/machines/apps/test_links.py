@@ -29,12 +29,19 @@ FILES = {
     networks: [proxy]
     command: [sh, -c, 'serve 80; exec idle']
 """,
+    "store": f"""services:
+  store:
+    image: {IMAGE}
+    ports: ["172.17.0.1:5432:5432"]
+    command: [sh, -c, 'serve 5432; exec idle']
+""",
 }
 FILES["wiki"] = FILES["notes"].replace("notes", "wiki")
 APP = '[apps.{}]\ncompose = "{}"\naddress = "10.77.0.{}"\nnodes = {}\nrehearse = false\n'
 OLD_ADDRESS = 'old_address = "10.77.0.11"\n'
+BESIDE_WIKI = '[apps.{0}]\ncompose = "{0}"\naddress = "wiki"\nrehearse = false\n' + OLD_ADDRESS
 CALLS = {
-    "notes": ("broker:9001", "mosquitto:1883", "queue:9001", "10.77.0.11:1883"),
+    "notes": ("broker:9001", "mosquitto:1883", "queue:9001", "10.77.0.11:1883", "172.17.0.1:5432"),
     "mqtt-broker": ("notes:80", "wiki:80"),
     "wiki": ("mosquitto:1883", "notes:80"),
     "house-app": ("10.77.0.11:1883",),
@@ -88,12 +95,11 @@ def test_links_follow_their_apps_and_a_new_app_restarts_no_other(stage):
             run(stage, "move", "mqtt", "--to", "pi1")
         stage.until(lambda: identify_broker("pi1"), "the broker runs on pi1", 120.0)
         first_broker = identify_broker("pi1")
-        inventory.write_text(
-            inventory.read_text() + OLD_ADDRESS + '[apps.notes]\ncompose = "notes"\naddress = "wiki"\nrehearse = false\n'
-        )
+        inventory.write_text(inventory.read_text() + OLD_ADDRESS + BESIDE_WIKI.format("notes") + BESIDE_WIKI.format("store"))
         run(stage, "up", "--yes")
         problems = {"on two Pis": find_failing_calls(stage, places), "restarted": identify_broker("pi1") != first_broker}
-        problems["open to the house"] = is_open(stage, "10.77.0.61", 9001) or is_open(stage, "10.77.0.63", 80)
+        private = [("10.77.0.61", 9001), ("10.77.0.63", 80), ("10.77.0.63", 5432), ("10.77.0.11", 5432)]
+        problems["open to the house"] = [place for place in private if is_open(stage, *place)]
 
         run(stage, "services", "restart", "notes")
         problems["after a restart"] = find_failing_calls(stage, places)

@@ -47,6 +47,20 @@ def test_a_new_app_changes_no_unit_and_no_version_of_another(tmp_path, keys):
     )
 
 
+@pytest.mark.parametrize(("keys", "works"), [("", False), ('address = "mqtt"\n', True)])
+def test_a_port_that_docker_kept_private_is_only_for_apps_at_the_same_address(tmp_path, keys, works):
+    inventory = write_home(
+        tmp_path,
+        mqtt=("broker: {image: a, ports: ['172.17.0.1:1883:1883']}", OLD),
+        notes=("notes: {image: a, environment: {BROKER: '172.17.0.1:1883'}}", keys + OLD),
+    )
+    assert [link.works for link in list_links(inventory)] == [works]
+    path = tmp_path / "home.toml"
+    warnings = " ".join(map(str, list_inventory_warnings(path.read_text(), str(path))))
+    assert ('Write address = "mqtt" in [apps.notes]' in warnings) is not works
+    assert ("dport 1883" in format_links(inventory, [find_service(inventory, "notes")])) is works
+
+
 def test_nodes_know_the_links_of_commands_files_and_variables(tmp_path):
     (tmp_path / "watch").mkdir()
     (tmp_path / "watch/targets.yml").write_text("targets: [sensor:80]")
