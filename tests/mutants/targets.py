@@ -115,7 +115,9 @@ TARGETS = {
         "services/card/test_verification.py",
         "services/containers/test_damaged_store.py",
     ),
-    "services/witness": Target("services/witness/ways.py agent/hosting/reachability.py", "services/witness"),
+    "services/witness": Target(
+        "services/witness/ways.py agent/hosting/reachability.py", "services/witness agent/test_reachability.py"
+    ),
     "old-addresses": Target(
         "services/old_addresses/ports.py controller/old_addresses/commands/handover.py",
         "services/old_addresses controller/old_addresses",

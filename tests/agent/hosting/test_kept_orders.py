@@ -131,14 +131,16 @@ def test_voters_that_know_no_services_only_delay_the_start():
     assert house.stops() == {False}
 
 
-def test_a_service_that_an_outdated_card_has_stopped_is_started_once():
+@pytest.mark.parametrize("state", [ServiceState.STOPPING, ServiceState.RUNNING])
+def test_a_service_that_an_outdated_card_has_stopped_is_started_once(state):
+    """A unit still runs while its requests end."""
     house = House(HOME + 'run = "everywhere"\n')
     house.order(STOP)
     house.off = {"pi1"}
     house.order(START)
     house.cut_and_boot(*NAMES)
     executor = house.agents["pi1"].ports.executor
-    executor.say(ServiceReport("home", ServiceState.STOPPING))
+    executor.say(ServiceReport("home", state))
     house.run(2_000)
     executor.say(ServiceReport("home", ServiceState.STOPPED))
     house.run(5_000)

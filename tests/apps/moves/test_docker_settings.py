@@ -249,6 +249,7 @@ def test_a_folder_is_added_without_its_tool(old, monkeypatch, capsys):
         ("CpuShares", 5, "cpu_shares"),
         ("CpusetCpus", "0-1", "cpuset"),
         ("CpuQuota", 5_000, "cpu_quota"),
+        ("ShmSize", 256 << 20, "shm_size"),
         ("PidsLimit", 9, "pids_limit"),
         ("RestartPolicy", {"Name": "always"}, "restart"),
         ("PortBindings", {"53/udp": [{"HostPort": "53"}]}, "ports"),
@@ -262,6 +263,15 @@ def test_a_change_in_docker_is_refused_until_the_app_is_added_again(old, member,
     (old.path.parent / "notes").rename(old.path.parent / "earlier")
     assert f"Docker's values for {key} of web" in old.add()
     assert old.check() == []
+
+
+def test_a_new_label_is_a_change_unless_it_is_of_compose(old):
+    old.add()
+    old.run(labels={"version": "5.0"})
+    assert old.check() == []
+    old.containers["web"]["Config"]["Labels"]["backup"] = "daily"
+    with pytest.raises(PiclusterError, match="backup of web"):
+        old.check()
 
 
 def test_the_traces_of_an_interrupted_move_are_no_change(old):

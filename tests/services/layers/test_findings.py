@@ -23,6 +23,7 @@ START = Start(1_000, 1_100)
         "a database of the image that got another owner": ("/app/geo.db", 5, 1_050, False),
         "a log": ("/app/debug.log", 2_000, 2_000, False),
         "a cache": ("/root/.cache/a", 2_000, 2_000, False),
+        "a cache with a capital letter": ("/config/Cache/a", 2_000, 2_000, False),
         "a temporary file": ("/app/tmp/a", 2_000, 2_000, False),
         "a database among temporary files": ("/app/tmp/a.sqlite", 2_000, 2_000, True),
     },

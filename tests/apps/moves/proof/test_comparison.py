@@ -135,6 +135,21 @@ def test_unknown_is_not_equal(view):
     assert difference.endswith("is unknown, since it is dark")
 
 
+@cases(
+    "keys, expected",
+    {
+        "the program may have deleted it": ({}, []),
+        "a mount that no program changes": ({"fixed_mounts": ("/data",)}, ["news/web misses /data/d"]),
+        "a mount that the owner's copy replaces": ({"replaced_mounts": ("/data",)}, ["news/web misses /data/d"]),
+    },
+)
+def test_one_missing_file_counts_where_no_program_deletes_any(keys, expected):
+    questions = Questions({WEB: PartQuestions(("/data",), **keys), DB: PartQuestions()})
+    before = observe(running(mounts={"/data": folder("a b c d")}))
+    after = observe(running(mounts={"/data": folder("a b c")}))
+    assert list_differences(questions, before, after) == expected
+
+
 def test_output_that_is_cut_off_is_unknown():
     assert isinstance(parse_inside_views(["observed H4sIAAAA"], {"web": Search()})["web"], Unknown)
 
