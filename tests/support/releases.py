@@ -15,6 +15,7 @@ RELEASES = {
     "0.4.0": "947c8bcc",
     "0.5.0": "bc022de4",
     "0.6.0": "b9b337bb",
+    "0.7.0": "c718d123",
 }
 GIT = ("git", "-c", "safe.directory=*", "-C", str(PROJECT))
 
