@@ -407,7 +407,8 @@ class Agent:
         self.services.use_inventory(inventory)
         self.placement.use_inventory(inventory)
         self._carry_out(self.placement.review_interfaces(self.ports.clock.now_ns(), self.member))
-        self.messenger.use_inventory(inventory, settings.keyring)
+        self.messenger.use_inventory(now_ns, inventory, settings.keyring)
+        self.ports.beacon.leave_out([floating.address for floating in inventory.configuration.addresses])
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
     def _unguard_removed_addresses(self, before: Sequence[FloatingAddress], after: Sequence[FloatingAddress]) -> None:

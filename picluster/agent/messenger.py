@@ -74,14 +74,14 @@ class Messenger:
         self._sightings = SightingTable(inventory.cluster, identity.node, inventory.node_names)
         self._events = PeerEvents(self._sightings)
         self._fragments: dict[str, Reassembly] = {}
-        self.use_inventory(inventory, keyring)
+        self.use_inventory(0, inventory, keyring)
 
     @property
     def silent_ns(self) -> int:
         """How long a peer may be unheard before it counts as silent."""
         return silent_after_ns(self.inventory.heartbeat_ns)
 
-    def use_inventory(self, inventory: Inventory, keyring: Keyring) -> None:
+    def use_inventory(self, now_ns: int, inventory: Inventory, keyring: Keyring) -> None:
         """Use this inventory's peers and these keys from now on. Links to remaining peers and to observers are kept."""
         observers = {name: link for name, link in self.links.items() if self.inventory.node(name) is None}
         previous_links = self.links
@@ -95,8 +95,11 @@ class Messenger:
                 link.configured = Endpoint(str(node.address), node.port) if node.address else None
                 self.links[node.name] = link
         self.links |= {name: link for name, link in observers.items() if inventory.node(name) is None}
-        for link in self.links.values():
+        self._floating_hosts = frozenset(str(floating.address) for floating in inventory.configuration.addresses)
+        for name, link in self.links.items():
             link.silent_ns = self.silent_ns
+            link.exclude_hosts(self._floating_hosts)
+            self._update_endpoint_hints(now_ns, name)
 
     # ── sending ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -275,6 +278,7 @@ class Messenger:
         for observer in self._sightings.observers(now_ns):
             if self.inventory.node(observer.node) is None:
                 link = self.links.setdefault(observer.node, PeerLink(observer.node, None, self.silent_ns, self._chance))
+                link.exclude_hosts(self._floating_hosts)
                 link.set_endpoint_hints(observer.endpoints[:OBSERVER_HINTS])
         self._forget_observers(now_ns)
 

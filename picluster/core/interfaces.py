@@ -64,6 +64,9 @@ class Beacon(Protocol):
     def sightings(self) -> list[DiscoveredAgent]:
         """Return the agents whose mDNS announcements have arrived or were withdrawn since the last call."""
 
+    def leave_out(self, addresses: Collection[IPAddress]) -> None:
+        """Announce all of this machine's addresses but these from now on."""
+
     def close(self) -> None:
         """Withdraw the mDNS announcement; takes at most half a second."""
         ...

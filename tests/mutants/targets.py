@@ -36,7 +36,7 @@ TARGETS = {
         "agent/control.py agent/effect_runner.py agent/heartbeat_schedule.py agent/interface_choice.py agent/lossy_link.py",
         "agent/cases agent/test_interface_choice.py",
         "agent/test_control.py agent/test_effect_runner.py agent/test_heartbeat_schedule.py agent/test_lossy_link.py",
-        "agent/test_daemon.py agent/test_many_peers.py agent/test_places.py agent/test_reload.py agent/test_takings.py "
+        "agent/test_daemon.py agent/test_many_peers.py agent/test_places.py agent/reloads agent/test_takings.py "
         "agent/test_service_data.py agent/system/test_control_socket.py agent/hosting",
     ),
     "agent/hosting": Target(
@@ -78,7 +78,7 @@ TARGETS = {
     "failover": Target(
         "failover failover/membership core/model/timing.py",
         "failover failover/membership",
-        "controller/recovery/test_returning_agents.py agent/test_daemon.py agent/test_reload.py agent/hosting",
+        "controller/recovery/test_returning_agents.py agent/test_daemon.py agent/reloads agent/hosting",
         "lab/simulation",
     ),
     "failover/system": Target("failover/system failover/tuning", "failover/system failover/tuning"),

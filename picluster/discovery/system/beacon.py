@@ -38,9 +38,10 @@ class ZeroconfBeacon:
         """Start the thread that announces this agent and looks for others."""
         self._announcement = announcement
         self._interfaces = tuple(interfaces)
-        self._leave_out = tuple(leave_out)
+        self._leave_out = frozenset(leave_out)
         self._mailbox = Mailbox()
-        self._stop, self._stopped = socket.socketpair()
+        self._orders, self._thread_orders = socket.socketpair()
+        self._orders.settimeout(0)
         self._thread = threading.Thread(target=self._run_mdns, name="beacon", daemon=True)
         self._thread.start()
 
@@ -52,11 +53,17 @@ class ZeroconfBeacon:
         """Return the sightings since the last call, oldest first; only the latest of each agent's run."""
         return self._mailbox.take()
 
+    def leave_out(self, addresses: Collection[IPAddress]) -> None:
+        """Announce all of this machine's addresses but these from now on."""
+        self._leave_out = frozenset(addresses)
+        with suppress(OSError):  # a byte is waiting already, or the thread has ended
+            self._orders.send(b"\0")
+
     def close(self) -> None:
         """Send an mDNS goodbye and end the thread, waiting at most half a second. A second call does nothing."""
-        if self._stop.fileno() < 0:
+        if self._orders.fileno() < 0:
             return
-        self._stop.close()
+        self._orders.close()
         self._thread.join(CLOSING_S)
         if self._thread.is_alive():
             log.warning("mDNS did not end in %.1f s; its goodbye may be missing", CLOSING_S)
@@ -67,8 +74,8 @@ class ZeroconfBeacon:
         try:
             from picluster.discovery.system import mdns  # noqa: PLC0415  loading it takes a second on a Pi Zero
 
-            with self._stopped:
-                mdns.run(self._announcement, self._interfaces, self._leave_out, self._mailbox, self._stopped)
+            with self._thread_orders:
+                mdns.run(self._announcement, self._interfaces, lambda: self._leave_out, self._mailbox, self._thread_orders)
         except Exception:  # a bug must not look like a quiet network
             log.exception("mDNS discovery has failed; peers without an address in the inventory are no longer found")
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 
 from zeroconf import Error as ZeroconfError
@@ -35,17 +35,17 @@ log = logging.getLogger(__name__)
 def run(
     announcement: Announcement,
     interfaces: Collection[str],
-    leave_out: Collection[IPAddress],
+    leave_out: Callable[[], Collection[IPAddress]],
     report: SightingReceiver,
-    stop: socket.socket,
+    orders: socket.socket,
 ) -> None:
-    """Announce this agent by mDNS, and pass the agents that are found to `report`, until the other end of `stop` is closed.
+    """Announce this agent by mDNS, and pass the agents that are found to `report`, until the other end of `orders` closes.
     `interfaces` selects the interfaces by name or address; if it is empty, all but the loopback and those of containers are
-    used. The addresses in `leave_out` are not announced."""
+    used. `leave_out` returns the addresses that are not announced; a byte on `orders` says that they have changed."""
     # zeroconf's own warnings (an interface without multicast, a failed send) are replaced by a single one from this module.
     logging.getLogger("zeroconf").setLevel(logging.CRITICAL)
     with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:  # the default on Windows has no `add_reader`
-        runner.run(SessionSupervisor(announcement, interfaces, leave_out, report).run(stop))
+        runner.run(SessionSupervisor(announcement, interfaces, leave_out, report).run(orders))
 
 
 class SessionSupervisor:
@@ -55,7 +55,7 @@ class SessionSupervisor:
         self,
         announcement: Announcement,
         interfaces: Collection[str],
-        leave_out: Collection[IPAddress],
+        leave_out: Callable[[], Collection[IPAddress]],
         report: SightingReceiver,
     ) -> None:
         self._announcement = announcement
@@ -66,11 +66,11 @@ class SessionSupervisor:
         self.stopping = False
         self._logged_warnings: set[str] = set()
 
-    async def run(self, stop: socket.socket) -> None:
-        """Keep an mDNS session open, and replace it whenever the interfaces change. Send a goodbye and return when `stop`
-        becomes readable."""
+    async def run(self, orders: socket.socket) -> None:
+        """Keep an mDNS session open, and replace it whenever the interfaces change. Send a goodbye and return when the other
+        end of `orders` closes."""
         loop = asyncio.get_running_loop()
-        loop.add_reader(stop, self._request_stop, stop)
+        loop.add_reader(orders, self._read_orders, orders)
         watch = self._open_address_watch()
         if watch is not None:
             loop.add_reader(watch.fileno(), self._wake_if_changed, watch)
@@ -120,25 +120,26 @@ class SessionSupervisor:
     def _open_address_watch(self) -> AddressWatch | None:
         """Return a watch for changes of this machine's addresses, or None if the system cannot report them."""
         try:
-            return AddressWatch(self._leave_out)
+            return AddressWatch()
         except OSError:
             return None
 
     def _read_interfaces(self) -> tuple[OwnInterface, ...]:
         """Return the interfaces that mDNS should use now. Warn and return none if they cannot be read."""
         try:
-            return list_own_interfaces(self._interfaces, self._leave_out)
+            return list_own_interfaces(self._interfaces, self._leave_out())
         except OSError as error:
             self._warn_once(f"cannot read this system's addresses: {error}; trying again")
             return ()
 
     def _wake_if_changed(self, watch: AddressWatch) -> None:
-        if watch.has_changed():
+        if watch.has_changed(self._leave_out()):
             self._wake.set()
 
-    def _request_stop(self, stop: socket.socket) -> None:
-        asyncio.get_running_loop().remove_reader(stop)
-        self.stopping = True
+    def _read_orders(self, orders: socket.socket) -> None:
+        if not orders.recv(4_096):
+            asyncio.get_running_loop().remove_reader(orders)
+            self.stopping = True
         self._wake.set()
 
     def _warn_once(self, sentence: str) -> None:

@@ -17,7 +17,7 @@ accepted.
 
 Endpoint. The source of an accepted datagram is the peer's endpoint from then on (as in WireGuard's roaming), so a changed
 address is known with the first datagram. While the peer is silent, heartbeats go to all endpoints from mDNS and the
-inventory.
+inventory. A floating address is never an endpoint, since it leads to whichever node holds it.
 
 Order. Datagrams can arrive out of order. Endpoint, age and heartbeat are those of the highest sequence number; of a datagram
 with a lower one only the message is used.
@@ -30,7 +30,7 @@ section 6.4.1).
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from random import Random
 
 from picluster.core.model.endpoint import Endpoint
@@ -80,6 +80,7 @@ class PeerLink:
         self.twin_ns: int | None = None
         """When an earlier incarnation last returned: then two machines run with the peer's name."""
         self._hints: tuple[Endpoint, ...] = ()
+        self._floating_hosts: Collection[str] = frozenset()
         self._unverified_source: Endpoint | None = None
         """The source of a rejected heartbeat that may come from a new incarnation of the peer."""
         self._chance = chance
@@ -107,7 +108,16 @@ class PeerLink:
 
     def set_endpoint_hints(self, endpoints: Iterable[Endpoint]) -> None:
         """Store the peer's endpoints that mDNS has announced. They are tried while the peer is silent."""
-        self._hints = tuple(endpoints)[:MOST_HINTS]
+        self._hints = tuple(endpoint for endpoint in endpoints if endpoint.host not in self._floating_hosts)[:MOST_HINTS]
+
+    def exclude_hosts(self, floating_hosts: Collection[str]) -> None:
+        """Use none of these floating addresses as the peer's from now on, even if it was learned before."""
+        self._floating_hosts = floating_hosts
+        self.set_endpoint_hints(self._hints)
+        if self.endpoint is not None and self.endpoint.host in floating_hosts:
+            self.endpoint = None
+        if self._unverified_source is not None and self._unverified_source.host in floating_hosts:
+            self._unverified_source = None
 
     @property
     def public_endpoint(self) -> Endpoint | None:
@@ -120,9 +130,9 @@ class PeerLink:
         return next((hint for hint in self._hints if ":" not in hint.host), self.endpoint)
 
     def choose_endpoints(self, now_ns: int, *, search: bool) -> tuple[Endpoint, ...]:
-        """Return where to send: the peer's known endpoint, if any. With `search`, return all endpoints at which a silent
-        peer may be."""
-        if not search or self.is_heard(now_ns):
+        """Return where to send: the peer's known endpoint, if any. With `search`, return all endpoints at which a peer
+        may be that is silent, or has no known endpoint."""
+        if not search or (self.is_heard(now_ns) and self.endpoint is not None):
             return (self.endpoint,) if self.endpoint is not None else ()
         endpoints = (self.endpoint, self.configured, self._unverified_source, *self._hints)
         return tuple(dict.fromkeys(endpoint for endpoint in endpoints if endpoint is not None))
@@ -150,14 +160,14 @@ class PeerLink:
             self._accept_incarnation(now_ns, envelope)
         else:
             if isinstance(envelope.message, Heartbeat) and not self.is_heard(now_ns):
-                self._unverified_source = source
+                self._unverified_source = None if source.host in self._floating_hosts else source
                 self.echo = envelope.message.challenge
             return "not-believed"
         if self.heard_ns is not None and now_ns - self.heard_ns > self.silent_ns:
             self.well_since_ns = now_ns
         self._is_window_suspect = False
         self.heard_ns = now_ns
-        self.endpoint = source
+        self.endpoint = None if source.host in self._floating_hosts else source
         if isinstance(envelope.message, Heartbeat):
             self._record_heartbeat(now_ns, envelope.message)
         elif isinstance(envelope.message, Services):

@@ -90,7 +90,8 @@ class NotifierRun:
         self._notifier = Notifier(place.inventory, settings, stored.memory, start)
         self._sender = Sender(place.inventory.cluster, {host.name: host.addresses for host in stored.hosts})
         self._socket = PeerSocket(notifier_port_of(place.node), "127.0.0.1" if place.mode is Mode.LOOPBACK else "")
-        self._hosts = {node.name: str(node.address) for node in place.inventory.nodes if node.address is not None}
+        self._configured_hosts = {node.name: str(node.address) for node in place.inventory.nodes if node.address is not None}
+        self._hosts = self._configured_hosts
         self._results: queue.SimpleQueue[tuple[Attempt, str]] = queue.SimpleQueue()
         self._shared: object = None
         """What the other nodes were told last; None if they are to be told again."""
@@ -179,7 +180,8 @@ class NotifierRun:
             snapshot = fetch_local_status(self._place.run_dir, AGENT_TIMEOUT_S).cluster
         except ControlError:
             return None
-        self._hosts |= {node.name: node.endpoint.rpartition(":")[0].strip("[]") for node in snapshot.nodes if node.endpoint}
+        heard = {node.name: node.endpoint.rpartition(":")[0].strip("[]") for node in snapshot.nodes if node.endpoint}
+        self._hosts = self._configured_hosts | heard
         return snapshot
 
     def _queue_incidents(self, agent_message: Mapping[str, Any]) -> None:

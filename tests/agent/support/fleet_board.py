@@ -138,6 +138,9 @@ class NoBeacon:
     def sightings(self) -> list[DiscoveredAgent]:
         return []
 
+    def leave_out(self, addresses) -> None:
+        """Nothing is announced."""
+
     def close(self) -> None:
         """There is nobody to say goodbye to."""
 

@@ -15,6 +15,8 @@ from typing import Any, Self
 from picluster.agent.system.control import ask
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
+from picluster.discovery.records import decode_text
+from picluster.discovery.system.browser import browse
 from picluster.errors import ControlError
 from picluster.lab.processes import build_lab_environment
 from picluster.lab.switch import Switch
@@ -101,6 +103,9 @@ class Pi:
         found = [node for node in status["cluster"]["nodes"] if node["name"] == name] if status else []
         return found[0] if found else {}
 
+    def links(self) -> Links:
+        return Links(self.network)
+
     def configured(self) -> list[str]:
         """All addresses of this board's interfaces."""
         with Links(self.network) as links:
@@ -159,6 +164,18 @@ class RealBench:
             pi.start()
         until(self.healthy, "a healthy cluster")
         return self.holder()
+
+    def reload(self) -> None:
+        for pi in self.running:
+            ask(pi.run_dir, {"do": "reload"}, timeout_s=PATIENCE_S)
+
+    def announced(self) -> dict[str, list[str]]:
+        """The addresses in the agents' mDNS records, as a machine at the switch gets them; without link-local ones."""
+        return {
+            decode_text(found.text)["node"]: sorted(found.addresses)
+            for found in browse(["_picluster._udp"], 1.5)
+            if found.text
+        }
 
     def healthy(self) -> bool:
         return all(pi.status().get("health") == "healthy" for pi in self.running)

@@ -93,6 +93,10 @@ class Datagrams:
 @dataclass
 class Beacon:
     waiting: list[DiscoveredAgent] = field(default_factory=list)
+    left_out: frozenset[IPAddress] = frozenset()
+
+    def leave_out(self, addresses: Collection[IPAddress]) -> None:
+        self.left_out = frozenset(addresses)
 
     def fileno(self) -> int:
         return 102

@@ -10,16 +10,19 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
 
+from picluster.core.model.inventory import FloatingAddress
 from picluster.core.model.local_network import Echo, MdnsReception
+from picluster.core.system.network.addresses import Addresses
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.discovery.fresh_card import FreshCard
 from picluster.discovery.scan.hosts import KINDS
-from picluster.discovery.system.browser import browse
+from picluster.discovery.system.browser import addresses_of, browse
 from picluster.discovery.system.multicast_check import check_mdns_reception
 from picluster.lab.processes import build_lab_environment
 from tests.discovery.system.avahi import avahi, service_file
@@ -133,6 +136,20 @@ def test_a_copied_card_is_noticed_by_the_name_that_avahi_gives_it() -> None:
         r"pi4-2 \(10\.77\.0\.1[12]\) was renamed by avahi: another machine is called pi4$", doubts, re.MULTILINE
     )
     assert told["offers"] == []
+
+
+@with_avahi
+@pytest.mark.scenario
+def test_avahi_does_not_announce_a_floating_address_under_the_name_of_its_holder() -> None:
+    """It skips deprecated addresses while the interface has another one."""
+    with switch_with_boards() as boards, avahi("pi4", boards[PI]):
+        with boards[PI].enter():
+            addresses = Addresses()
+        addresses.refresh(FloatingAddress("web", ip_address("10.77.0.100"), "eth0", ()), 0, 600 * 10**9)
+        with Links(boards[PI]) as links:
+            links.add_address("eth0", "10.77.0.61/24")
+        until(lambda: "10.77.0.61" in addresses_of("pi4.local", 2.0), "avahi has seen the later address")
+        assert {address for found in browse(KINDS, 2.0) for address in found.addresses} == {PLACES[PI], "10.77.0.61"}
 
 
 @with_avahi

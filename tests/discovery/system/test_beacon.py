@@ -218,7 +218,7 @@ def test_told_to_stop_while_a_session_ends_it_opens_another_one_to_say_goodbye()
             """At once."""
 
     announcement, mailbox = Announcement("home", "pi1", Role.MEMBER, "0.1.0", next(runs), 7654), Mailbox()
-    sessions = Restless(announcement, ["127.0.0.1"], [], mailbox)
+    sessions = Restless(announcement, ["127.0.0.1"], list, mailbox)
     asyncio.run(asyncio.wait_for(sessions.run(stop), PATIENCE_S))
     stop.close()
     mailbox.close()
@@ -432,13 +432,13 @@ def test_the_watch_is_silent_about_what_is_left_out() -> None:
     floating = ip_address("10.77.0.200")
     with Links() as links:
         links.up("lo")
-        watch = AddressWatch([floating])
-        watch.has_changed()
+        watch = AddressWatch()
+        watch.has_changed(())
         for address, matters in ((f"{floating}/32", False), ("10.77.0.9/24", True)):
             links.add_address("lo", address)
             links.remove_address("lo", address)
             assert select.select([watch], [], [], PATIENCE_S)[0]
-            assert watch.has_changed() is matters
+            assert watch.has_changed([floating]) is matters
         watch.close()
 
 

@@ -122,31 +122,31 @@ def _find_down_links_and_bridge_ports() -> tuple[set[str], set[str]]:
 
 
 class AddressWatch:
-    """Reports that addresses or links may have changed, except for the addresses in `leave_out`."""
+    """Reports that addresses or links may have changed."""
 
-    def __init__(self, leave_out: Collection[IPAddress]) -> None:
+    def __init__(self) -> None:
         """Subscribe to the kernel's notifications of links and addresses. Raises OSError if there is no netlink."""
         if not LINUX:
             raise OSError("only Linux has netlink")
-        self._leave_out = frozenset(address.packed for address in leave_out)
         self._netlink = Netlink(NETLINK_ROUTE, (RTNLGRP_LINK, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV6_IFADDR))
 
     def fileno(self) -> int:
         return self._netlink.fileno()
 
-    def has_changed(self) -> bool:
+    def has_changed(self, leave_out: Collection[IPAddress]) -> bool:
         """Read the waiting notifications, and tell whether a link or an address that is not left out may have changed."""
+        packed = {address.packed for address in leave_out}
         try:
-            return any(self._is_relevant(message) for message in self._netlink.receive_pending())
+            return any(self._is_relevant(message, packed) for message in self._netlink.receive_pending())
         except OSError:
             return True  # ENOBUFS: notifications were lost, so anything may have changed
 
     def close(self) -> None:
         self._netlink.close()
 
-    def _is_relevant(self, message: Message) -> bool:
+    def _is_relevant(self, message: Message, leave_out: Collection[bytes]) -> bool:
         """Tell whether a notification is about anything other than an address that is left out."""
         if message.kind not in (RTM_NEWADDR, RTM_DELADDR):
             return True
         payloads = parse_attributes(message.body[ADDRESS_BYTES:])
-        return bytes(payloads.get(IFA_LOCAL, payloads.get(IFA_ADDRESS, b""))) not in self._leave_out
+        return bytes(payloads.get(IFA_LOCAL, payloads.get(IFA_ADDRESS, b""))) not in leave_out
