@@ -30,6 +30,9 @@ MARK_SHIFT = 24
 MOST_ADDRESSES = 15
 MARK_MASK = MOST_ADDRESSES << MARK_SHIFT
 """The bits of a mark that number the old address. Podman, Kubernetes and Tailscale use lower ones."""
+HANDED_TTL = 8
+"""A packet that one node hands to another arrives with this TTL, and is not handed on again. Nodes disagree for a moment
+when an app comes or goes, and `dup` itself never drops a packet for its TTL (net/ipv4/netfilter/nf_dup_ipv4.c)."""
 HOOKS = {
     "arriving": "filter hook prerouting priority -350",
     "leaving": "route hook output priority -350",
@@ -114,7 +117,9 @@ def _format_chain(old: str, new: str, mark: int, *, is_counted: bool = False, is
     yield _add_rule(chain, f"ip daddr set {new}")
     if is_own:  # a Pi that has the old address as its own again must stay reachable
         yield _add_rule(chain, f"fib daddr type != local ip daddr set {old} accept")
-    yield _add_rule(chain, f"fib daddr . iif oif exists ip daddr set {old} dup to {new} drop")
+    is_elsewhere = "fib daddr . iif oif exists"
+    yield _add_rule(chain, f"{is_elsewhere} ip ttl <= {HANDED_TTL} drop")
+    yield _add_rule(chain, f"{is_elsewhere} ip daddr set {old} ip ttl set {HANDED_TTL + 1} dup to {new} drop")
     yield _add_rule(chain, f"meta mark set meta mark | {mark:#x}")
 
 

@@ -1,5 +1,6 @@
 """The real script and kernel. Three nodes, their containers, a device and a visitor from outside are networks."""
 
+import re
 import socket
 import struct
 import subprocess
@@ -125,14 +126,14 @@ class House(ExitStack):
             self.callback(wake, server)
             threading.Thread(target=answer, args=(server,), daemon=True).start()
 
-    def install(self, *, floats=True, keys="", marks=""):
+    def install(self, *, floats=True, keys="", marks="", nodes=NODES):
         (self._folder / "bridged.yml").write_text('services: {bridged: {image: a, ports: ["1883:1883", "1883:1883/udp"]}}')
         (self._folder / "host.yml").write_text("services: {host: {image: a, network_mode: host}}")
         text = INVENTORY.format(pi1=NODES["pi1"] if floats else OLD, keys=keys, floating=FLOATING * floats)
         (self._folder / "home.toml").write_text(text)
         (self._folder / "script").write_text(read_unit_files()[NAME])
         (self._folder / "marks").write_text(f"home\n{marks}\n")
-        for name in NODES:
+        for name in nodes:
             (self._folder / "rules").write_text(format_rules_file(read_inventory(self._folder / "home.toml"), name))
             self.run(name, f"cd {self._folder}; sh script rules marks")
 
@@ -231,6 +232,21 @@ def test_an_old_pi_passes_a_port_on_while_the_pis_have_its_app(house, keys, mark
     house.install(floats=False, keys=keys, marks=marks)
     assert parse_clients(house.run("pi1", LIST_CLIENTS)) == ((f"{DEVICE} at port 1883",) if is_passed_on else ())
     assert house.run("pi1", "cat /proc/sys/net/ipv4/ip_local_reserved_ports") == "53,1883\n"
+
+
+@pytest.mark.parametrize("first_to_know", NODES)
+def test_no_packet_circles_while_the_pis_disagree_about_an_app(house, first_to_know):
+    house.install()
+    house.install(marks="1 given-away host pi1", nodes=[first_to_know])
+    house.place("pi2", "pi3")
+    counting = f"ip daddr {OLD} udp dport 53 counter limit rate over 20/minute burst 20 packets drop"
+    for name in NODES:
+        house.run(name, f"nft 'table ip hops {{ chain in {{ type filter hook prerouting priority -500; {counting}; }}; }}'")
+    with house.connect("device", 53, socket.SOCK_DGRAM) as client, suppress(OSError):
+        client.settimeout(0.3)
+        talk(client)
+    hops = sum(int(re.search(r"packets (\d+)", house.run(name, "nft list table ip hops"))[1]) for name in NODES)
+    assert 1 <= hops <= 2
 
 
 def test_a_pi_that_boots_with_its_old_address_stays_reachable(house):
