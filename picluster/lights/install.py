@@ -10,7 +10,7 @@ from picluster.lights.boards import wiring_of
 from picluster.provision.needs import Needs
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import AbsentFile, Dependency, Resource, TextFile, build_managed_file
-from picluster.provision.restarts import Service
+from picluster.provision.restarts import RetiredUnit, Service
 from picluster.provision.udev import declare_udev_rule
 
 BUTTON_UNITS = ("picluster-shutdown.service", "picluster-shutdown.path")
@@ -48,15 +48,19 @@ def resources(context: NodeContext) -> Iterator[Resource]:
     """Yield the udev rule that gives the companion the LEDs and pins, and the shutdown units if the node has a button.
 
     The rule covers the LEDs only on a Raspberry Pi, and the pins only if the wiring needs them on another system than
-    Raspberry Pi OS. If neither applies, there is no rule.
+    Raspberry Pi OS. If neither applies, there is no rule. What is not needed is removed.
     """
     needs_pin_rule = wiring_of(context.node).needs_pins and not context.has_raspberry_pi_os
     if text := LEDS_TEXT * context.is_raspberry_pi + PINS_RULE_TEXT * needs_pin_rule:
         rule = build_managed_file(AGENT, LIGHTS_RULE, text)
         yield from declare_udev_rule(context, AGENT, "lights", rule, "--subsystem-match=leds", "--subsystem-match=gpio")
+    else:
+        yield AbsentFile(AGENT, LIGHTS_RULE)
     if wiring_of(context.node).button is not None:
         shutdown, path = (TextFile(AGENT, f"{UNITS}/{name}", context.material.units[name].encode()) for name in BUTTON_UNITS)
         yield from (shutdown, path, Service(AGENT, BUTTON_UNITS[1], (path,)))
+    else:
+        yield from (RetiredUnit(AGENT, name, f"{UNITS}/{name}") for name in reversed(BUTTON_UNITS))
 
 
 PART = Needs(packages, companion_files, resources)
