@@ -75,6 +75,9 @@ def list_resources(context: NodeContext) -> Iterator[Resource]:
     else:
         yield RetiredUnit(AGENT, TIMER, f"{UNITS}/{TIMER}")
         yield from (AbsentFile(AGENT, path, secret=True) for path in (PASSWORD, KEY, ENVIRONMENT))
+        yield from (AbsentFile(AGENT, path) for path in (f"{UNITS}/{SERVICE}", KNOWN_HOSTS))
+        # `recover` would take this archive for that of the last `up`.
+        yield from _split_into_files(CLUSTER_FILES, b"")
 
 
 def _list_repository_resources(context: NodeContext) -> Iterator[Resource]:
