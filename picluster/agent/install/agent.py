@@ -64,12 +64,13 @@ def resources(context: NodeContext) -> Iterator[Resource]:
 
 def _build_operator_resources(context: NodeContext) -> Iterator[Resource]:
     """Yield the group memberships that let the controller's login command the agent and read the journal without sudo.
-    Yields nothing for root, on a guest, or for a login that /etc/passwd lacks."""
+    There are none for root, on a guest, or for a login that /etc/passwd lacks."""
     user = context.node.access.user
     passwd = context.file_text("/etc/passwd")
     # A login that only a directory service knows must not get a local account of the same name.
     is_directory_user = bool(passwd) and not any(line.startswith(f"{user}:") for line in passwd.splitlines())
     if user == "root" or context.is_guest or is_directory_user:
+        yield AbsentFile(PART, OPERATOR)
         return
     lines = "".join(f"m {user} {group}\n" for group in OPERATORS_GROUPS)
     yield build_managed_file(PART, OPERATOR, lines)

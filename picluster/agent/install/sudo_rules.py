@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from picluster.provision.node_context import NodeContext
 from picluster.provision.nodes.privileges import INSPECT
-from picluster.provision.resources import HEADING, Resource, TextFile
+from picluster.provision.resources import HEADING, AbsentFile, Resource, TextFile
 
 RULES = "/etc/sudoers.d/020_picluster"
 SCRIPT = '#!/bin/sh\n{heading}cd / && exec {home}/bin/python3 -I -m picluster.cli.inspection "$@"\n'
@@ -17,13 +17,14 @@ SCRIPT = '#!/bin/sh\n{heading}cd / && exec {home}/bin/python3 -I -m picluster.cl
 
 
 def resources(context: NodeContext, part: str, home: str) -> Iterator[Resource]:
-    """Yield the inspection script and the sudoers file for the controller's login; nothing for root or on a guest.
+    """Yield the inspection script and the sudoers file for the controller's login; for root or on a guest, their removal.
 
     The login may run that script as root without a password, or every command if `sudo_password` is false. `home` is the
     folder of the installed software. `part` names the part of the installation to which both files belong.
     """
     access = context.node.access
     if access.user == "root" or context.is_guest:
+        yield from (AbsentFile(part, RULES), AbsentFile(part, INSPECT))
         return
     user = access.user if access.user.islower() else f'"{access.user}"'  # a word in capitals would be an alias
     rule = f"{user} ALL=(root) NOPASSWD: {INSPECT}\n"
