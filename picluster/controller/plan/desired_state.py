@@ -150,13 +150,14 @@ def _list_sshd_resources(context: NodeContext) -> Iterator[Resource]:
 
 
 def _list_system_packages(context: NodeContext) -> tuple[str, ...]:
-    """Return the packages that the inventory or picluster needs on the node, except for those of services.
+    """Return the packages that the inventory or picluster needs on the node.
 
-    Those need their drop-ins first: `--only packages` would start them.
+    Those of the inventory that a service has too are left out, since they need their drop-ins first: `--only packages` would
+    start them. picluster's own are needed without the part `services` too, as in a recovery.
     """
-    needed = [*context.inventory.system.packages, *_list_required_packages(context)]
     service_packages = desired_services.list_service_packages(context)
-    return tuple(name for name in dict.fromkeys(needed) if name not in service_packages)
+    wished = (name for name in context.inventory.system.packages if name not in service_packages)
+    return tuple(dict.fromkeys((*wished, *_list_required_packages(context))))
 
 
 def _list_required_packages(context: NodeContext) -> Iterator[str]:
