@@ -97,6 +97,10 @@ class TimeZone:
     zone: str
 
     @property
+    def mark(self) -> str:
+        return self.zone
+
+    @property
     def zone_file(self) -> str:
         """The path of the time zone's file below /usr/share/zoneinfo."""
         return f"/usr/share/zoneinfo/{self.zone}"

@@ -67,6 +67,7 @@ from picluster.services.install.service_resources import (
 )
 from picluster.services.install.slurm_limits import is_unavailable
 from picluster.services.install.step_script import format_network_hook, list_script_resources
+from picluster.services.install.time_zone import list_time_zone_restarts
 from picluster.services.install.timers import list_timer_entries, list_timer_resources
 from picluster.services.links.install import list_link_modules, list_link_resources
 from picluster.services.updates.node_paths import lasting_hook_path, release_path
@@ -196,6 +197,7 @@ def list_service_handlers(context: NodeContext) -> Iterator[Resource]:
             is_new = drop_in_path(service.unit) not in context.facts.files
             handler = OnceUnit(PART, service.unit, restart_for, reload_for, slice=slice_of(service.name), is_new=is_new)
         yield replace(handler, restart_meaning=RESTART_NOTICE.format(service.name))
+        yield from list_time_zone_restarts(context, service)
         if needs_drain_unit(service):
             unit = drain_unit(service.name)
             drain = ServiceFile(PART, drain_path(service.name), format_drain_unit(service).encode(), unit=unit)
