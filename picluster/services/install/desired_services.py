@@ -258,6 +258,7 @@ def _list_group_versions(services: NodeServices) -> Iterator[GroupVersion]:
     """
     context = services.context
     runnable_names = {service.name for service in services.runnable}
+    expected_names = {service.name for service in services.expected}
     files_by_service = {service.name: services.list_files(service) for service in services.all}
     user_counts = Counter(
         file.path for service_files in files_by_service.values() for file in service_files if not _is_of_another_unit(file)
@@ -271,7 +272,10 @@ def _list_group_versions(services: NodeServices) -> Iterator[GroupVersion]:
             file for file in files_by_service[service.name] if user_counts[file.path] == 1 and file.path not in derived_paths
         ]
         return ServiceContent(
-            versioned_files, image if isinstance(image, NodeImage) else None, service.name in runnable_names
+            versioned_files,
+            image if isinstance(image, NodeImage) else None,
+            is_able=service.name in runnable_names,
+            is_leaving=service.name not in expected_names,
         )
 
     for group in group_services_by_data(services.all):

@@ -13,7 +13,7 @@ from picluster.inventory.stored import StoredInventory, read_installed
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import file_text_of
 from picluster.provision.plan import Change, ChangeTarget, NodePlan, TargetKind
-from picluster.provision.steps import MAX_INLINE_BYTES
+from picluster.provision.steps import MAX_INLINE_BYTES, ChangeUnit
 from picluster.provision.versions import VersionChange
 from picluster.services.containers.install import unit_path
 from picluster.services.updates.deployment import Deployment, HeldInventory
@@ -97,8 +97,9 @@ def _find_version_change(group: ServiceGroup, node: NodePlan) -> VersionChange |
 
 def _find_changes(node: NodePlan, version: VersionChange, changed: Iterable[Service]) -> tuple[Change, ...]:
     """Return the changes in the node's plan that record this version, or touch the changed services' units, files or
-    images."""
-    targets = {target for service in changed for target in _list_targets(service, version)}
+    images. A service that leaves this node is removed outside of the update."""
+    leaving = {step.name for step in node.steps if isinstance(step, ChangeUnit) and step.enabled is False}
+    targets = {target for service in changed if service.unit not in leaving for target in _list_targets(service, version)}
     changes = (change for change in node.changes if change.part == "services")
     return tuple(change for change in changes if change.version is version or change.target in targets)
 

@@ -43,6 +43,8 @@ class ServiceContent:
     image: NodeImage | None
     is_able: bool
     """Whether the node gets these files and this image."""
+    is_leaving: bool = False
+    """Whether this run removes the service from the node, since its data is elsewhere now."""
 
     @property
     def release(self) -> str | None:
@@ -172,7 +174,8 @@ class GroupVersion:
         not, all stamps are ignored.
         """
         installed = {}
-        for service in filter(self._is_installed, self.group.services):
+        staying = (service for service in self.group.services if not self.contents[service.name].is_leaving)
+        for service in filter(self._is_installed, staying):
             parts = stamps[service.name].parts_of(service.name)
             installed[service.name] = parts if parts and is_recorded else self._derive_installed_parts(service)
         return installed
