@@ -1,0 +1,164 @@
+"""Each key of the inventory works on a fresh card at the first attempt, and takes effect by one `up` on a running node."""
+
+import random
+import re
+from contextlib import suppress
+from fnmatch import fnmatch
+
+import pytest
+
+from picluster.agent.install.agent import INVENTORY
+from picluster.controller.plan.desired_state import PARTS
+from picluster.errors import PiclusterError
+from picluster.inventory.keys import collect_inventory_keys
+from tests.controller.keys import table
+from tests.controller.keys.home import Home, apply_parts, make_cards, run_up
+from tests.controller.keys.table import ROWS, merge, parse, remove
+
+BASE = parse(table.BASE)
+LEFTOVERS = {
+    "packages stay with their files, since other programs may use them by now": [
+        r"package .*",
+        r"file /etc/(haproxy/haproxy.cfg|wiki/wiki.conf)",
+    ],
+    "data stays, and so does the account that owns the backups": [
+        r"file /(srv/.*|var/lib/picluster-(logs|rehearsals|backup(/\.ssh|/repository)?)|var/cache/picluster-backup)",
+        r"file /etc/sysusers.d/picluster-backup.conf|line /etc/passwd picluster-backup:.*",
+    ],
+    "the units that clean up after services stay: logs, files that were set aside, a full card": [
+        r"(file /etc/systemd/system/|enabled |running )picluster-(logs|layers|card|verify)\.(service|timer|path)",
+        r"file /etc/systemd/system/container-.service.d/picluster.card.conf",
+    ],
+    "what the units of containers call stays, since they need it to stop, and after a rollback": [
+        r"file /usr/local/(libexec/picluster-(step|links)|share/picluster-(docker|hooks)/.*)",
+        r"file /var/lib/picluster/links",
+    ],
+    "time zone, locale and Wi-Fi country are left as they are when the inventory does not set them": [
+        r"(file|link) /etc/(localtime|timezone|locale.conf|default/locale)",
+        r"line /etc/locale.gen .*|kernel cfg80211.ieee80211_regdom",
+    ],
+    "ARP settings stay, since a node that is no candidate any more still has to hand its addresses over": [
+        r"file /etc/sysctl.d/90-picluster-network.conf|sysctl net.ipv4.conf.all.*",
+    ],
+    "an earlier login keeps the controller's key and its groups, so that a wrong `user` locks nobody out": [
+        r"file (/home/\w+|/root)/.ssh(/authorized_keys)?|member (picluster|systemd-journal) \w+",
+    ],
+    "a PC that becomes a witness keeps its host name and its settings of SSH and apt, which are its owner's from then on": [
+        r"host name|file /etc/(hostname|hosts|apt/apt.conf.d/15picluster|ssh/sshd_config.d/10-picluster.conf)",
+    ],
+}
+"""What a node may keep from an earlier inventory, with the reason. It applies only where `up` leaves a fresh card alone."""
+LEFTOVER = re.compile("|".join(pattern for patterns in LEFTOVERS.values() for pattern in patterns))
+STOCK = {name: node.describe_state() for name, node in make_cards().items()}
+
+
+@pytest.fixture(scope="module")
+def home(tmp_path_factory):
+    return Home(tmp_path_factory.mktemp("home"), table.FILES, table.SECRETS)
+
+
+def compare_with_fresh_cards(home, edition, nodes):
+    differences = []
+    for name, fresh_node in home.set_up_fresh_cards(edition).items():
+        state = nodes[name].describe_state()
+        fresh = fresh_node.describe_state()
+        for item in sorted(item for item in {*state, *fresh} if state.get(item) != fresh.get(item)):
+            if not (LEFTOVER.fullmatch(item) and fresh.get(item) == STOCK[name].get(item)):
+                kind = "lacks" if item not in state else "has another" if item in fresh else "has"
+                differences.append(f"{name} {kind} {item}")
+    assert not differences, " | ".join(differences)
+
+
+def edit(home, nodes, settings, *, undoes=True):
+    edition = home.read(settings)
+    run_up(edition, nodes, undoes=undoes)
+    compare_with_fresh_cards(home, edition, nodes)
+
+
+def is_valid(home, settings):
+    with suppress(PiclusterError):
+        return bool(home.read(settings))
+    return False
+
+
+def describe_effect(nodes):
+    """What the agents have understood, and all files but those that have the inventory's text."""
+    return [
+        (node.agent_inventory, {path: file for path, file in node.files.items() if path != INVENTORY and ".enc" not in path})
+        for node in nodes.values()
+    ]
+
+
+def test_each_key_has_a_row():
+    keys = {f"{section}.{key}" for section, keys in collect_inventory_keys().items() if section for key in keys}
+    paths = [row.path for row in ROWS]
+
+    def has_row(key):
+        parts = key.split(".")
+        return any(len(path) == len(parts) and all(map(fnmatch, path, parts)) for path in paths)
+
+    assert sorted(key for key in keys if not has_row(key)) == [], "add a row to tests/controller/keys/table.py"
+
+
+@pytest.mark.parametrize("undoes", [True, False])
+def test_all_sections_come_and_go_together(home, undoes):
+    nodes = home.set_up_fresh_cards(home.read(BASE))
+    for settings in (parse(table.EVERYTHING), BASE, parse(table.EVERYTHING)):
+        edit(home, nodes, settings, undoes=undoes)
+
+
+def test_a_new_card_joins_running_nodes(home):
+    """As with `node add` and `node replace`."""
+    settings = parse(table.EVERYTHING)
+    for name, card in make_cards().items():
+        edit(home, home.set_up_fresh_cards(home.read(settings)) | {name: card}, settings)
+
+
+def test_new_cards_get_their_agents_before_their_services(home):
+    """As with `recover`."""
+    settings = parse(table.EVERYTHING)
+    nodes = make_cards()
+    apply_parts(home.read(settings), nodes, [part for part in PARTS if part != "services"])
+    edit(home, nodes, settings)
+
+
+@pytest.mark.scenario
+@pytest.mark.parametrize("undoes", [True, False])
+@pytest.mark.parametrize("row", ROWS, ids=lambda row: row.key)
+def test_a_key_is_set_changed_and_removed(home, row, undoes):
+    without = remove(row.prepare(BASE), row.path)
+    without = without if is_valid(home, without) else BASE
+    nodes = home.set_up_fresh_cards(home.read(without))
+    effects = []
+    for value in row.values:
+        edit(home, nodes, row.set(BASE, value), undoes=undoes)
+        effects.append(describe_effect(nodes))
+    edit(home, nodes, without, undoes=undoes)
+    assert len(effects) == 1 or effects[0] != effects[1] or row.key in table.WITHOUT_EFFECT, (
+        "the nodes do not notice the value"
+    )
+
+
+def draw_edit(chance, settings):
+    row = chance.choice(ROWS)
+    if chance.random() < 0.65:
+        return row.set(settings, chance.choice(row.values))
+    path = [chance.choice(sorted(settings))]
+    value = settings[path[0]]
+    while isinstance(value, dict) and value and chance.random() < 0.7:
+        path.append(chance.choice(sorted(value)))
+        value = value[path[-1]]
+    return merge(BASE, remove(settings, path))
+
+
+@pytest.mark.scenario
+@pytest.mark.parametrize("seed", range(6))
+def test_a_history_of_edits(home, seed):
+    chance = random.Random(seed)
+    settings = parse(table.EVERYTHING) if seed % 2 else BASE
+    nodes = home.set_up_fresh_cards(home.read(settings))
+    for _ in range(25):
+        for _ in range(chance.choice((1, 1, 3))):
+            edited = draw_edit(chance, settings)
+            settings = edited if is_valid(home, edited) else settings
+        edit(home, nodes, settings, undoes=chance.random() < 0.7)
