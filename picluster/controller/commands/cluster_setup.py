@@ -89,7 +89,7 @@ def run_with_moves_from_docker(session: Session, settings: UpSettings, awaited: 
         up_round = up_run.plan_and_apply(settings.limit)
         if up_round.report is None:
             return 0
-        report = up_round.report
+        report = after_moves.finish_returns(session, up_run, up_round.plan, up_round.report)
         if not (report.failed or up_round.plan.refusals or settings.limit or settings.only):
             report = apps.move_in(report, up_run.architectures, up_run.apply_after_moves)
             report = report if settings.names else after_moves.float_old_addresses(session, up_run, report)

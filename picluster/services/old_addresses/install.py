@@ -28,6 +28,8 @@ UNIT = f"{NAME}.service"
 TRIGGER = f"{NAME}.path"
 SUBJECT = "ports of old addresses"
 STAMP = "old-addresses"
+SHARE = Run(*PROGRAM, "share")
+"""The step after which `up` has to try the old address as the Pi's main one."""
 
 
 def _format_rules(context: NodeContext) -> str:
@@ -83,4 +85,4 @@ class OwnAddress:
             if change.has_old:
                 yield Change(PART, change.old, "floats from now on", (Run(*PROGRAM, "drop"),))
         elif str(self.node.address) == change.old and self.node.new_address is None:
-            yield Change(PART, change.old, "is its own address again", (Run(*PROGRAM, "restore"),))
+            yield Change(PART, change.old, "is its own address again", (SHARE,))

@@ -11,7 +11,8 @@ from picluster.core.model.serialization import from_plain, to_plain
 RECORD = "/var/lib/picluster/own-address.json"
 PROGRAM = ("/opt/picluster/bin/python3", "-I", "-m", "picluster.services.old_addresses.system.program")
 TRIAL_S = 90
-"""A Pi takes a new address back unless the controller confirms it within this time."""
+"""A Pi reverts a change of its address unless the controller confirms it within this time."""
+NOT_IN_FORCE = "its network settings have an edit that applies at the next boot. Reboot it, and run this again"
 
 
 @frozen_dataclass
@@ -30,10 +31,18 @@ class AddressChange:
     """The owner's settings, in a form that the manager's module chooses."""
     has_old: bool = True
     """Whether the Pi still answers at the old address too."""
+    is_edited: bool = False
+    """Whether the settings have changed since the float. Then `earlier` has those after that edit, with the new address."""
+    is_returning: bool = False
+    """Whether this is the trial of the way back."""
 
     def list_addresses(self, main: str, further: str = "") -> list[str]:
         """Only the main address gets the network's prefix, so that it is the source of the Pi's own connections."""
         return [f"{main}/{self.prefix_length}", *self.other_addresses, *([f"{further}/32"] if further else [])]
+
+    def list_lasting_addresses(self) -> list[list[str]]:
+        """Return each list of addresses that the card has at some time while the old address floats."""
+        return [self.list_addresses(self.new), self.list_addresses(self.new, self.old)]
 
     def encode(self) -> bytes:
         return json.dumps(to_plain(self), indent=1).encode()

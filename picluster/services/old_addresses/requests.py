@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from picluster.errors import ProvisionError
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply, SoftwareRequest
 from picluster.services.old_addresses.packet_rules import TABLE
@@ -21,6 +22,8 @@ class ChangeOwnAddress(SoftwareRequest[tuple[str, ...]]):
         return self.words
 
     def read(self, reply: Reply) -> tuple[str, ...]:
+        if reply.problem.startswith("TypeError: recall()"):  # that of 0.7.0 takes no address
+            raise ProvisionError("its release would restore its network settings without a trial. Run picluster upgrade")
         reply.check()
         return reply.lines
 

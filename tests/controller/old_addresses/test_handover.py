@@ -30,6 +30,10 @@ class World:
         self.pool = self.watcher = self.secrets = self
         self.clear_display = self.read_cluster_key = lambda: b""
         self.disconnect = lambda _name: None
+        self.up_run = SimpleNamespace(
+            apply_after_moves=lambda _new: self.steps.append("up") or Report((), 0.0),
+            apply_network_part=lambda _names: self.steps.append("network") or {},
+        )
 
     @property
     def inventory(self):
@@ -52,8 +56,7 @@ class World:
         return {node.name: Outcome(node.name, 0.0) for node in nodes}
 
     def begin(self):
-        up_run = SimpleNamespace(apply_after_moves=lambda _new: self.steps.append("up") or Report((), 0.0))
-        return handover.Handover(self, up_run)
+        return handover.Handover(self, self.up_run)
 
 
 @pytest.fixture
@@ -66,8 +69,9 @@ def test_whoever_is_to_answer_is_ready_before_the_other_lets_go(world):
     assert world.steps == ["check", "try", "keep", "inventory to pi2 pi3", "up"]
     assert report.updates[0].startswith(f"✓ {OLD} floats")
     world.steps.clear()
+    world.login_address = OLD
     world.begin().give_back(world.inventory.configuration.find_address("house"))
-    assert world.steps == ["recall", "inventory to pi1", "share", "up", "announce"]
+    assert world.steps == ["recall", "inventory to pi1", "share", "inventory to pi2 pi3", "network", "return", "keep", "up"]
     assert world.path.read_text().split() == HOME.split()
 
 
@@ -77,6 +81,14 @@ def test_a_login_at_the_old_address_confirms_nothing(world):
     with pytest.raises(PiclusterError, match="takes the change back by itself"):
         world.begin().take_from_node(world.inventory.node("pi1"))
     assert (world.steps, world.path.read_text()) == (["check", "try"], text)
+
+
+@pytest.mark.parametrize("way", [handover.Handover.give_back, handover.Handover.give_back_alone])
+def test_the_way_back_is_kept_only_after_a_login_at_the_old_address(world, way):
+    world.begin().take_from_node(world.inventory.node("pi1"))
+    with pytest.raises(PiclusterError, match="takes the change back by itself"):
+        way(world.begin(), world.inventory.configuration.find_address("house"))
+    assert world.steps[-1] == "return"
 
 
 def test_a_port_that_has_fallen_silent_is_no_success(world):

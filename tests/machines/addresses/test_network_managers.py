@@ -106,15 +106,24 @@ def filter_controller(stage, rules):
         subprocess.run(["nft", rules], check=True)
 
 
-def play(stage):
-    inventory = stage.desk / "home.toml"
+def set_up(stage):
     new(stage, "--subnet", "10.77.0.0/24")
     for name in stage.names:
         stage.world.flash(name, replace(card_of(stage, name), network_manager=name == "pi1"))
     stage.world.boot_all()
     stage.picluster("up", "--yes", most_s=400.0)
     await_addresses(stage, OLD)
+    return stage.desk / "home.toml"
 
+
+def write_new_addresses(inventory, text):
+    for name, address in NEW.items():
+        text = text.replace(f"[nodes.{name}]\n", f'[nodes.{name}]\nnew_address = "{address}"\n')
+    inventory.write_text(text)
+
+
+def play(stage):
+    inventory = set_up(stage)
     begin_trials(stage)
     black_out(stage)
     await_addresses(stage, OLD)
@@ -130,9 +139,7 @@ def play(stage):
     await_addresses(stage, OLD, TRIAL_S)
     filter_controller(stage, "delete table ip test")
 
-    for name in stage.names:
-        text = text.replace(f"[nodes.{name}]\n", f'[nodes.{name}]\nnew_address = "{NEW[name]}"\n')
-    inventory.write_text(text)
+    write_new_addresses(inventory, text)
     stage.settled()
     print(stage.picluster("up", "--yes", most_s=400.0).screen)
     await_addresses(stage, NEW)
@@ -163,3 +170,42 @@ def test_with_addresses_by_dhcp(stage):
 @fresh(3, powered=False, world_type=world_with(FIXED), most_s=1_500.0)
 def test_with_fixed_addresses(stage):
     assert ["dynamic" in addresses for addresses in play(stage)] == [False] * 3
+
+
+def edit_network(stage, name, profile_words, expression):
+    """Edit the settings in force as the manual says, and apply them."""
+    by_manager = f'nmcli connection modify "$(nmcli -g GENERAL.CONNECTION device show eth0)" {profile_words}'
+    by_networkd = f"sed -i '{expression}' /etc/systemd/network/00-picluster.network && networkctl reload"
+    stage.pi(name).run("sh", "-c", f"{by_manager} && nmcli device reapply eth0" if name == "pi1" else by_networkd)
+
+
+@fresh(3, powered=False, world_type=world_with(BY_DHCP), most_s=1_500.0)
+def test_the_way_back_keeps_later_edits_and_is_on_trial(stage):
+    with serving_dhcp(stage.world, OLD, NAME_SERVER):
+        inventory = set_up(stage)
+        write_new_addresses(inventory, inventory.read_text())
+        stage.picluster("up", "--yes", most_s=400.0)
+        for name in ("pi1", "pi2"):
+            edit_network(stage, name, "+ipv4.dns 10.77.0.8", "$a DNS=10.77.0.8")
+
+        drop = f"ip daddr {OLD['pi1']} tcp dport 22 drop"
+        filter_controller(stage, f"table ip test {{ chain out {{ type filter hook output priority 0; {drop}; }}; }}")
+        said = stage.picluster("float", OLD["pi1"], "--undo", "--yes", code=2, most_s=300.0).text
+        assert "takes the change back by itself" in " ".join(said.split())
+        await_addresses(stage, NEW, TRIAL_S)
+        filter_controller(stage, "delete table ip test")
+        assert f"pi1 has {OLD['pi1']} again" in stage.picluster("up", "--yes", most_s=300.0).text
+        said = stage.picluster("float", OLD["pi2"], "--undo", "--yes", most_s=300.0).text
+        assert "is a fixed address in /etc/systemd/network/00-picluster.network" in " ".join(said.split())
+        stage.pi("pi1").run(*PROGRAM, "try", OLD["pi1"], NEW["pi1"])
+        stage.pi("pi1").run(*PROGRAM, "undo")
+        black_out(stage)
+        await_addresses(stage, {**OLD, "pi3": NEW["pi3"]})
+        for name in ("pi1", "pi2"):
+            assert "10.77.0.8" in stage.pi(name).run("sh", "-c", "nmcli device show eth0 || networkctl status eth0")
+
+        for action in (("try", OLD["pi1"], NEW["pi1"]), ("keep",), ("drop",)):
+            stage.pi("pi1").run(*PROGRAM, *action)
+        edit_network(stage, "pi1", "ipv4.addresses 10.88.0.21/24 ipv4.gateway 10.88.0.1", "")
+        said = stage.pi("pi1").run("sh", "-c", f"sleep 2; ! {' '.join(PROGRAM)} share 2>&1")
+        assert "is outside its present network, in which it has 10.88.0.21/24" in said

@@ -53,8 +53,8 @@ def list_actions(record, node, floating):
         (True, NEW, None, OLD, ["drop"]),
         (False, NEW, None, OLD, []),
         (False, NEW, None, "", []),
-        (True, OLD, None, "", ["restore"]),
-        (False, OLD, None, "", ["restore"]),
+        (True, OLD, None, "", ["share"]),
+        (False, OLD, None, "", ["share"]),
     ],
 )
 def test_up_goes_on_from_each_state(has_old, address, new_address, floating, actions):

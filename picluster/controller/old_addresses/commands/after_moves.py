@@ -12,6 +12,8 @@ from picluster.controller.plan.report import Report
 from picluster.errors import PiclusterError
 from picluster.inventory.files import read_inventory
 from picluster.provision.commands.ssh_session import Session
+from picluster.provision.plan import Plan
+from picluster.services.old_addresses.install import SHARE
 from picluster.services.old_addresses.ports import list_awaited_apps
 
 
@@ -44,6 +46,17 @@ def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Repo
             warnings=last.warnings,
             troubles=tuple(dict.fromkeys((*report.troubles, *last.troubles))),
         )
+    return report
+
+
+def finish_returns(session: Session, up_run: UpRun, plan: Plan, report: Report) -> Report:
+    """Finish the interrupted return of each old address that this plan has shared with its Pi."""
+    names = {node.node for node in plan.nodes if SHARE in node.steps} - {failed.node for failed in report.failed}
+    for node in (node for node in session.inventory.nodes if node.name in names and not plan.refusals):
+        try:
+            report = replace(report, updates=(*report.updates, *Handover(session, up_run).finish_return(node)))
+        except PiclusterError as error:
+            report = replace(report, troubles=(*report.troubles, f"{node.address} is not yet its main address: {error}"))
     return report
 
 

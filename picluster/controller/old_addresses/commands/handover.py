@@ -1,10 +1,9 @@
 """Hands an address from a machine to the cluster, and back.
 
     Pi: old       →  Pi: new and old, on trial  →  Pi: new and old  →  the agents hold old  →  Pi: new
+    Pi: new       →  Pi: new and old  →  the agents let go  →  Pi: old and new, on trial  →  Pi: old
 
-The way back has the same states without the trial. In each of them somebody answers at the old address, and `up` goes on
-from collections.abc import Collection
-from there.
+In each of these states somebody answers at the old address, and `up` continues from there.
 """
 
 from __future__ import annotations
@@ -72,11 +71,8 @@ class Handover:
         warnings = self.check(node)
         ports = self._list_answering_ports(old, node)
         self._say(f"giving {node.name} the address {node.new_address}")
-        with suppress(AccessError):  # the change may break this connection
-            self._ask(node, "try", old, str(node.new_address))
         renumbered = replace(node, address=node.new_address)
-        self._log_in_at_new_address(renumbered)
-        self._ask(renumbered, "keep")
+        self._try_address(node, renumbered, "try", old, str(node.new_address))
         leads_to_sites = self._has_free_web_ports(old, renumbered)
         inventory = self._edit(
             lambda text, inventory: add_floating(text, inventory, old, node, leads_to_sites=leads_to_sites)
@@ -114,21 +110,22 @@ class Handover:
             self._edit(lambda text, inventory: remove_floating(text, inventory, floating))
             return self._conclude(self._apply(), old, (), f"✓ the Pis no longer answer at {old}")
         ports = self._list_answering_ports(old, node)
-        self._share(node, floating)
-        report = self._apply()
-        self._ask(node, "announce", old)
-        return self._conclude(report, old, ports, _describe_return(node, old))
+        lines = self._return(node, floating)
+        return self._conclude(self._apply(), old, ports, *lines)
 
     def give_back_alone(self, floating: FloatingAddress) -> None:
         """Do so as a step of another command: nothing else is installed, and other Pis may be off or reset."""
         [node] = (node for node in self._session.inventory.nodes if node.name == floating.was)
-        inventory = self._share(node, floating)
-        others = self._push([other for other in inventory.nodes if other.name != node.name])
-        failures = self._up_run.apply_network_part([node.name, *others])
-        if node.name in failures:
-            raise PiclusterError(f"{node.name} does not have {floating.address} back: {failures[node.name]}")
-        self._ask(node, "announce", str(floating.address))
-        show_lines(_describe_return(node, str(floating.address)))
+        show_lines(*self._return(node, floating))
+
+    def finish_return(self, node: Node) -> list[str]:
+        """Make the address that the node has in the inventory its main one. Returns lines for the owner."""
+        old = str(node.address)
+        notes = self._try_address(node, node, "return", old)
+        success = f"✓ {node.name} has {old} again"
+        if notes:
+            return [success, *(f"  {node.name}: {note}" for note in notes)]
+        return [f"{success}. If it got that by DHCP, the router has to offer it at the next boot"]
 
     def find_node_at(self, address: str) -> Node | None:
         """Ask the nodes who has the address. Raises PiclusterError if one that might have it does not answer."""
@@ -141,17 +138,25 @@ class Handover:
                 return node
         return None
 
+    def _return(self, node: Node, floating: FloatingAddress) -> list[str]:
+        inventory = self._share(node, floating)
+        others = self._push([other for other in inventory.nodes if other.name != node.name])
+        failures = self._up_run.apply_network_part([node.name, *others])
+        if node.name in failures:
+            raise PiclusterError(f"{node.name} does not have {floating.address} back: {failures[node.name]}")
+        return self.finish_return(replace(node, address=floating.address))
+
     def _share(self, node: Node, floating: FloatingAddress) -> Inventory:
         """Let the node answer at its old address beside the holder. Only then the inventory ends the floating."""
         self._say(f"giving {floating.address} back to {node.name}")
-        self._ask(node, "recall")
+        self._ask(node, "recall", str(floating.address))
         path = self._session.path
         text = remove_floating(read_document(path).text, read_inventory(path), floating)
         files = PushedFiles(*load_for_nodes(text, str(path)), self._session.secrets.read_cluster_key())
         outcome = ConfigPusher(self._session.pool, identify_controller()).push_files(files, [node], "inventory")[node.name]
         if outcome.failure:
             raise PiclusterError(f"{node.name}: {outcome.failure}")
-        self._ask(node, "share")
+        self._ask(node, "share", str(floating.address))
         return self._edit(lambda text, inventory: remove_floating(text, inventory, floating))
 
     def _say(self, text: str) -> None:
@@ -168,6 +173,13 @@ class Handover:
 
     def _ask(self, node: Node, *words: str) -> tuple[str, ...]:
         return self._run_on(node, lambda shell: send(shell, ChangeOwnAddress(words)))
+
+    def _try_address(self, node: Node, renumbered: Node, *words: str) -> tuple[str, ...]:
+        """Begin a trial by these words, and keep it if a login at the address of `renumbered` works."""
+        with suppress(AccessError):  # the change may break this connection
+            self._ask(node, *words)
+        self._log_in_at_new_address(renumbered)
+        return self._ask(renumbered, "keep")
 
     def _log_in_at_new_address(self, node: Node) -> None:
         """A login finds a node by mDNS too, so the node is asked at which address it was reached."""
@@ -213,19 +225,15 @@ class Handover:
         numbers = {node.access.port, *WEB_PORTS, *(ports.numbers[0] for ports in passed if ports.protocol == "tcp")}
         return [number for number in sorted(numbers) if _is_listening(address, number)]
 
-    def _conclude(self, report: Report, address: str, ports: Collection[int], success: str) -> Report:
+    def _conclude(self, report: Report, address: str, ports: Collection[int], *success: str) -> Report:
         """Add the line of success if nothing has failed, and a client gets through to these ports of the address."""
         silent = list(ports)
         for _ in Wait(RETURN_S, time.sleep):
             if not (silent := [port for port in silent if not _is_listening(address, port)]):
                 break
         troubles = (*report.troubles, *(f"port {port} of {address} does not answer this machine" for port in silent))
-        return replace(report, troubles=troubles, updates=(*report.updates, *([] if troubles else [success])))
+        return replace(report, troubles=troubles, updates=(*report.updates, *(() if troubles else success)))
 
 
 def _is_listening(address: str, port: int) -> bool:
     return bool(find_listening_hosts([address], port, KNOCK_S))
-
-
-def _describe_return(node: Node, address: str) -> str:
-    return f"✓ {node.name} has {address} again. If it got that by DHCP, the router has to offer it at the next boot"

@@ -29,21 +29,58 @@ def _read_profile(uuid: str) -> dict[str, str]:
     return dict(zip(PROPERTIES, _nmcli("--get-values", ",".join(PROPERTIES), "connection", "show", uuid), strict=True))
 
 
+def _read_active_profile(interface: str) -> dict[str, str]:
+    try:
+        if _read_device(interface, "GENERAL.STATE") != [CONNECTED]:
+            return {}
+    except ProvisionError:
+        return {}
+    active = (line.partition(":") for line in _nmcli("--get-values", "UUID,DEVICE", "connection", "show", "--active"))
+    uuid = next(uuid for uuid, _, device in active if device == interface)
+    return {"uuid": uuid, **_read_profile(uuid)}
+
+
+def _split_list(value: str) -> tuple[str, ...]:
+    return tuple(value.replace(",", " ").split())
+
+
 def read_settings(change: AddressChange) -> AddressChange | None:
     """Return the change with the present settings, or None if NetworkManager does not configure its interface."""
-    try:
-        if _read_device(change.interface, "GENERAL.STATE") != [CONNECTED]:
-            return None
-    except ProvisionError:
+    if not (profile := _read_active_profile(change.interface)):
         return None
-    active = (line.partition(":") for line in _nmcli("--get-values", "UUID,DEVICE", "connection", "show", "--active"))
-    uuid = next(uuid for uuid, _, device in active if device == change.interface)
-    return replace(
-        change,
-        name_servers=tuple(_read_device(change.interface, "IP4.DNS")),
-        domains=tuple(_read_device(change.interface, "IP4.DOMAIN,IP4.SEARCHES")),
-        earlier={"uuid": uuid, **_read_profile(uuid)},
-    )
+    if profile["ipv4.method"] == "manual":
+        gateway = profile["ipv4.gateway"]
+        servers = _split_list(profile["ipv4.dns"])
+        domains = _split_list(profile["ipv4.dns-search"])
+    else:
+        gateway = change.gateway
+        servers = tuple(dict.fromkeys((*_split_list(profile["ipv4.dns"]), *_read_device(change.interface, "IP4.DNS"))))
+        domains = tuple(_read_device(change.interface, "IP4.DOMAIN,IP4.SEARCHES"))
+    return replace(change, gateway=gateway, name_servers=servers, domains=domains, earlier=profile)
+
+
+def list_fixed_addresses(change: AddressChange) -> list[str]:
+    return list(_split_list(change.earlier["ipv4.addresses"]))
+
+
+def _format_profile(change: AddressChange, addresses: Sequence[str]) -> dict[str, str]:
+    # The search for duplicates would leave the Pi without an address for a moment. The program has asked already.
+    values = ("manual", ", ".join(addresses), change.gateway, ",".join(change.name_servers), ",".join(change.domains), "0")
+    return {"uuid": change.earlier["uuid"], **dict(zip(PROPERTIES, values, strict=True))}
+
+
+def is_unedited(change: AddressChange) -> bool:
+    """Tell whether the settings are those that were written from this record."""
+    written = (*change.list_lasting_addresses(), change.list_addresses(change.old, change.new))
+    return _read_active_profile(change.interface) in [_format_profile(change, addresses) for addresses in written]
+
+
+def can_restore(_change: AddressChange) -> bool:
+    return True
+
+
+def describe_place(_change: AddressChange) -> str:
+    return "its NetworkManager profile"
 
 
 def _modify_profile(change: AddressChange, settings: Mapping[str, str], *, is_lasting: bool) -> None:
@@ -54,9 +91,7 @@ def _modify_profile(change: AddressChange, settings: Mapping[str, str], *, is_la
 
 
 def set_addresses(change: AddressChange, addresses: Sequence[str], *, is_lasting: bool) -> None:
-    # The search for duplicates would leave the Pi without an address for a moment. The program has asked already.
-    values = ("manual", ", ".join(addresses), change.gateway, ",".join(change.name_servers), ",".join(change.domains), "0")
-    _modify_profile(change, dict(zip(PROPERTIES, values, strict=True)), is_lasting=is_lasting)
+    _modify_profile(change, _format_profile(change, addresses), is_lasting=is_lasting)
     if is_lasting and shutil.which("netplan"):
         _check_after_netplan(change, addresses)
     _nmcli("device", "reapply", change.interface)
@@ -71,6 +106,17 @@ def _check_after_netplan(change: AddressChange, addresses: Sequence[str]) -> Non
         raise ProvisionError(
             "netplan writes its NetworkManager profile anew at each boot, so the new address would not last"
         )
+
+
+def store_address(change: AddressChange, address: str) -> AddressChange:
+    """Give the card this main address without applying that, and return the change whose `earlier` has the result."""
+    profile = _format_profile(change, change.list_addresses(address))
+    _modify_profile(change, profile, is_lasting=True)
+    return replace(change, earlier=profile)
+
+
+def end_trial(change: AddressChange, stored_addresses: Sequence[str]) -> None:
+    set_addresses(change, stored_addresses, is_lasting=True)
 
 
 def restore_settings(change: AddressChange, *, is_lasting: bool) -> None:

@@ -2,13 +2,16 @@
 
 check OLD NEW   fail if the change cannot work, and print what would suffer from it
 try OLD NEW     take both addresses, until the next boot or until a timer runs `undo`
-keep            make that last; the controller asks for it at the new address
+keep            make a trial last; the controller asks for it at the address that is to stay
 undo            end a trial that nobody has kept
 drop            give the old address up, since the agents hold it now
-recall          fail unless the owner's settings are known
-share           answer at the old address again
-restore         go back to the owner's settings, and keep the new address too until the next boot
+recall [OLD]    fail unless this Pi can get the old address back
+share [OLD]     answer at the old address again
+return [OLD]    make that the main address, on trial. The new one stays too, until the next boot
+restore         `return` and `keep` at once, for controllers of 0.7.0
 announce OLD    tell the neighbours that the old address is here
+
+Each step changes the addresses in the present settings. A record is used only while nobody has edited what it has led to.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import replace
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 from typing import Any
 
@@ -30,7 +33,7 @@ from picluster.core.system.programs import run
 from picluster.errors import PiclusterError, ProvisionError
 from picluster.failover.system.arp_ndp import Neighbours
 from picluster.provision.remote.arp import probe_by_arp
-from picluster.services.old_addresses.record import PROGRAM, RECORD, TRIAL_S, AddressChange, parse_record
+from picluster.services.old_addresses.record import NOT_IN_FORCE, PROGRAM, RECORD, TRIAL_S, AddressChange, parse_record
 from picluster.services.old_addresses.system import network_manager, networkd
 
 MANAGERS = {"NetworkManager": network_manager, "networkd": networkd}
@@ -59,24 +62,83 @@ def _list_addresses() -> list[dict[str, Any]]:
     return [{**address, "link": link["ifname"]} for link in _ask_ip("address") for address in link["addr_info"]]
 
 
-def _plan_change(old: str, new: str) -> AddressChange:
-    """An earlier attempt knows the owner's settings, which are no longer those in force."""
-    for record in (_read_record(file) for file in (ON_TRIAL, KEPT, RETURNED) if file.exists()):
-        if record.old == old:
-            return replace(record, new=new, has_old=True)
-    addresses = _list_addresses()
-    own = next((address for address in addresses if address["local"] == old and address["prefixlen"] < 32), None)
-    if own is None:
-        raise ProvisionError(f"it does not have {old}. Correct its address in the inventory")
-    others = (one for one in addresses if one["link"] == own["link"] and one is not own and not one.get("dynamic"))
+def _format_address(address: dict[str, Any]) -> str:
+    return f"{address['local']}/{address['prefixlen']}"
+
+
+def _list_main_addresses(preferred: str = "") -> list[dict[str, Any]]:
+    """Floating addresses, and the further one of a change, have no network."""
+    addresses = (one for one in _list_addresses() if one["prefixlen"] < 32 and one["scope"] == "global")
+    return sorted(addresses, key=lambda address: address["local"] != preferred)
+
+
+def _read_present_settings(own: dict[str, Any], old: str, new: str) -> AddressChange:
+    """Describe a change from the settings that give the address `own` to this Pi."""
+    addresses = [address for address in _list_addresses() if address["link"] == own["link"]]
+    others = (one for one in addresses if one["local"] not in (own["local"], old, new) and not one.get("dynamic"))
     gateways = [route.get("gateway", "") for route in _ask_ip("route", "show", "default", "dev", own["link"])]
-    other_addresses = tuple(f"{address['local']}/{address['prefixlen']}" for address in others)
+    other_addresses = tuple(map(_format_address, others))
     change = AddressChange(own["link"], old, new, own["prefixlen"], "".join(gateways[:1]), other_addresses)
     for name, manager in MANAGERS.items():
         planned: AddressChange | None = manager.read_settings(replace(change, manager=name))
         if planned:
+            # An agent removes the old address while that floats.
+            if set(manager.list_fixed_addresses(planned)) - {*map(_format_address, addresses), f"{old}/32"}:
+                raise ProvisionError(NOT_IN_FORCE)
             return planned
     raise ProvisionError(f"neither NetworkManager nor systemd-networkd configures its {change.interface}")
+
+
+def _is_unedited(record: AddressChange) -> bool:
+    return bool(MANAGERS[record.manager].is_unedited(record))
+
+
+def _update_record(record: AddressChange | None, old: str) -> AddressChange:
+    """Return the record if it still holds, and else one from the present settings of the old address's network."""
+    if record and record.old == old and _is_unedited(record):
+        return record
+    mains = _list_main_addresses(record.new if record else "")
+    own = next((one for one in mains if IPv4Address(old) in IPv4Interface(_format_address(one)).network), None)
+    if own is None:
+        raise ProvisionError(
+            f"{old} is outside its present network, in which it has {_format_address(mains[0]) if mains else 'no address'}. "
+            f"Delete the section of [addresses] that has {old} from the inventory, and run picluster up"
+        )
+    return replace(_read_present_settings(own, old, own["local"]), is_edited=True)
+
+
+def _find_trial(old: str, *, is_returning: bool) -> AddressChange | None:
+    trial = _read_record(ON_TRIAL) if ON_TRIAL.exists() else None
+    if trial and (trial.old, trial.is_returning) != (old, is_returning):
+        raise ProvisionError(f"another change of its address is on trial. Run this again in {TRIAL_S} s")
+    return trial
+
+
+def _plan_change(old: str, new: str) -> AddressChange:
+    """An earlier attempt knows the owner's settings, which are no longer those in force."""
+    if trial := _find_trial(old, is_returning=False):
+        return replace(trial, new=new)
+    if RETURNED.exists() and (returned := _read_record(RETURNED)).old == old:
+        if _is_unedited(returned):
+            return replace(returned, new=new, has_old=True)
+        raise ProvisionError(NOT_IN_FORCE)
+    if own := next((address for address in _list_main_addresses() if address["local"] == old), None):
+        return _read_present_settings(own, old, new)
+    if KEPT.exists() and (kept := _read_record(KEPT)).old == old:
+        return replace(_update_record(kept, old), new=new, has_old=True)
+    raise ProvisionError(f"it does not have {old}. Correct its address in the inventory")
+
+
+def _plan_return(old: str) -> AddressChange:
+    """The change has `new == old` if the old address is the main one already."""
+    record = _read_record(KEPT) if KEPT.exists() else None
+    if not (old := old or (record.old if record else "")):
+        raise ProvisionError("it has no record of its old address, as after a new card. Run picluster upgrade")
+    if trial := _find_trial(old, is_returning=True):
+        return trial
+    if own := next((address for address in _list_main_addresses() if address["local"] == old), None):
+        return AddressChange(own["link"], old, old, own["prefixlen"])
+    return replace(_update_record(record, old), has_old=True)
 
 
 def check(old: str, new: str) -> None:
@@ -95,7 +157,7 @@ def _set_addresses(change: AddressChange, main: str, further: str = "", *, is_la
     wanted = change.list_addresses(main, further)
     MANAGERS[change.manager].set_addresses(change, wanted, is_lasting=is_lasting)
     deadline_s = time.monotonic() + APPEARING_S
-    while missing := set(wanted) - {f"{address['local']}/{address['prefixlen']}" for address in _list_addresses()}:
+    while missing := set(wanted) - set(map(_format_address, _list_addresses())):
         if time.monotonic() > deadline_s:
             raise ProvisionError(f"{change.manager} has not set {min(missing)} on {change.interface}")
         time.sleep(0.05)
@@ -106,63 +168,97 @@ def _stop_timer() -> None:
         run("systemctl", "stop", f"{TIMER}.timer", kind=ProvisionError)
 
 
-def begin_trial(old: str, new: str) -> None:
-    change = _plan_change(old, new)
+def _start_trial(change: AddressChange) -> None:
     _stop_timer()
     options = (f"--unit={TIMER}", "--collect", f"--on-active={TRIAL_S}", "--timer-property=AccuracySec=1s")
     run("systemd-run", "--quiet", *options, "--timer-property=RemainAfterElapse=no", *PROGRAM, "undo", kind=ProvisionError)
     write_durably(ON_TRIAL, change.encode())
+
+
+def begin_trial(old: str, new: str) -> None:
+    change = _plan_change(old, new)
+    _start_trial(change)
     _set_addresses(change, new, old, is_lasting=False)
+
+
+def begin_return(old: str = "") -> None:
+    change = replace(_plan_return(old), is_returning=True)
+    _start_trial(change)
+    if change.new != change.old:
+        _set_addresses(change, change.old, change.new, is_lasting=False)
+    announce(change.old)
 
 
 def keep() -> None:
     if not ON_TRIAL.exists():
-        raise ProvisionError("it has taken the new address back already")
+        raise ProvisionError("it has reverted the change of its address already")
     change = _read_record(ON_TRIAL)
-    write_durably(KEPT, change.encode(), 0o644)
-    _set_addresses(change, change.new, change.old, is_lasting=True)
+    if not change.is_returning:
+        write_durably(KEPT, change.encode(), 0o644)
+        _set_addresses(change, change.new, change.old, is_lasting=True)
+        RETURNED.unlink(missing_ok=True)
+    else:
+        if change.new != change.old:
+            _keep_return(replace(change, is_returning=False))
+        KEPT.unlink(missing_ok=True)
+        sync_directory(KEPT.parent)
     ON_TRIAL.unlink()
-    RETURNED.unlink(missing_ok=True)
     _stop_timer()
 
 
+def _keep_return(change: AddressChange) -> None:
+    """The addresses stay fixed until the next boot: a request by DHCP would cost this Pi its leases."""
+    manager = MANAGERS[change.manager]
+    if change.is_edited or not manager.can_restore(change):
+        change = replace(manager.store_address(change, change.old), is_edited=False)
+        place = manager.describe_place(change)
+        print(f"its network settings have changed since the float, so {change.old} is a fixed address in {place}")
+    else:
+        manager.restore_settings(change, is_lasting=True)
+    write_durably(RETURNED, change.encode())
+    _set_addresses(change, change.old, change.new, is_lasting=False)
+
+
 def undo() -> None:
-    if ON_TRIAL.exists():
-        change = _read_record(ON_TRIAL)
+    if not ON_TRIAL.exists():
+        return
+    change = _read_record(ON_TRIAL)
+    if not change.is_returning:
         MANAGERS[change.manager].restore_settings(change, is_lasting=KEPT.exists())
         MANAGERS[change.manager].activate(change)
-        for file in (KEPT, RETURNED, ON_TRIAL):
-            file.unlink(missing_ok=True)
+        if not change.is_edited:
+            KEPT.unlink(missing_ok=True)
+    elif change.new != change.old:
+        MANAGERS[change.manager].end_trial(change, change.list_addresses(change.new, change.old))
+    RETURNED.unlink(missing_ok=True)
+    ON_TRIAL.unlink()
 
 
 def drop() -> None:
     change = _read_record(KEPT)
+    if not _is_unedited(change):
+        own = next((address for address in _list_main_addresses(change.new) if address["link"] == change.interface), None)
+        if own is None or own["local"] == change.old:
+            raise ProvisionError(f"it no longer has {change.new}. Give it that address again, or delete {KEPT}")
+        change = replace(_read_present_settings(own, change.old, own["local"]), is_edited=True)
     _set_addresses(change, change.new, is_lasting=True)
     write_durably(KEPT, replace(change, has_old=False).encode(), 0o644)
 
 
-def recall() -> None:
-    if not KEPT.exists():
-        fix = "Delete the key was in the inventory, run picluster float --undo again, and set its address by hand"
-        raise ProvisionError(f"it has no record of its earlier settings, as after a new card. {fix}")
-    _read_record(KEPT)
+def recall(old: str = "") -> None:
+    _plan_return(old)
 
 
-def share() -> None:
-    change = _read_record(KEPT)
-    write_durably(KEPT, replace(change, has_old=True).encode(), 0o644)
-    _set_addresses(change, change.new, change.old, is_lasting=True)
+def share(old: str = "") -> None:
+    change = _plan_return(old)
+    if change.new != change.old and not change.is_returning:
+        write_durably(KEPT, change.encode(), 0o644)
+        _set_addresses(change, change.new, change.old, is_lasting=True)
 
 
 def restore() -> None:
-    """The addresses stay fixed until the next boot: a request by DHCP would cost this Pi its leases."""
-    change = _read_record(KEPT)
-    write_durably(RETURNED, change.encode())
-    MANAGERS[change.manager].restore_settings(change, is_lasting=True)
-    _set_addresses(change, change.old, change.new, is_lasting=False)
-    KEPT.unlink()
-    sync_directory(KEPT.parent)
-    announce(change.old)
+    begin_return()
+    keep()
 
 
 def announce(old: str) -> None:
@@ -173,6 +269,7 @@ def announce(old: str) -> None:
 
 ACTIONS: dict[str, Callable[..., None]] = {
     "try": begin_trial,
+    "return": begin_return,
     **{action.__name__: action for action in (check, keep, undo, drop, recall, share, restore, announce)},
 }
 
