@@ -28,8 +28,6 @@ UNIT = f"{NAME}.service"
 TRIGGER = f"{NAME}.path"
 SUBJECT = "ports of old addresses"
 STAMP = "old-addresses"
-SHARE = Run(*PROGRAM, "share")
-"""The step after which `up` has to try the old address as the Pi's main one."""
 
 
 def _format_rules(context: NodeContext) -> str:
@@ -63,6 +61,11 @@ def list_own_address_resources(context: NodeContext) -> Iterator[Resource]:
 
 
 @frozen_dataclass
+class AddressReturn(Change):
+    """The controller has to finish this change, by a trial of the old address as the Pi's main one."""
+
+
+@frozen_dataclass
 class OwnAddress:
     """The last step by which a Pi gives its old address up, or gets it back."""
 
@@ -85,4 +88,5 @@ class OwnAddress:
             if change.has_old:
                 yield Change(PART, change.old, "floats from now on", (Run(*PROGRAM, "drop"),))
         elif str(self.node.address) == change.old and self.node.new_address is None:
-            yield Change(PART, change.old, "is its own address again", (SHARE,))
+            steps = () if change.has_old else (Run(*PROGRAM, "share"),)
+            yield AddressReturn(PART, change.old, "is its own address again", steps)

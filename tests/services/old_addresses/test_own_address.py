@@ -8,7 +8,7 @@ import pytest
 from picluster.core.model.inventory import Node
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, FileFact
-from picluster.services.old_addresses.install import OwnAddress
+from picluster.services.old_addresses.install import AddressReturn, OwnAddress
 from picluster.services.old_addresses.record import RECORD, AddressChange, parse_record
 from picluster.services.old_addresses.system.networkd import format_network_file
 
@@ -43,7 +43,9 @@ def test_networkd_gets_all_of_the_owners_settings_but_the_address(text, kept, ad
 
 def list_actions(record, node, floating):
     facts = Facts(files={RECORD: FileFact("", 0o644, "root:root", record)} if record is not None else {})
-    return [step.words[-1] for change in OwnAddress(node, floating).plan_changes(facts) for step in change.steps]
+    changes = list(OwnAddress(node, floating).plan_changes(facts))
+    trials = ["return" for change in changes if isinstance(change, AddressReturn)]
+    return [*(step.words[-1] for change in changes for step in change.steps), *trials]
 
 
 @pytest.mark.parametrize(
@@ -53,8 +55,8 @@ def list_actions(record, node, floating):
         (True, NEW, None, OLD, ["drop"]),
         (False, NEW, None, OLD, []),
         (False, NEW, None, "", []),
-        (True, OLD, None, "", ["share"]),
-        (False, OLD, None, "", ["share"]),
+        (True, OLD, None, "", ["return"]),
+        (False, OLD, None, "", ["share", "return"]),
     ],
 )
 def test_up_goes_on_from_each_state(has_old, address, new_address, floating, actions):
