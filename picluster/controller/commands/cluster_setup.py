@@ -27,6 +27,7 @@ from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.prompts import Prompts
 from picluster.provision.plan import Plan
 from picluster.services.commands.start_stop import require_services
+from picluster.services.old_addresses.install import list_returning_nodes
 
 
 def set_up_cluster(path: Path, settings: UpSettings) -> int:
@@ -50,11 +51,20 @@ def set_up_cluster(path: Path, settings: UpSettings) -> int:
         if any(app.origin for app in apps_of(inventory).values()) or any(node.new_address for node in nodes):
             return run_with_moves_from_docker(session, settings, awaited)
         up_run = UpRun(session, settings, offers=True, reading=None if awaited else reading)
-        return (
-            set_up_nodes_as_they_appear(up_run, session, awaited, settings.wait_s)
-            if awaited and settings.wait_s
-            else up_run.run()
-        )
+        if awaited and settings.wait_s:
+            return set_up_nodes_as_they_appear(up_run, session, awaited, settings.wait_s)
+        return up_run.run() if settings.dry_run else _run_without_moves(session, up_run, settings)
+
+
+def _run_without_moves(session: Session, up_run: UpRun, settings: UpSettings) -> int:
+    up_round = up_run.plan_and_apply(settings.limit)
+    if (report := up_round.report) is None:
+        return 0
+    if list_returning_nodes(up_round.plan):
+        from picluster.controller.old_addresses.commands import after_moves  # noqa: PLC0415  most runs have none
+
+        report = after_moves.finish_returns(session, up_run, up_round.plan, report)
+    return up_run.print_result(up_round.plan, report)
 
 
 def run_with_moves_from_docker(session: Session, settings: UpSettings, awaited: dict[str, str]) -> int:

@@ -11,7 +11,7 @@ from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts, FactsQuery
 from picluster.provision.network_settings import PART
 from picluster.provision.node_context import NodeContext, file_text_of
-from picluster.provision.plan import Change
+from picluster.provision.plan import Change, Plan
 from picluster.provision.resources import AbsentFile, Resource, TextFile
 from picluster.provision.restarts import Effect, RetiredUnit, Service
 from picluster.provision.steps import Run
@@ -63,6 +63,10 @@ def list_own_address_resources(context: NodeContext) -> Iterator[Resource]:
 @frozen_dataclass
 class AddressReturn(Change):
     """The controller has to finish this change, by a trial of the old address as the Pi's main one."""
+
+
+def list_returning_nodes(plan: Plan) -> set[str]:
+    return {node.node for node in plan.nodes if any(isinstance(change, AddressReturn) for change in node.changes)}
 
 
 @frozen_dataclass

@@ -13,7 +13,7 @@ from picluster.errors import PiclusterError
 from picluster.inventory.files import read_inventory
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.plan import Plan
-from picluster.services.old_addresses.install import AddressReturn
+from picluster.services.old_addresses.install import list_returning_nodes
 from picluster.services.old_addresses.ports import list_awaited_apps
 
 
@@ -51,8 +51,7 @@ def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Repo
 
 def finish_returns(session: Session, up_run: UpRun, plan: Plan, report: Report) -> Report:
     """Finish the interrupted return of each old address that this plan has found."""
-    names = {node.node for node in plan.nodes if any(isinstance(change, AddressReturn) for change in node.changes)}
-    names -= {failed.node for failed in report.failed}
+    names = list_returning_nodes(plan) - {failed.node for failed in report.failed}
     for node in (node for node in session.inventory.nodes if node.name in names and not plan.refusals):
         try:
             report = replace(report, updates=(*report.updates, *Handover(session, up_run).finish_return(node)))
