@@ -37,6 +37,7 @@ FOR_TEST = {
     "gzip": "gzip",
     "haproxy": "haproxy",
     "ip": "iproute2",
+    "iptables": "iptables",
     "keepalived": "keepalived",
     "lego": "lego",
     "mcopy": "mtools",

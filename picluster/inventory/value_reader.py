@@ -316,6 +316,10 @@ class Table:
         self.add(key, "the list is empty, or contains something other than text in quotes", fix)
         return ()
 
+    def read_table(self, key: str, fix: str) -> dict[str, Any]:
+        """Return the unchecked content of a table whose keys the owner chooses. It is empty if the key is missing."""
+        return self._read_typed(key, dict, fix) or {}
+
     def read_string_table(self, key: str, example: str) -> dict[str, str]:
         """Return the inline table of strings at a key. Other values are recorded as mistakes, and left out. A missing key
         gives an empty table. `example` is a valid value that a mistake suggests, not a default."""

@@ -20,6 +20,7 @@ from picluster.services.containers.addresses import explain_unusable_address
 from picluster.services.containers.option_checks import find_option_problems
 from picluster.services.name_service.dhcp import add_dhcp_settings
 from picluster.services.name_service.name_records import add_node_records
+from picluster.services.old_addresses import section as old_addresses
 from picluster.services.sections.placement_checks import check_placement
 from picluster.services.sections.reader import read_spec
 from picluster.services.sections.resolution import resolve_service
@@ -245,7 +246,7 @@ def add_services_to_inventory(root: Table, inventory: Inventory) -> Inventory:
     Its floating addresses are adapted to the services, and DNS and DHCP services get their generated files. Mistakes and
     warnings are recorded in the sections of `root`.
     """
-    configuration = inventory.configuration
+    configuration = old_addresses.limit_sites_to_listed_ports(inventory)
     members = [node.name for node in inventory.nodes if node.role is Role.MEMBER]
     volumes = read_volumes(root.named_sections("volumes", "home"), members)
     sections = root.named_sections("services", "dns")
@@ -286,7 +287,8 @@ def amend_export(inventory: Inventory, exported: dict[str, Any]) -> None:
 
 PART = Section(
     keys={
-        "": ("services",),
+        "": ("services", old_addresses.KEY),
+        **old_addresses.KEYS,
         "services.*": (
             *("unit", "run", "address", "packages", "files", "secrets", "after", "devices", "check"),
             *("node_files", "local_domain", "dhcp_range", "memory_mb", "start_s", "stop_s", "watch_s"),
@@ -295,6 +297,9 @@ PART = Section(
         ),
         "services.*.check": ("tcp", "http", "dns", "command", "inside", "every_s", "timeout_s", "failures"),
     },
+    kind=old_addresses.OldAddresses,
+    exported=old_addresses.KEY,
+    read=old_addresses.read_old_addresses,
     complete=add_services_to_inventory,
     amend_export=amend_export,
 )

@@ -14,13 +14,13 @@ from picluster.inventory.apps import services_named
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.services.links.peers import find_held_address, get_links
 from picluster.services.old_addresses.ports import (
-    WEB_PORTS,
     PassedPorts,
     find_floating,
     find_owner,
     list_awaited_apps,
     list_passed_ports,
 )
+from picluster.services.old_addresses.section import WEB_PORTS
 from picluster.services.sections.resolution import DNS_PORT
 
 MOST_FILES = 12

@@ -32,8 +32,7 @@ from picluster.inventory.files import read_document
 from picluster.provision.commands.chosen_nodes import open_inventory
 from picluster.provision.commands.console import choose_watcher
 from picluster.provision.commands.ssh_session import Session, lock_cluster, open_session
-from picluster.services.links.peers import get_links
-from picluster.services.old_addresses.ports import can_do_without, find_floating, list_awaited_apps
+from picluster.services.old_addresses.ports import can_do_without, find_floating, list_awaited_apps, list_old_addresses
 
 
 def parse_address(text: str) -> str:
@@ -76,10 +75,9 @@ def run(options: FloatOptions) -> int:
 
 
 def _check_old_address(inventory: Inventory, address: str) -> None:
-    known = {get_links(service).old_address for service in inventory.services} - {""}
-    known |= {str(one.address) for one in inventory.configuration.addresses if one.was or one.leads_to_sites}
+    known = list_old_addresses(inventory)
     if address not in known:
-        choice = f"Name {' or '.join(sorted(known))}" if known else "A move from Docker writes that key"
+        choice = f"Name {' or '.join(known)}" if known else "A move from Docker writes that key"
         raise PiclusterError(f"{address} is the old_address of no app. {choice}")
     if awaited := list_awaited_apps(inventory, address):
         raise PiclusterError(f"the move of {join_with_and(awaited)} from {address} comes first: picluster up")

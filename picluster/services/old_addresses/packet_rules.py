@@ -97,10 +97,18 @@ def _format_port_lines(passed: Sequence[PassedPorts], mark: int, *, is_counted: 
     for ports in passed:
         condition = f"{'arrived' if ports.is_awaited else 'present'} {ports.app}" if ports.app else "always -"
         selector = f"{ports.protocol} dport {ports.format_numbers()}"
+        if ports.senders is not None:
+            yield f"{condition} {_add_rule('arriving', format_sender_filter(ports.old_address, selector, ports.senders))}"
         yield from (
             f"{condition} {rule}" for rule in _format_selection(ports.old_address, ports.new_address, selector, mark)
         )
         yield f"reserve - {ports.format_numbers()}"
+
+
+def format_sender_filter(old: str, selector: str, senders: Sequence[str]) -> str:
+    """Return the rule that drops all other senders, except the node's own containers."""
+    others = f" ip saddr != {{ {', '.join(senders)} }}" if senders else ""
+    return f'ip daddr {old} {selector} iifname != "podman*"{others} drop'
 
 
 def _name_chain(old: str, new: str) -> str:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node, Role
 from picluster.services.links.peers import MovedPort, find_held_address, get_links, list_moved_ports
+from picluster.services.old_addresses.section import WEB_PORTS, ListedPorts, get_old_addresses
 
-WEB_PORTS = (80, 443)
 DISCARD_PORT = 9
 
 
@@ -24,13 +25,37 @@ class PassedPorts:
     """The app that has them for as long as the Pis have that app. It is empty for the sites."""
     is_awaited: bool = False
     """Whether the app counts as being with Docker until it has a mark."""
+    senders: tuple[str, ...] | None = None
+    """The networks that may use the ports, or None for everyone."""
 
     def format_numbers(self) -> str:
         return str(self.numbers[0]) if len(self.numbers) == 1 else f"{self.numbers[0]}-{self.numbers[-1]}"
 
+    def format_key(self) -> str:
+        """Return the key that lists these ports in the inventory."""
+        return self.format_numbers() if self.protocol == "tcp" else f"{self.format_numbers()}/{self.protocol}"
+
+    def find_overlap(self, listed: ListedPorts) -> range:
+        if (listed.address, listed.protocol) != (self.old_address, self.protocol):
+            return range(0)
+        return range(max(self.numbers.start, listed.first), min(self.numbers.stop, listed.last + 1))
+
 
 def list_passed_ports(inventory: Inventory) -> list[PassedPorts]:
-    """Return the former ports of apps, and then those of the sites. Of two entries with the same port, the first counts."""
+    """Return the ports that old addresses forward. Of two entries with the same port, the first counts."""
+    listed = get_old_addresses(inventory)
+    passed = []
+    for ports in list_candidate_ports(inventory):
+        if ports.old_address not in listed.addresses:
+            passed.append(ports)
+        for entry in listed.ports:
+            if numbers := ports.find_overlap(entry):
+                passed.append(replace(ports, numbers=numbers, senders=entry.senders))
+    return passed
+
+
+def list_candidate_ports(inventory: Inventory) -> list[PassedPorts]:
+    """Return the present ports of apps with an old address, and then those of the sites, whether they are listed or not."""
     passed = [ports for moved in list_moved_ports(inventory) for ports in _convert_moved_port(inventory, moved)]
     doors = [service.answers_at for service in inventory.services if service.answers_at and ":" not in service.answers_at]
     passed += [
@@ -82,8 +107,14 @@ def list_awaited_apps(inventory: Inventory, old_address: str) -> list[str]:
 
 def is_only_passed_on(inventory: Inventory, floating: FloatingAddress) -> bool:
     """Tell whether this is an old address at which the holder itself serves nothing."""
-    is_old = any(get_links(service).old_address == str(floating.address) for service in inventory.services)
-    return bool(floating.was or floating.leads_to_sites or is_old) and not inventory.services_of(floating.name)
+    return str(floating.address) in list_old_addresses(inventory) and not inventory.services_of(floating.name)
+
+
+def list_old_addresses(inventory: Inventory) -> list[str]:
+    """Return the addresses that were those of machines with Docker."""
+    of_apps = (get_links(service).old_address for service in inventory.services)
+    floating = (str(one.address) for one in inventory.configuration.addresses if one.was or one.leads_to_sites)
+    return sorted({*of_apps, *floating, *get_old_addresses(inventory).addresses} - {""})
 
 
 def can_do_without(inventory: Inventory, node: Node) -> bool:

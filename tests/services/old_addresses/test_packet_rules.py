@@ -27,6 +27,7 @@ APPS = {"bridged": "192.168.1.61", "host": "192.168.1.62"}
 DEVICE = "192.168.1.50"
 VISITOR = "203.0.113.2"
 CONTAINER = "10.88.0.5"
+TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
 INVENTORY = """
 [cluster]
 name = "home"
@@ -63,6 +64,7 @@ class House(ExitStack):
     def __init__(self, folder):
         super().__init__()
         self._folder = folder
+        self.patience_s = 5
         names = ("router", "device", "visitor", *NODES, *(f"container of {name}" for name in NODES))
         self.places = {name: self.enter_context(NetworkNamespace.create()) for name in names}
         self._wire()
@@ -126,10 +128,10 @@ class House(ExitStack):
             self.callback(wake, server)
             threading.Thread(target=answer, args=(server,), daemon=True).start()
 
-    def install(self, *, floats=True, keys="", marks="", nodes=NODES):
+    def install(self, *, floats=True, keys="", marks="", nodes=NODES, more=""):
         (self._folder / "bridged.yml").write_text('services: {bridged: {image: a, ports: ["1883:1883", "1883:1883/udp"]}}')
         (self._folder / "host.yml").write_text("services: {host: {image: a, network_mode: host}}")
-        text = INVENTORY.format(pi1=NODES["pi1"] if floats else OLD, keys=keys, floating=FLOATING * floats)
+        text = INVENTORY.format(pi1=NODES["pi1"] if floats else OLD, keys=keys, floating=FLOATING * floats) + more
         (self._folder / "home.toml").write_text(text)
         (self._folder / "script").write_text(read_unit_files()[NAME])
         (self._folder / "marks").write_text(f"home\n{marks}\n")
@@ -150,13 +152,18 @@ class House(ExitStack):
         with self.places[place].enter():
             client = socket.socket(type=kind)
         client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        client.settimeout(5)
+        client.settimeout(self.patience_s)
         try:
             client.connect(("203.0.113.1" if place == "visitor" else address, port))
         except OSError:
             client.close()
             raise
         return client
+
+    def reaches(self, place, address, port):
+        with self.places[place].enter(), suppress(OSError), socket.create_connection((address, port), self.patience_s):
+            return True
+        return False
 
     def ask(self, place, port, kind=socket.SOCK_STREAM):
         try:
@@ -247,6 +254,21 @@ def test_no_packet_circles_while_the_pis_disagree_about_an_app(house, first_to_k
         talk(client)
     hops = sum(int(re.search(r"packets (\d+)", house.run(name, "nft list table ip hops"))[1]) for name in NODES)
     assert 1 <= hops <= 2
+
+
+@pytest.mark.parametrize("floats", [True, False])
+def test_only_listed_senders_reach_a_listed_port(house, floats):
+    ports = '1883 = ["192.168.1.0/24"]\n53 = ["everyone"]\n"53/udp" = []'
+    house.install(floats=floats, more=f'[old_addresses."{OLD}".ports]\n{ports}')
+    house.patience_s = 0.2
+    for runner in ("pi1", "pi3"):
+        house.place("pi2" if floats else "pi1", runner)
+        for place, port, kind in (("visitor", 1883, TCP), ("device", 1883, UDP), ("device", 53, UDP)):
+            assert house.ask(place, port, kind).endswith("Error"), (runner, place, port, kind)
+    house.patience_s = 5
+    assert house.ask("device", 1883) == f"container of pi3, {DEVICE}"
+    assert house.ask("visitor", 53) == f"pi3, {VISITOR}"
+    assert house.ask("container of pi2", 1883).startswith("container of pi3")
 
 
 def test_a_pi_that_boots_with_its_old_address_stays_reachable(house):

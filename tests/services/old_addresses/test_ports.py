@@ -5,6 +5,7 @@ import pytest
 from picluster.controller.old_addresses.edits import add_floating, remove_floating
 from picluster.errors import InventoryError
 from picluster.inventory import load
+from picluster.inventory.loader import list_inventory_warnings
 from picluster.services.old_addresses.packet_rules import format_rules_file
 from picluster.services.old_addresses.ports import list_passed_ports
 
@@ -22,6 +23,7 @@ address = "{OLD}"
 [nodes.pi3]
 """
 APP = f'\n[apps.app]\ncompose = "compose.yml"\naddress = "192.168.1.61"\nold_address = "{OLD}"\n'
+LIST = f'\n[old_addresses."{OLD}".ports]\n'
 SITE = '\n[sites."nas.home"]\nto = "192.168.1.4:80"\n'
 
 
@@ -56,6 +58,35 @@ def test_only_what_the_house_has_reached_is_passed_on(tmp_path, service, keys, p
     assert bool(format_rules_file(inventory, "pi2")) == bool(passed)
 
 
+@pytest.mark.parametrize(
+    ("listed", "passed"),
+    [
+        ("", []),
+        ('8080 = ["everyone"]\n9000 = ["everyone"]\n"8080/udp" = ["everyone"]', ["8080/tcp"]),
+        ('"10050-10200/udp" = ["10.0.0.0/8"]', ["10050-10099/udp"]),
+    ],
+)
+def test_a_port_that_an_app_gets_later_is_not_forwarded(tmp_path, listed, passed):
+    service = 'ports: ["8080:80", "22000:22", "10000-10099:10000-10099/udp"]'
+    assert describe(read(tmp_path, f"{HOME}{APP}{LIST}{listed}", service)) == [f"{one} 192.168.1.61" for one in passed]
+
+
+def test_the_sites_get_no_port_that_the_old_machine_did_not_have(tmp_path):
+    inventory = read(tmp_path, let_float(tmp_path, HOME + SITE) + LIST)
+    assert (describe(inventory), inventory.configuration.find_address("house").leads_to_sites) == ([], False)
+
+
+def test_the_ports_stay_closed_after_the_last_app_has_gone(tmp_path):
+    inventory = read(tmp_path, f'{HOME.replace(OLD, "192.168.1.21")}[addresses.house]\naddress = "{OLD}"\n{LIST}')
+    assert format_rules_file(inventory, "pi2").endswith("th dport != { 9, 7654 } drop\n")
+
+
+def test_a_port_without_senders_gets_a_warning(tmp_path):
+    read(tmp_path, HOME + APP)
+    [warning] = list_inventory_warnings(f"{HOME}{APP}{LIST}1883 = []", str(tmp_path / "home.toml"))
+    assert f"no device can use this port at {OLD}" in str(warning)
+
+
 def test_the_sites_get_the_web_ports_only_of_a_floating_address(tmp_path):
     assert describe(read(tmp_path, HOME + SITE)) == []
     assert describe(read(tmp_path, let_float(tmp_path, HOME + SITE))) == ["80/tcp 192.168.1.50", "443/tcp 192.168.1.50"]
@@ -83,6 +114,14 @@ def test_the_old_address_stays_when_its_pi_is_removed(tmp_path):
         (HOME.replace("[nodes.pi1]", '[nodes.pi1]\nnew_address = "192.168.1.50"'), "belongs to floating address web"),
         (HOME.replace('.50"', '.50"\nwas = "pi1"') + APP.replace("192.168.1.61", "web"), "app cannot have this address"),
         (HOME.replace('"192.168.1.50"', '"2001:db8::5"\nsites = true'), "only the ports of an IPv4 address"),
+        (f"{HOME}[old_addresses.{OLD}.ports]", "expected a section for an IPv4 address"),
+        (f'{HOME}{LIST}"53/sctp" = []', "is not a port"),
+        (f'{HOME}{LIST}"90-80" = []', "is not a port"),
+        (f'{HOME}{LIST}70000 = ["everyone"]', "is not a port"),
+        (f'{HOME}{LIST}80 = []\n"70-90/tcp" = []', 'it overlaps with "80"'),
+        (f'{HOME}{LIST}80 = "everyone"', "expected a list of senders"),
+        (f'{HOME}{LIST}80 = ["192.168.1.7/24"]', "neither an IPv4 address nor a network"),
+        (f'{HOME}{LIST}80 = ["everyone", "1.2.3.4 accept"]', "neither an IPv4 address nor a network"),
     ],
 )
 def test_what_cannot_work_is_refused(tmp_path, text, mistake):

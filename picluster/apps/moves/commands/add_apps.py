@@ -55,8 +55,8 @@ def add_apps(
             final_proposal = survey.propose(
                 [name for name in survey.project_names if join_name_parts(name, "") in chosen_names]
             )
-        if final_proposal.apps and not dry_run:
-            text = survey.offer_floating(final_proposal, asks=asks)
+        text = survey.settle_old_address(final_proposal, asks=asks and not dry_run) if final_proposal.apps else ""
+        if text and not dry_run:
             survey.write_files(final_proposal)
             replace_file(path, document.encode(text))
         # The report reads the fetched files, which a dry run deletes at the end.

@@ -20,6 +20,7 @@ from picluster.apps.moves.commands.compose_fetching import FileFetcher, OldFiles
 from picluster.apps.moves.commands.folder_sizes import survey_folders
 from picluster.apps.moves.commands.leftovers import describe_coming_leftovers
 from picluster.apps.moves.commands.old_proxy import find_machine_address
+from picluster.apps.moves.commands.port_question import list_forwarded_ports
 from picluster.apps.moves.commands.processors import guess_architecture, warn_of_databases, warn_of_images
 from picluster.apps.moves.commands.settings_check import digest_settings, locate_settings_record
 from picluster.apps.moves.commands.survey import Proposal, Survey
@@ -96,8 +97,9 @@ class DockerSurvey(Survey):
         proposal.notes[""] = [*self._compose_warnings, *self._describe_skipped_projects(), *cron_notes]
         return proposal
 
-    def offer_floating(self, proposal: Proposal, *, asks: bool) -> str:
-        return offer_floating(proposal, self._host, self._machine_address, asks=asks)
+    def settle_old_address(self, proposal: Proposal, *, asks: bool) -> str:
+        with_ports = replace(proposal, text=list_forwarded_ports(proposal, self._host, self._machine, asks=asks))
+        return offer_floating(with_ports, self._host, self._machine_address, asks=asks)
 
     def write_files(self, proposal: Proposal) -> None:
         """Write the proposal's secrets and a record of each app's Docker settings, and keep the apps' fetched files.

@@ -94,8 +94,8 @@ class Survey:
         sites = self._plan_sites([candidate.added.sites for candidate in candidates.values() if candidate.added])
         return Proposal(list(candidates.values()), sites, sites.text)
 
-    def offer_floating(self, proposal: Proposal, *, asks: bool) -> str:  # noqa: ARG002  a subclass asks
-        """Return the inventory's text after the question whether the old machine's address is to float."""
+    def settle_old_address(self, proposal: Proposal, *, asks: bool) -> str:  # noqa: ARG002  a subclass asks
+        """Return the inventory's text with the ports that the old machine's address forwards, and whether it is to float."""
         return proposal.text
 
     def write_files(self, proposal: Proposal) -> None:

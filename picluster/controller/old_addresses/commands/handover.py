@@ -34,9 +34,10 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import ask_facts
 from picluster.provision.nodes.shell import Shell
 from picluster.services.links.peers import get_links
-from picluster.services.old_addresses.ports import DISCARD_PORT, WEB_PORTS, find_owner, list_passed_ports
+from picluster.services.old_addresses.ports import DISCARD_PORT, find_owner, list_passed_ports
 from picluster.services.old_addresses.record import TRIAL_S
 from picluster.services.old_addresses.requests import ChangeOwnAddress, GetLoginAddress
+from picluster.services.old_addresses.section import WEB_PORTS
 from picluster.sites.taken_ports import find_rivals
 
 Value = TypeVar("Value")

@@ -1,0 +1,73 @@
+"""The question of `services add --from` who may use the ports that the old machine's firewall has guarded."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from picluster.apps.links.old_machine import OldMachine
+from picluster.apps.moves.commands.survey import Proposal
+from picluster.apps.moves.forwarded_ports import list_earlier_ports, list_new_ports, write_ports
+from picluster.apps.moves.old_firewall import LIST_RULES, OldFirewall, Target
+from picluster.apps.moves.system.docker_host import DockerHost
+from picluster.core.console.dialogue import ask_at_terminal, show_message
+from picluster.core.texts.amounts import join_with_and
+from picluster.errors import PiclusterError
+from picluster.inventory.site_paths import EVERYONE
+from picluster.inventory.toml.editor import format_toml_key
+from picluster.services.old_addresses.section import KEY
+
+MOST_RULES = 12
+
+
+def list_forwarded_ports(proposal: Proposal, host: DockerHost, machine: OldMachine, *, asks: bool) -> str:
+    """Return the inventory's text with the ports that the machine's address forwards. Only a typed answer opens a port
+    that its firewall may have guarded."""
+    inventory = proposal.inventory
+    apps = [app.name for app in proposal.apps]
+    targets = list_new_ports(inventory, machine, apps, has_sites=bool(proposal.sites.sections)) if machine.address else {}
+    if not targets:
+        return proposal.text
+    senders: dict[str, Sequence[str] | None] = dict.fromkeys(
+        (*list_earlier_ports(inventory, machine.address, apps), *targets)
+    )
+    guarded, explanation = _find_guarded_ports(host, targets)
+    if guarded:
+        show_message(
+            "\n".join((*explanation, f"  That firewall does not apply to what {machine.address} forwards to the Pis."))
+        )
+        home = str(inventory.subnet) if inventory.subnet and inventory.subnet.version == 4 else ""
+        answer = _ask_for_senders(machine.address, _name_ports(guarded), home) if asks else []
+        senders |= dict.fromkeys(guarded, answer)
+        if answer == []:
+            section = format_toml_key((KEY, machine.address, "ports"))
+            show_message(f"  So no device can use {_name_ports(guarded)} there, until you name senders in [{section}].")
+    return write_ports(proposal.text, machine.address, senders)
+
+
+def _find_guarded_ports(host: DockerHost, targets: Mapping[str, Target]) -> tuple[list[str], list[str]]:
+    """Return the keys of the ports that some senders may not reach, and the lines that say why."""
+    try:
+        firewall = OldFirewall(host.run_script(LIST_RULES))
+    except PiclusterError:
+        return list(targets), [f"! The firewall of {host.name} could not be read, which needs root or sudo there."]
+    limits = {key: lines for key, target in targets.items() if (lines := firewall.list_limits(target))}
+    rules = list(dict.fromkeys(line for lines in limits.values() for line in lines))
+    if len(rules) > MOST_RULES:
+        rules[MOST_RULES - 1 :] = [f"and {len(rules) - MOST_RULES + 1} more. See there: sudo nft list ruleset"]
+    heading = f"! The firewall of {host.name} limits who reaches {_name_ports(list(limits))}:" if limits else ""
+    return list(limits), [heading, *(f"    {rule}" for rule in rules)]
+
+
+def _ask_for_senders(address: str, ports: str, home: str) -> list[str] | None:
+    answers: dict[str, list[str] | None] = {**({"home": [home]} if home else {}), EVERYONE: None, "nobody": []}
+    default = "home" if home else "nobody"
+    options = ", ".join(f"{name} ({home})" if name == "home" else name for name in answers)
+    while True:
+        answer = ask_at_terminal(f"Who may use {ports} at {address}? {options} [{default}]: ", secret=False).lower()
+        if (answer or default) in answers:
+            return answers[answer or default]
+        show_message(f"type one of {', '.join(answers)}. You can list single senders in the inventory afterwards")
+
+
+def _name_ports(keys: Sequence[str]) -> str:
+    return f"port{'s' * (len(keys) > 1)} {join_with_and(keys)}"

@@ -1,0 +1,78 @@
+"""What `services add --from` writes about the ports of the old address."""
+
+import tomllib
+from types import SimpleNamespace
+
+import pytest
+
+from picluster.apps.links.old_machine import OldMachine
+from picluster.apps.moves.commands import port_question
+from picluster.apps.moves.old_firewall import SEPARATOR
+from picluster.core.model.containers import Port
+from picluster.errors import PiclusterError
+from picluster.inventory import load
+from tests.services.links.homes import OLD, write_home
+
+ADDRESS = "192.168.1.20"
+LIMIT = "-A DOCKER-USER ! -s 173.245.48.0/20 -p tcp -m tcp --dport 80 -j DROP"
+CHAINS = ":FORWARD DROP\n:DOCKER-USER -\n:DOCKER -\n-A FORWARD -j DOCKER-USER\n-A FORWARD -j DOCKER"
+FIREWALL = f"{SEPARATOR}*filter\n{CHAINS}\n{LIMIT}\nCOMMIT"
+EVERYONE, HOME = ["everyone"], ["192.168.1.0/24"]
+
+
+@pytest.fixture
+def add(tmp_path, monkeypatch):
+    write_home(
+        tmp_path,
+        dns=('dns: {image: a, ports: ["53:53/udp"]}', OLD),
+        wiki=('wiki: {image: a, ports: ["8080:80", "127.0.0.1:5432:5432"]}', OLD),
+    )
+    path = tmp_path / "home.toml"
+    ports = (Port(53, 53, "udp"), Port(8080, 80), Port(443, 443))
+    machine = OldMachine("pi1", ADDRESS, [SimpleNamespace(containers=[SimpleNamespace(ports=ports)])])
+
+    def run(apps, listing, *answers, sites=""):
+        def list_rules(_script):
+            if listing is None:
+                raise PiclusterError("on pi1: exit code 1")
+            return listing
+
+        typed = list(answers)
+        monkeypatch.setattr(port_question, "ask_at_terminal", lambda _question, **_: typed.pop(0))
+        text = path.read_text()
+        added = [SimpleNamespace(name=name) for name in apps]
+        proposal = SimpleNamespace(
+            text=text, inventory=load(text, str(path)), apps=added, sites=SimpleNamespace(sections=sites)
+        )
+        host = SimpleNamespace(name="pi1", run_script=list_rules)
+        path.write_text(port_question.list_forwarded_ports(proposal, host, machine, asks=bool(answers)))
+        assert not typed
+        load(path.read_text(), str(path))
+        return tomllib.loads(path.read_text())["old_addresses"][ADDRESS]["ports"]
+
+    return run
+
+
+def test_without_a_firewall_all_ports_of_the_machine_are_listed_in_silence(add, capsys):
+    assert add(["dns", "wiki"], "", sites="[sites]") == {"53/udp": EVERYONE, "8080": EVERYONE, "443": EVERYONE}
+    assert capsys.readouterr() == ("", "")
+
+
+@pytest.mark.parametrize(("answers", "senders"), [((), []), (("",), HOME), (("Everyone",), EVERYONE), (("y", "nobody"), [])])
+def test_a_guarded_port_opens_only_by_an_answer(add, capsys, answers, senders):
+    assert add(["dns", "wiki"], FIREWALL, *answers) == {"53/udp": EVERYONE, "8080": senders}
+    assert LIMIT in capsys.readouterr().err
+
+
+def test_a_firewall_that_cannot_be_read_may_guard_any_port(add, capsys):
+    assert add(["dns", "wiki"], None) == {"53/udp": [], "8080": []}
+    assert "could not be read" in capsys.readouterr().err
+
+
+def test_ports_that_were_forwarded_without_a_list_stay_so(add):
+    assert add(["dns"], None, "home") == {"53/udp": HOME, "8080": EVERYONE}
+
+
+def test_a_later_migration_changes_no_listed_port(add):
+    add(["dns", "wiki"], FIREWALL, "home")
+    assert add(["wiki"], "", sites="[sites]") == {"53/udp": EVERYONE, "8080": HOME, "443": EVERYONE}
