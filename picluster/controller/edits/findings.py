@@ -28,6 +28,7 @@ class RefusalCode(enum.StrEnum):
     MOVED_IN = "moved-in"
     WITH_DOCKER = "with-docker"
     FILE_MISSING = "file-missing"
+    OPENS_PORTS = "opens-ports"
 
 
 @frozen_dataclass

@@ -26,6 +26,7 @@ from picluster.controller.edits.holdings import (
 )
 from picluster.controller.edits.missing_files import refuse_missing_files
 from picluster.controller.edits.moved_apps import judge_absent_apps, judge_origins
+from picluster.controller.edits.old_addresses import judge_old_addresses
 from picluster.controller.edits.renames import map_mounted_folders, match_edited_services
 from picluster.controller.edits.service_rules import judge_backups, judge_services
 from picluster.controller.edits.volume_rules import judge_volumes
@@ -62,6 +63,7 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
     findings = [
         *refuse_missing_files(situation.asked, situation.seen.values()),
         *judge_origins(situation),
+        *judge_old_addresses(situation),
         *(_resume_migrations(situation, half_done) if half_done else _apply_rules(situation)),
     ]
     for journal in journals:

@@ -24,6 +24,7 @@ KEEP_DROPPED = {"inventory": parsed(PLAIN.text)}
 """As 0.3.0 did it: the file of the copied volume is still there."""
 NEIGHBOUR = '[services.hub]\nunit = "hub"\naddress = "web"\n'
 SHARING = NEIGHBOUR + 'volumes = ["data"]\n'
+HOUSE = '[addresses.house]\naddress = "10.0.0.111"\n'
 ON_PORT_80 = '[services.hub]\nimage = "hub:1"\naddress = "other"\nports = ["80"]\n'
 
 
@@ -56,6 +57,12 @@ class EditInClone(Edit):
 
 # By code: the edit, and a part of what the owner is told.
 REFUSED = {
+    RefusalCode.OPENS_PORTS: {
+        "an old address loses its last mention": (
+            Edit(replace(NO_APP, more=f'{HOUSE}[old_addresses."10.0.0.111".ports]\n'), more=HOUSE),
+            'add the line [old_addresses."10.0.0.111".ports]',
+        ),
+    },
     RefusalCode.DATA_ELSEWHERE: {
         "the writer is dropped": (Edit(COPIED, nodes=("pi2", "pi3")), "move the service: picluster move web --to pi2"),
         "the writer is no candidate": (Edit(COPIED, candidates=("pi2", "pi3")), "Keep pi1 in nodes, and as a candidate"),
