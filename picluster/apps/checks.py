@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from picluster.apps.evidence import OldSide, OwnFiles
+from picluster.apps.evidence import OldSide, OwnFiles, find_unlisted_address
 from picluster.apps.links.tasks import describe_tasks_after_move, list_dns_files
 from picluster.apps.moves.projects import MOVED_NETWORK
+from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import join_first_few, join_with_and
+from picluster.inventory.toml.editor import format_toml_key
 from picluster.monitoring.doctor.checks import Check, Checks
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, bad, for_each_node, good, unknown, warning
+from picluster.services.old_addresses.ports import list_passed_ports
+from picluster.services.old_addresses.section import KEY
 
 
 def check_old_side(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
@@ -34,8 +38,19 @@ def check_old_side(examined: ExaminedNode, evidence: Evidence) -> Iterator[Findi
             )
         for sentence, advice in side.lines:
             yield warning(sentence, advice)
+        if side.bypassed and evidence.inventory:
+            yield _warn_of_bypass(evidence.inventory, find_unlisted_address(evidence.inventory, examined), side.bypassed)
         if side == OldSide():
             yield good("Docker starts no app that has moved in")
+
+
+def _warn_of_bypass(inventory: Inventory, address: str, bypassed: Sequence[str]) -> Finding:
+    keys = dict.fromkeys(ports.format_key() for ports in list_passed_ports(inventory) if ports.old_address == address)
+    return warning(
+        f"its firewall limits who reaches {join_with_and(bypassed)}, but {address} forwards that for every sender",
+        f"List {join_with_and(keys)} with their senders in [{format_toml_key((KEY, address, 'ports'))}]",
+        "picluster docs old-address",
+    )
 
 
 def check_old_addresses(evidence: Evidence) -> Iterator[Finding]:

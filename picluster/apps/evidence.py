@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import field
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 from picluster.apps.links.system.own_files import read_own_files
 from picluster.apps.links.tasks import OwnFile
+from picluster.apps.moves.forwarded_ports import map_targets
+from picluster.apps.moves.old_firewall import LIST_RULES, OldFirewall
+from picluster.apps.moves.projects import OldProject
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.errors import PiclusterError
@@ -17,9 +21,12 @@ from picluster.monitoring.doctor.evidence import ExaminedNode, Gatherer, Secrets
 from picluster.provision.nodes.shell import Shell
 from picluster.services.links.peers import get_links
 from picluster.services.old_addresses.packet_rules import TABLE
+from picluster.services.old_addresses.ports import find_given_up_address, list_old_addresses, list_passed_ports
+from picluster.services.old_addresses.section import get_old_addresses
 from picluster.services.orders.mark_storage import collect_marks
 
 if TYPE_CHECKING:  # it loads paramiko
+    from picluster.apps.moves.system.docker_host import DockerHost
     from picluster.provision.ssh.shell import SshShell
 
 LIST_CLIENTS = f"PATH=$PATH:/usr/sbin; nft --numeric list set {TABLE} clients 2>/dev/null || :"
@@ -37,6 +44,8 @@ class OldSide:
     failure: str = ""
     clients: tuple[str, ...] = field(default=(), compare=False)
     """The devices that have used a moved app at this node's own address within a day, each as `ADDRESS at port N`."""
+    bypassed: tuple[str, ...] = field(default=(), compare=False)
+    """The ports that this node's firewall guards, and that its old address forwards without a list of senders."""
 
 
 @frozen_dataclass
@@ -70,6 +79,7 @@ def look_at_old_side(inventory: Inventory, examined: ExaminedNode, shell: Shell)
         if not host.run_script("[ ! -S /run/docker.sock ] || command -v docker || :"):
             return OldSide(clients=clients) if clients else None
         projects = host.read_projects()
+        bypassed = _find_bypassed_ports(inventory, examined, host, projects)
         apps = {
             app.name: one.select_parts(app.parts) for app in moved for one in projects if one.name in (app.name, app.project)
         }
@@ -84,7 +94,27 @@ def look_at_old_side(inventory: Inventory, examined: ExaminedNode, shell: Shell)
             (one.describe(), one.advise()) for one in lines if one.is_certain and one.harm in (Harm.STARTS, Harm.OVERWRITES)
         ),
         clients=clients,
+        bypassed=bypassed,
     )
+
+
+def find_unlisted_address(inventory: Inventory, examined: ExaminedNode) -> str:
+    """Return the node's old address if the inventory has no section for it."""
+    given_up = find_given_up_address(inventory, examined.node)
+    own = [str(given_up.address)] if given_up else examined.addresses
+    unlisted = set(list_old_addresses(inventory)) - set(get_old_addresses(inventory).addresses)
+    return min(unlisted.intersection(own), default="")
+
+
+def _find_bypassed_ports(
+    inventory: Inventory, examined: ExaminedNode, host: DockerHost, projects: Sequence[OldProject]
+) -> tuple[str, ...]:
+    address = find_unlisted_address(inventory, examined)
+    passed = [ports for ports in list_passed_ports(inventory) if ports.old_address == address]
+    if not passed:
+        return ()
+    firewall = OldFirewall(host.run_script(LIST_RULES))
+    return tuple(key for key, target in map_targets(passed, projects).items() if firewall.list_limits(target))
 
 
 PART = Gatherer(look_at_own_files, look_at_old_side)
