@@ -361,6 +361,11 @@ ROWS = (
     *rows("apps.notes", MOVING, without=('["db"]', '["web"]')),
     *rows("apps.notes", APP + BROKER, old_address=('"192.168.1.9"', '"192.168.1.10"')),
     *rows("apps.notes", APP + BROKER, calls=('["broker:1883"]', '["broker:1884"]')),
+    *rows(
+        'old_addresses."192.168.1.9"',
+        f'{APP}{HUB}apps.hub.old_ports = ["8123"]',
+        ports=('{ 8123 = ["everyone"] }', '{ 8123 = ["192.168.1.0/24"] }'),
+    ),
     *rows("apps.hub", APP + HUB, old_ports=('["8123"]', '["8124"]')),
     *rows(
         "apps.notes.timers.tidy",
