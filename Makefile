@@ -131,7 +131,7 @@ zoo: $(VENV)/dev
 	@$(BIN)/python -m tests.zoo $(LABS) $(ARGS)
 
 check: $(VENV)/dev
-	@$(BIN)/shellcheck picluster/services/systemd/picluster-step picluster/services/systemd/picluster-links
+	@$(BIN)/shellcheck $(addprefix picluster/services/systemd/picluster-,step links firewall)
 	@$(BIN)/ruff format --check . && $(BIN)/ruff check . && $(BIN)/mypy && $(BIN)/python -m tests.portable.check_types
 
 format: $(VENV)/dev

@@ -10,8 +10,9 @@ from picluster.inventory import load
 from picluster.notifications import paths as places
 from picluster.provision.secrets import Secrets
 from picluster.provision.software.unit_files import read_unit_files
+from picluster.services.firewall.containers import DECOY_PORT
+from picluster.services.links.packet_rules import TUNNEL_PORT
 from picluster.services.system import registry_logins
-from picluster.services.witness.ways import DECOY_PORT
 from picluster.sites import haproxy
 from picluster.sites.acme import section, settings
 from picluster.sites.backends import agent_port
@@ -41,7 +42,7 @@ def test_every_port_is_listed():
     own = {DEFAULT_PORT + int(step) for step in ("0", *re.findall(r"(?m)^PORT_(?:STEP|OFFSET) = (\d+)", SOURCE))}
     own |= {agent_port(inventory.nodes[0]), haproxy.NAMES_PORT}
     own.add(int(re.search(r"TUNNEL_PORT=(\d+)", read_unit_files()["picluster-links"])[1]))
-    own |= {DECOY_PORT, int(re.search(r"DECOY_PORT=(\d+)", read_unit_files()["picluster-step"])[1])}
+    own |= {DECOY_PORT, TUNNEL_PORT}
     assert {int(port) for port in re.findall(r"(?m)^\| (?:TCP|UDP) (76\d\d) \|", part("Ports"))} == own
     of_recipes = re.findall(r'"(\d+)', " ".join(re.findall(r"(?m)^ports = (\[.*?\])", RECIPES)))
     assert len(of_recipes) > 5

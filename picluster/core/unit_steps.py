@@ -13,6 +13,8 @@ from picluster.core.model.containers import SECRET_WORD
 
 SCRIPT_NAME = "picluster-step"
 SCRIPT = f"/usr/local/libexec/{SCRIPT_NAME}"
+FIREWALL_REQUEST = "mend-firewall"
+"""The file in the agent's run directory that starts `picluster-firewall.service`."""
 PLAIN_WORD = re.compile(r"[A-Za-z0-9_@+=:,./-]+")
 
 
@@ -35,6 +37,7 @@ class UnitStep(StrEnum):
     RESERVE_PORTS = "reserve-ports"
     AWAIT_PORT = "await-port"
     NETWORK_HOOK = "network-hook"
+    RELOAD_NETWORK = "reload-network"
     START = "start"
     RUN_ONCE = "run-once"
     STOP = "stop"

@@ -78,6 +78,11 @@ def list_resources(context: NodeContext) -> Iterator[Resource]:
         yield ConfirmedGuards()
 
 
+def runs_front_door(context: NodeContext) -> bool:
+    has_door = any(service.answers_at for service in list_planned_services(context.inventory, context.node))
+    return has_door and not _find_node_rivals(context)
+
+
 def list_notes(context: NodeContext) -> Iterator[str]:
     """Yield a note for the plan if the front door already leaves this node out, and its ports are still taken."""
     if context.facts.stamps.get(STAMP) and (rivals := _find_node_rivals(context)):

@@ -1,16 +1,21 @@
-"""A copy of the units' script that keeps all of its files in a folder, and can be given stand-ins for programs."""
+"""Copies of a node's scripts that keep all of their files in a folder, and can be given stand-ins for programs."""
 
 import re
 import shlex
 import subprocess
+from types import SimpleNamespace
 
+from picluster.controller.plan.packet_rules import derive_packet_rules
 from picluster.core.unit_steps import SCRIPT, SCRIPT_NAME
+from picluster.provision.facts import Facts
+from picluster.provision.node_context import NodeContext
 from picluster.provision.software.unit_files import read_unit_files
 from picluster.services.containers.container_mounts import PINS
+from picluster.services.firewall.install import RULES
 from picluster.services.logs.places import LOGS
 
 NODE_PATH = re.compile(r"/(?:run/|var/lib/|opt/|sys/class/|etc/resolv)")
-BEGINNING = "set -u\n"
+BEGINNING = re.compile(r"^set -e?u\n", re.MULTILINE)
 
 
 class StepScript:
@@ -20,9 +25,16 @@ class StepScript:
         self.path = root / SCRIPT_NAME
         for folder in ("run/picluster-volumes", "opt/picluster/bin"):
             (root / folder).mkdir(parents=True, exist_ok=True)
-        text = NODE_PATH.sub(lambda path: f"{root}{path[0]}", read_unit_files()[SCRIPT_NAME])
-        self.path.write_text(text.replace(BEGINNING, f"{BEGINNING}PATH={root}/opt/picluster/bin:$PATH\n"))
-        self.path.chmod(0o755)
+        for name in (SCRIPT_NAME, "picluster-links", "picluster-firewall"):
+            text = NODE_PATH.sub(lambda path: f"{root}{path[0]}", read_unit_files()[name])
+            text = BEGINNING.sub(lambda line: f"{line[0]}PATH={root}/opt/picluster/bin:$PATH\n", text, count=1)
+            self.write(name, text.replace("/proc/1/ns/net", "/proc/self/ns/net")).chmod(0o755)
+
+    def write_rules(self, inventory, node, files=None):
+        """Write the node's packet rules as `up` does, and return the command that loads them."""
+        material = SimpleNamespace(service_files=files or {})
+        self.write(RULES[1:], derive_packet_rules(NodeContext(inventory, inventory.node(node), material, Facts(), 0.0)))
+        return [str(self.root / "picluster-firewall"), "load"]
 
     def run(self, *words, prefix=(), **variables):
         command = [*prefix, "env", *(f"{name}={value}" for name, value in variables.items()), self.path, *words]

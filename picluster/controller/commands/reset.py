@@ -26,9 +26,8 @@ from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.node_client import StepCounts, undo_provisioning
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
-from picluster.services.links.peers import get_links
+from picluster.services.firewall.requests import RemovePacketRules
 from picluster.services.old_addresses.ports import find_given_up_address
-from picluster.services.old_addresses.requests import StopPassingOn
 
 
 class ResetOptions(InventoryOption, YesOption, OwnMachineOption):
@@ -59,8 +58,7 @@ def run(options: ResetOptions) -> int:
         has_own_address = floating is None or _give_address_back(session, floating, is_forced=options.force)
 
         def uninstall(target: Node, shell: Shell) -> StepCounts:
-            if any(get_links(service).old_address for service in inventory.services):
-                send(shell, StopPassingOn())
+            send(shell, RemovePacketRules())
             return undo_provisioning(shell, target.name, identify_controller(), pool.prompts.emit)
 
         outcome = pool.run_on_each(nodes, uninstall, STEPS_S, "uninstalling")[node.name]

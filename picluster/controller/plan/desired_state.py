@@ -20,6 +20,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from picluster.agent.install import agent
+from picluster.controller.plan.packet_rules import derive_packet_rules
 from picluster.core.model.inventory import Inventory, Node
 from picluster.features import load_feature_parts
 from picluster.provision import network_settings, system_settings
@@ -39,6 +40,7 @@ from picluster.provision.resources import Directory, LineInFile, Resource, TextF
 from picluster.provision.restarts import Effect
 from picluster.provision.settings import Clock, HostName, Packages
 from picluster.provision.steps import ChangeUnit, Run
+from picluster.services.firewall.install import Firewall
 from picluster.services.install import desired_services
 from picluster.services.old_addresses import install as old_addresses
 from picluster.sites import taken_ports
@@ -60,17 +62,19 @@ def list_desired_resources(
     """Return all resources that the node should have, in the order of their changes. `now_s` is the controller's time, in
     seconds since 1970."""
     context = NodeContext(inventory, node, material, facts, now_s)
+    firewall = Firewall(context, derive_packet_rules(context))
     return [
         Clock("system", now_s),
         *_list_host_name_resources(context),
         *_list_login_key_resources(context),
         *taken_ports.list_resources(context),
+        *firewall.list_files(),
         *desired_services.list_start_conditions(context),
-        Packages("packages", _list_system_packages(context), _list_optional_packages(context)),
+        Packages("packages", _list_system_packages(context, firewall), _list_optional_packages(context, firewall)),
         *desired_services.list_service_resources(context),
         *system_settings.resources(context),
         *network_settings.resources(context),
-        *old_addresses.list_rule_resources(context),
+        *firewall.list_activation(),
         *agent.resources(context),
         *old_addresses.list_own_address_resources(context),
         *taken_ports.keep_door_stopped(context, desired_services.list_service_handlers(context)),
@@ -149,7 +153,7 @@ def _list_sshd_resources(context: NodeContext) -> Iterator[Resource]:
     yield Effect("ssh", "sshd", "has not read the changed files", "ssh.service", (include, drop_in), (check, *reload))
 
 
-def _list_system_packages(context: NodeContext) -> tuple[str, ...]:
+def _list_system_packages(context: NodeContext, firewall: Firewall) -> tuple[str, ...]:
     """Return the packages that the inventory or picluster needs on the node.
 
     Those of the inventory that a service has too are left out, since they need their drop-ins first: `--only packages` would
@@ -157,21 +161,21 @@ def _list_system_packages(context: NodeContext) -> tuple[str, ...]:
     """
     service_packages = desired_services.list_service_packages(context)
     wished = (name for name in context.inventory.system.packages if name not in service_packages)
-    return tuple(dict.fromkeys((*wished, *_list_required_packages(context))))
+    return tuple(dict.fromkeys((*wished, *_list_required_packages(context, firewall))))
 
 
-def _list_required_packages(context: NodeContext) -> Iterator[str]:
+def _list_required_packages(context: NodeContext, firewall: Firewall) -> Iterator[str]:
     """Yield the packages that picluster itself needs on the node."""
     yield from system_settings.packages(context)
     yield from network_settings.packages(context)
-    yield from old_addresses.list_packages(context)
+    yield from firewall.list_packages()
     for needs in load_feature_parts("install", Needs):
         yield from needs.packages(context)
 
 
-def _list_optional_packages(context: NodeContext) -> tuple[str, ...]:
+def _list_optional_packages(context: NodeContext, firewall: Firewall) -> tuple[str, ...]:
     """Return the packages that only the inventory asks for. If one is unavailable, the others are still installed."""
-    needed = {*_list_required_packages(context)}
+    needed = {*_list_required_packages(context, firewall)}
     return tuple(name for name in context.inventory.system.packages if name not in needed)
 
 

@@ -24,6 +24,7 @@ from picluster.services.containers.container_mounts import list_preparations, pl
 from picluster.services.containers.inventory import IMAGE_CHECK
 from picluster.services.containers.limits import build_limit_settings
 from picluster.services.containers.podman_command import build_podman_command
+from picluster.services.firewall.containers import get_door_address, list_private_ports
 
 PACKAGES = ("podman", "crun", "netavark", "iptables", "nftables")
 """The packages for containers, without those that Debian recommends: builders, and what users other than root need. Netavark
@@ -234,9 +235,8 @@ def _build_pre_start_lines(service: Service, container: Container) -> Iterator[s
     for port in service.ports:
         if port.at and str(port) in DOOR_PORTS:
             yield f"ExecStartPre=-{format_step(UnitStep.AWAIT_PORT, port.number)}"
-    if endpoints := [f"{port.at}:{port.number}" for port in service.ports if port.number in container.door_ports]:
-        door = container.door or "127.0.0.1"
-        yield f"ExecStartPre={format_step(UnitStep.RESERVE_PORTS, service.name, door, *endpoints)}"
+    if endpoints := [f"{address}:{number}" for address, number in list_private_ports(service)]:
+        yield f"ExecStartPre={format_step(UnitStep.RESERVE_PORTS, service.name, get_door_address(service), *endpoints)}"
     folders = {volume.name: volume.path for volume in service.volumes}
     for seed in service.seeds:
         yield f"ExecStartPre={format_step(UnitStep.PLANT_SEED, service.name, folders[seed.volume], seed.path, seed.archive)}"

@@ -6,13 +6,11 @@ from picluster.services.install.executor import list_executor_resources
 from picluster.services.install.layers import list_layer_units
 from picluster.services.install.logs import list_log_units
 from picluster.services.install.rehearser import list_rehearser_resources
-from picluster.services.witness.install import list_witness_resources
 
 PART = Needs(
     resources=lambda context: (
         *list_rehearser_resources(context),
         *build_card_resources(context),
-        *list_witness_resources(context),
         *list_log_units(context),
         *list_layer_units(context),
     ),

@@ -18,10 +18,9 @@ from picluster.provision.plan import Change
 from picluster.provision.resources import Resource, TextFile
 from picluster.provision.restarts import Effect
 from picluster.services.containers.name_server import HOST, has_name_server
+from picluster.services.links.packet_rules import list_service_rules, select_redirected_ports
 from picluster.services.links.peers import (
     MovedPort,
-    can_translate,
-    find_calling_address,
     find_held_address,
     get_network,
     list_moved_ports,
@@ -75,15 +74,17 @@ def format_links(inventory: Inventory, services: Sequence[Service]) -> str:
     moved_ports = list_moved_ports(inventory)
     services_by_line: dict[str, list[str]] = {}
     for service in services:
-        links = (*_format_peers(inventory, service), *_format_ports(service, moved_ports)) if can_translate(service) else ()
-        for line in (*links, *_format_caller(inventory, service)):
+        links = (
+            [*_format_peers(inventory, service), *_format_ports(service, moved_ports)] if has_name_server(service) else []
+        )
+        for line in links + ["on-node"] * any(list_service_rules(inventory, service, moved_ports)):
             services_by_line.setdefault(line, []).append(service.name)
     return "".join(f",{','.join(names)}, {line}\n" for line, names in services_by_line.items())
 
 
 def _format_peers(inventory: Inventory, service: Service) -> Iterator[str]:
     """Yield the lines of the links file by which the service reaches other apps' containers by name."""
-    peers = [peer for peer in list_peers(inventory, service) if peer.address] if has_name_server(service) else []
+    peers = [peer for peer in list_peers(inventory, service) if peer.address]
     if any(peer.tunnel_end for peer in peers):
         yield f"tunnel {get_network(service).address} {find_held_address(inventory, service)}"
     for peer in peers:
@@ -95,20 +96,8 @@ def _format_peers(inventory: Inventory, service: Service) -> Iterator[str]:
                 yield f"port {peer.address} {peer.tunnel_end} {port.protocol} dport {port.number}"
 
 
-def _format_caller(inventory: Inventory, service: Service) -> Iterator[str]:
-    """Yield the line that gives the service its floating address in calls to the sites, if a guard looks at that."""
-    for door in (other for other in inventory.services if other.guarded_ports and ":" not in other.answers_at):
-        if address := find_calling_address(inventory, service):
-            nodes = (str(node.address) for node in inventory.nodes if node.address and node.address.version == 4)
-            yield f"caller {address} {','.join((door.answers_at, *nodes))} {','.join(map(str, door.guarded_ports))}"
-
-
 def _format_ports(service: Service, moved_ports: Sequence[MovedPort]) -> Iterator[str]:
-    """Yield the lines of the links file that redirect the service's calls from old Docker addresses to the new ones.
-
-    An app that has not moved yet still answers at its old address. Those that wait too will move with it.
-    """
-    for port in moved_ports:
-        if (service.is_held or not port.service.is_held) and port.is_open_to(service):
-            old_addresses = ",".join(list_old_addresses(service, port))
-            yield f"port {old_addresses} {port.new_address} {port.protocol} dport {port.format_numbers()}"
+    """Yield the lines of the links file that redirect the service's calls from old Docker addresses to the new ones."""
+    for port in select_redirected_ports(service, moved_ports):
+        old_addresses = ",".join(list_old_addresses(service, port))
+        yield f"port {old_addresses} {port.new_address} {port.protocol} dport {port.format_numbers()}"

@@ -8,24 +8,29 @@ A packet keeps its sender, so an app sees its clients, and a visitor from the in
 
 The first node keeps no state, so connections outlast a takeover of the old address. What comes from a node's own programs,
 containers or tunnels is rewritten on that node, since the answers return there.
-
-The script `picluster/services/systemd/picluster-old-addresses` loads the rules, and describes their file.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from ipaddress import IPv4Network, collapse_addresses
 
-from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.inventory import Inventory, Node, Role
+from picluster.services.firewall.rule_file import ALWAYS, Table, reserve_ports
 from picluster.services.old_addresses.ports import (
     PassedPorts,
     find_floating,
+    find_given_up_address,
     is_only_passed_on,
     list_holder_ports,
     list_passed_ports,
 )
+from picluster.services.old_addresses.section import WEB_PORTS, get_old_addresses
 
 TABLE = "ip picluster_old"
+OLD = Table(TABLE)
+OLD_DOOR = Table("ip picluster_old_door")
+PRIVATE_NETWORKS = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")
 MARK_SHIFT = 24
 MOST_ADDRESSES = 15
 MARK_MASK = MOST_ADDRESSES << MARK_SHIFT
@@ -45,67 +50,74 @@ HOOKS = {
 """Fragments are joined at -400, connections are tracked at -200, and sources are translated at 100."""
 
 
-def format_rules_file(inventory: Inventory, node: str) -> str:
-    """Return the text of the named node's file. It is empty if no port is passed on."""
+def list_old_address_rules(inventory: Inventory, node: Node) -> Iterator[str]:
+    if node.role is not Role.MEMBER and not find_given_up_address(inventory, node.name):
+        return
     passed = list_passed_ports(inventory)
     floating_addresses = (one for one in inventory.configuration.addresses if is_only_passed_on(inventory, one))
     remainders = {str(floating.address): inventory.node(floating.was) for floating in floating_addresses}
     old_addresses = list(dict.fromkeys((*(ports.old_address for ports in passed), *remainders)))[:MOST_ADDRESSES]
-    if not old_addresses:
-        return ""
-    lines = [f"always - {command}" for command in _format_frame()]
+    if old_addresses:
+        yield from _format_frame()
     for number, old in enumerate(old_addresses, start=1):
         mark = number << MARK_SHIFT
-        lines += (f"always - {command}" for command in _format_answer_rules(old, mark))
+        yield from _format_answer_rules(old, mark)
         is_counted = find_floating(inventory, old) is None
-        lines += _format_port_lines([ports for ports in passed if ports.old_address == old], mark, is_counted=is_counted)
+        yield from _format_port_lines([ports for ports in passed if ports.old_address == old], mark, is_counted=is_counted)
         if old in remainders:
-            lines += (f"always - {command}" for command in _format_remainder(inventory, old, remainders[old], node, mark))
-    return "".join(f"{line}\n" for line in lines)
+            yield from _format_remainder(inventory, old, remainders[old], node.name, mark)
 
 
-def _add_rule(chain: str, rule: str) -> str:
-    return f"add rule {TABLE} {chain} {rule}"
+def list_front_door_rules(inventory: Inventory, node: Node) -> Iterator[str]:
+    """Keep unlisted visitors from the front door of an old Pi, which has taken the ports of its proxy.
+
+    It has to answer the other nodes, and the home reaches it on each of them anyway.
+    """
+    given_up = find_given_up_address(inventory, node.name)
+    old = str(given_up.address if given_up else node.address)
+    limited = (ports for ports in get_old_addresses(inventory).ports if ports.address == old and ports.senders is not None)
+    home = (*PRIVATE_NETWORKS, *([str(inventory.subnet)] if inventory.subnet and inventory.subnet.version == 4 else []))
+    for ports in (ports for ports in limited if ports.protocol == "tcp" and node.address):
+        senders = ", ".join(map(str, collapse_addresses(map(IPv4Network, (*home, *(ports.senders or ()))))))
+        for number in (number for number in WEB_PORTS if number in ports.numbers):
+            yield from OLD_DOOR.declare({"input": "filter hook input priority 0"})
+            yield OLD_DOOR.rule("input", f"ip daddr {node.address} tcp dport {number} ip saddr != {{ {senders} }} drop")
 
 
 def _format_frame() -> Iterator[str]:
-    """Yield the commands that empty the table, but keep its list of clients."""
-    yield f"add table {TABLE}"
-    yield f"add set {TABLE} clients {{ type ipv4_addr . inet_service; flags dynamic, timeout; timeout 1d; size 1024; }}"
-    yield f"flush table {TABLE}"
-    yield from (f"add chain {TABLE} {name} {{ type {hook}; }}" for name, hook in HOOKS.items())
-    yield _add_rule("arriving", "iifname lo accept")
-    yield _add_rule("leaving", "ct state untracked accept")  # the copy that `dup` sends
+    yield from OLD.declare(HOOKS)
+    clients = "type ipv4_addr . inet_service; flags dynamic, timeout; timeout 1d; size 1024;"
+    yield f"{ALWAYS} add set {TABLE} clients {{ {clients} }}"
+    yield OLD.rule("arriving", "iifname lo accept")
+    yield OLD.rule("leaving", "ct state untracked accept")  # the copy that `dup` sends
     for chain in ("arrived", "left"):  # a client may use one port for the old address and then for the new one
-        yield _add_rule(chain, f"ct direction original ct mark set ct mark & {0xFFFFFFFF ^ MARK_MASK:#x}")
+        yield OLD.rule(chain, f"ct direction original ct mark set ct mark & {0xFFFFFFFF ^ MARK_MASK:#x}")
 
 
 def _format_answer_rules(old: str, mark: int) -> Iterator[str]:
     # The holder's own programs call the address from that address, and their answers would be passed on too.
-    yield _add_rule("sources", f"meta mark & {MARK_MASK:#x} == {mark:#x} ip saddr {old} masquerade")
+    yield OLD.rule("sources", f"meta mark & {MARK_MASK:#x} == {mark:#x} ip saddr {old} masquerade")
     for chain in ("arrived", "left"):
-        yield _add_rule(chain, f"meta mark & {MARK_MASK:#x} == {mark:#x} ct mark set ct mark | {mark:#x}")
+        yield OLD.rule(chain, f"meta mark & {MARK_MASK:#x} == {mark:#x} ct mark set ct mark | {mark:#x}")
     for chain in ("answers_in", "answers_out"):
         is_answer = f"meta l4proto {{ tcp, udp }} ct direction reply ct mark & {MARK_MASK:#x} == {mark:#x}"
-        yield _add_rule(chain, f"{is_answer} ip saddr set {old}")
+        yield OLD.rule(chain, f"{is_answer} ip saddr set {old}")
 
 
 def _format_port_lines(passed: Sequence[PassedPorts], mark: int, *, is_counted: bool) -> Iterator[str]:
     """With `is_counted`, the clients of an address that does not float are noted for `picluster doctor`."""
     for old, new in dict.fromkeys((ports.old_address, ports.new_address) for ports in passed):
-        yield from (f"always - {command}" for command in _format_chain(old, new, mark, is_counted=is_counted))
+        yield from _format_chain(old, new, mark, is_counted=is_counted)
     for ports in passed:
-        condition = f"{'arrived' if ports.is_awaited else 'present'} {ports.app}" if ports.app else "always -"
+        condition = f"{'arrived' if ports.is_awaited else 'present'} {ports.app}" if ports.app else ALWAYS
         selector = f"{ports.protocol} dport {ports.format_numbers()}"
         if ports.senders is not None:
-            yield f"{condition} {_add_rule('arriving', format_sender_filter(ports.old_address, selector, ports.senders))}"
-        yield from (
-            f"{condition} {rule}" for rule in _format_selection(ports.old_address, ports.new_address, selector, mark)
-        )
-        yield f"reserve - {ports.format_numbers()}"
+            yield OLD.rule("arriving", _format_sender_filter(ports.old_address, selector, ports.senders), condition)
+        yield from _format_selection(ports.old_address, ports.new_address, selector, mark, condition)
+        yield reserve_ports(ports.format_numbers())  # the answers to the node's own connections would be passed on
 
 
-def format_sender_filter(old: str, selector: str, senders: Sequence[str]) -> str:
+def _format_sender_filter(old: str, selector: str, senders: Sequence[str]) -> str:
     """Return the rule that drops all other senders, except the node's own containers."""
     others = f" ip saddr != {{ {', '.join(senders)} }}" if senders else ""
     return f'ip daddr {old} {selector} iifname != "podman*"{others} drop'
@@ -117,30 +129,29 @@ def _name_chain(old: str, new: str) -> str:
 
 def _format_chain(old: str, new: str, mark: int, *, is_counted: bool = False, is_own: bool = False) -> Iterator[str]:
     chain = _name_chain(old, new)
-    yield f"add chain {TABLE} {chain}"
+    yield f"{ALWAYS} add chain {TABLE} {chain}"
     if is_counted:
-        yield _add_rule(
-            chain, "fib daddr . iif type local meta l4proto { tcp, udp } update @clients { ip saddr . th dport }"
-        )
-    yield _add_rule(chain, f"ip daddr set {new}")
+        yield OLD.rule(chain, "fib daddr . iif type local meta l4proto { tcp, udp } update @clients { ip saddr . th dport }")
+    yield OLD.rule(chain, f"ip daddr set {new}")
     if is_own:  # a Pi that has the old address as its own again must stay reachable
-        yield _add_rule(chain, f"fib daddr type != local ip daddr set {old} accept")
+        yield OLD.rule(chain, f"fib daddr type != local ip daddr set {old} accept")
     is_elsewhere = "fib daddr . iif oif exists"
-    yield _add_rule(chain, f"{is_elsewhere} ip ttl <= {HANDED_TTL} drop")
-    yield _add_rule(chain, f"{is_elsewhere} ip daddr set {old} ip ttl set {HANDED_TTL + 1} dup to {new} drop")
-    yield _add_rule(chain, f"meta mark set meta mark | {mark:#x}")
+    yield OLD.rule(chain, f"{is_elsewhere} ip ttl <= {HANDED_TTL} drop")
+    yield OLD.rule(chain, f"{is_elsewhere} ip daddr set {old} ip ttl set {HANDED_TTL + 1} dup to {new} drop")
+    yield OLD.rule(chain, f"meta mark set meta mark | {mark:#x}")
 
 
-def _format_selection(old: str, new: str, selector: str, mark: int) -> Iterator[str]:
-    yield _add_rule("arriving", f"ip daddr {old} {selector} goto {_name_chain(old, new)}")
-    yield _add_rule("leaving", f"ip daddr {old} {selector} ip daddr set {new} meta mark set meta mark | {mark:#x} accept")
+def _format_selection(old: str, new: str, selector: str, mark: int, condition: str = ALWAYS) -> Iterator[str]:
+    yield OLD.rule("arriving", f"ip daddr {old} {selector} goto {_name_chain(old, new)}", condition)
+    rewrite = f"ip daddr set {new} meta mark set meta mark | {mark:#x} accept"
+    yield OLD.rule("leaving", f"ip daddr {old} {selector} {rewrite}", condition)
 
 
 def _format_remainder(inventory: Inventory, old: str, former: Node | None, node: str, mark: int) -> Iterator[str]:
     """Without a `former` node the other ports are closed, so that an old port forwarding does not lead to the holder."""
     selector = f"meta l4proto {{ tcp, udp }} th dport != {{ {', '.join(map(str, list_holder_ports(inventory)))} }}"
     if former is None or former.address is None or former.address.version != 4:
-        yield _add_rule("arriving", f"ip daddr {old} {selector} drop")
+        yield OLD.rule("arriving", f"ip daddr {old} {selector} drop")
         return
     yield from _format_chain(old, str(former.address), mark, is_own=former.name == node)
     yield from _format_selection(old, str(former.address), selector, mark)

@@ -3,12 +3,8 @@
 from __future__ import annotations
 
 from picluster.errors import ProvisionError
-from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply, SoftwareRequest
-from picluster.services.old_addresses.packet_rules import TABLE
 from picluster.services.old_addresses.record import PROGRAM
-
-DELETE_RULES = f"! nft list table {TABLE} >/dev/null 2>&1 || nft delete table {TABLE}"
 
 
 class ChangeOwnAddress(SoftwareRequest[tuple[str, ...]]):
@@ -37,10 +33,3 @@ class GetLoginAddress(CommandRequest[str]):
     def read(self, reply: Reply) -> str:
         reply.check()
         return "".join(" ".join(reply.lines[-1:]).split()[2:3])
-
-
-class StopPassingOn(CommandRequest[None]):
-    rights = Rights.ROOT
-
-    def command(self) -> str:
-        return DELETE_RULES

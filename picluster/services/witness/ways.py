@@ -1,7 +1,7 @@
 """Which ways a node tries, and when it calls one blocked.
 
     to an app that runs         its TCP ports, at its floating address
-    to a node's containers      the decoy, an empty network behind the same rules (`prepare-decoy` in `picluster-step`)
+    to a node's containers      the decoy, an empty network behind the same rules (`picluster-firewall` makes it)
     to a node's own network     the ports of the front door and of apps in that network, at the node's address
 
 Any answer of TCP shows that a packet gets through. Whether a program is well is the matter of its checks.
@@ -19,8 +19,8 @@ from picluster.core.conditions.reasons import Code
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
+from picluster.services.firewall.containers import DECOY_PORT
 
-DECOY_PORT = 7652
 DOOR_PORTS = (80, 443)
 MOST_PORTS = 3
 FAILURES = 3

@@ -10,12 +10,12 @@ from pathlib import Path
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.configuration import NodeSettings
 from picluster.core.conditions.reasons import Code
+from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.errors import ControlError
+from picluster.services.firewall.containers import DECOY_PORT
 from picluster.services.witness.system.knocks import knock, silence_port
-from picluster.services.witness.ways import DECOY_PORT, Witness, list_ways
+from picluster.services.witness.ways import Witness, list_ways
 
-MENDING_REQUEST = "/run/picluster/mend-firewall"
-"""The file that starts `picluster-firewall.service`."""
 DECOY_INTERFACE = "/sys/class/net/podman-decoy"
 STEADY_S = 15.0
 TROUBLE_S = 2.0
@@ -43,7 +43,7 @@ def watch_ways(place: NodeSettings, agent: AgentClient) -> None:
                 is_blocked = any(own.find_reason(Code.UNREACHABLE) for own in own_reports)
                 if is_blocked and time.monotonic() >= mended_s + MENDING_PAUSE_S:
                     mended_s = time.monotonic()
-                    Path(MENDING_REQUEST).touch()
+                    (place.run_dir / FIREWALL_REQUEST).touch()
                 is_starting = any(view.active_on != view.runs_on for view in snapshot.services)
                 is_steady = not (witness.is_in_doubt or report.unreached or is_starting)
             agent.rest(0 if witness.is_in_doubt else TROUBLE_S)

@@ -35,7 +35,7 @@ PACKAGE_BY_PROGRAM = {"locale-gen": "locales", "nft": "nftables"}
 """Any other program is in the package of its name."""
 PACKAGES_BY_UNIT = {
     r"container-.*": ("podman", "crun"),
-    r"picluster-old-addresses\.service": ("nftables",),
+    r"picluster-firewall\.service": ("nftables",),
     r"picluster-certificates\.service": ("lego",),
 }
 """What the programs of these units call."""
@@ -260,7 +260,9 @@ class ModelNode:
 
     def _run(self, program, *arguments):
         self._require_program(program)
-        if program == "systemd-sysusers":
+        if program.endswith("/picluster-firewall"):
+            self._require_program("nft")
+        elif program == "systemd-sysusers":
             for kind, name, third, *_ in map(str.split, re.findall(r"^[um] .*", self._read(arguments[0]), re.MULTILINE)):
                 if kind == "u":
                     self._add_user(name, "/")

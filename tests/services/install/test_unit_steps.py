@@ -260,15 +260,6 @@ def test_the_front_door_waits_for_the_agent_in_a_shutdown(script, system, agent,
     assert (script.run("await-handover").returncode, script.take_calls().count("sleep 0.1")) == (0, pauses)
 
 
-@pytest.mark.needs("root", "unshare", "nft")
-def test_ports_are_reserved_for_the_front_door(script):
-    twice = ("unshare", "--net", "sh", "-ec", '"$@"; "$@"; nft list table ip picluster_door_my_app', "-")
-    rules = script.run("reserve-ports", "my-app", "192.0.2.1", "192.0.2.2:80", "192.0.2.2:81", prefix=twice).stdout
-    assert [line.strip() for line in rules.splitlines() if "drop" in line] == [
-        f"ip daddr 192.0.2.2 tcp dport {port} ip saddr != 192.0.2.1 drop" for port in (80, 81)
-    ]
-
-
 def run_network_hook(script, annotations, capabilities=(), before="", after=""):
     """Return its output and that of the shell line `after`. With `before`, it runs in a network of its own."""
     configuration = {

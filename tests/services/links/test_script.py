@@ -6,10 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from picluster.provision.software.unit_files import read_unit_files
-from picluster.services.links.install import LINKS, SCRIPT_NAME, format_links
+from picluster.services.links.install import LINKS, format_links
 from tests.services.links.homes import OLD, write_home
-from tests.support.step_script import NODE_PATH, StepScript
+from tests.support.step_script import StepScript
 
 WORLD = r"""
 top=$PWD
@@ -44,6 +43,7 @@ STORY = """
 start pi1 notes {notes} notes
 start pi1 beside {beside} beside
 update pi1 all; update pi2 all
+within pi1 pi1/picluster-firewall load; within pi2 pi2/picluster-firewall load
 start pi2 mqtt {mqtt} mqtt
 start pi2 mqtt-db {mqtt-db} private
 echo by name: $(fetch notes "$(resolve notes mosquitto)") $(fetch mqtt "$(resolve mqtt notes)") $(fetch notes {beside})
@@ -87,7 +87,8 @@ def test_containers_reach_exactly_their_peers_wherever_these_run(tmp_path):
         top = Path(folder)
         (top / "all").write_text(format_links(inventory, inventory.services))
         for node in (StepScript(top / "pi1"), StepScript(top / "pi2")):
-            node.write(SCRIPT_NAME, NODE_PATH.sub(rf"{node.root}\g<0>", read_unit_files()[SCRIPT_NAME])).chmod(0o755)
+            node.write_rules(inventory, node.root.name)
+            node.stand_in("iptables")
             node.write(LINKS[1:])
             node.stand_in("podman")
             node.stand_in("logger", f'echo "$*" >>{top}/log')

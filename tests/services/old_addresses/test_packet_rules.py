@@ -1,6 +1,7 @@
 """The real script and kernel. Three nodes, their containers, a device and a visitor from outside are networks."""
 
 import re
+import shlex
 import socket
 import struct
 import subprocess
@@ -14,10 +15,8 @@ from picluster.apps.evidence import LIST_CLIENTS, parse_clients
 from picluster.core.system.network.links import Links
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.inventory.files import read_inventory
-from picluster.provision.software.unit_files import read_unit_files
-from picluster.services.old_addresses.install import NAME
-from picluster.services.old_addresses.packet_rules import format_rules_file
 from tests.machines.addresses.router import PLAIN_SWITCH
+from tests.support.step_script import StepScript
 
 pytestmark = pytest.mark.needs("root", "nft", "ip")
 
@@ -133,11 +132,11 @@ class House(ExitStack):
         (self._folder / "host.yml").write_text("services: {host: {image: a, network_mode: host}}")
         text = INVENTORY.format(pi1=NODES["pi1"] if floats else OLD, keys=keys, floating=FLOATING * floats) + more
         (self._folder / "home.toml").write_text(text)
-        (self._folder / "script").write_text(read_unit_files()[NAME])
-        (self._folder / "marks").write_text(f"home\n{marks}\n")
         for name in nodes:
-            (self._folder / "rules").write_text(format_rules_file(read_inventory(self._folder / "home.toml"), name))
-            self.run(name, f"cd {self._folder}; sh script rules marks")
+            scripts = StepScript(self._folder / name)
+            scripts.stand_in("iptables")
+            scripts.write("var/lib/picluster-orders/service-orders", f"home\n{marks}\n")
+            self.run(name, shlex.join(scripts.write_rules(read_inventory(self._folder / "home.toml"), name)))
 
     def place(self, holder, runner):
         for name in NODES:

@@ -6,7 +6,7 @@ from picluster.controller.old_addresses.edits import add_floating, remove_floati
 from picluster.errors import InventoryError
 from picluster.inventory import load
 from picluster.inventory.loader import list_inventory_warnings
-from picluster.services.old_addresses.packet_rules import format_rules_file
+from picluster.services.old_addresses.packet_rules import list_old_address_rules
 from picluster.services.old_addresses.ports import list_passed_ports
 
 OLD = "192.168.1.11"
@@ -38,6 +38,10 @@ def let_float(folder, text):
     return add_floating(text, inventory, OLD, inventory.node("pi1"), leads_to_sites=SITE in text)
 
 
+def format_rules(inventory, node):
+    return "".join(f"{line}\n" for line in list_old_address_rules(inventory, inventory.node(node)))
+
+
 def describe(inventory):
     return [f"{ports.format_numbers()}/{ports.protocol} {ports.new_address}" for ports in list_passed_ports(inventory)]
 
@@ -55,7 +59,7 @@ def describe(inventory):
 def test_only_what_the_house_has_reached_is_passed_on(tmp_path, service, keys, passed):
     inventory = read(tmp_path, f"{HOME}{APP}{keys}", service)
     assert describe(inventory) == [f"{ports} 192.168.1.61" for ports in passed]
-    assert bool(format_rules_file(inventory, "pi2")) == bool(passed)
+    assert bool(format_rules(inventory, "pi2")) == bool(passed)
 
 
 @pytest.mark.parametrize(
@@ -78,7 +82,7 @@ def test_the_sites_get_no_port_that_the_old_machine_did_not_have(tmp_path):
 
 def test_the_ports_stay_closed_after_the_last_app_has_gone(tmp_path):
     inventory = read(tmp_path, f'{HOME.replace(OLD, "192.168.1.21")}[addresses.house]\naddress = "{OLD}"\n{LIST}')
-    assert format_rules_file(inventory, "pi2").endswith("th dport != { 9, 7654 } drop\n")
+    assert format_rules(inventory, "pi2").endswith("th dport != { 9, 7654 } drop\n")
 
 
 def test_a_port_without_senders_gets_a_warning(tmp_path):
@@ -102,7 +106,7 @@ def test_giving_the_address_back_restores_the_inventory(tmp_path):
 
 def test_the_old_address_stays_when_its_pi_is_removed(tmp_path):
     text = let_float(tmp_path, HOME + APP).replace("[nodes.pi1]", "[nodes.pi4]")
-    rules = format_rules_file(read(tmp_path, text), "pi2")
+    rules = format_rules(read(tmp_path, text), "pi2")
     assert "192.168.1.21" not in rules
     assert rules.endswith("th dport != { 9, 7654 } drop\n")
 

@@ -26,7 +26,7 @@ from picluster.sites.vpn.devices import (
     read_wireguard_setting,
     remove_device_section,
 )
-from picluster.sites.vpn.service import RULES, find_vpn_service
+from picluster.sites.vpn.packet_rules import list_vpn_rules
 
 HOME = """\
 [cluster]
@@ -121,9 +121,9 @@ def test_the_sites_keep_their_address_and_are_answered_on_the_pi_with_the_tunnel
     text = (tmp_path / "home.toml").read_text()
     inventory = load(text, "home.toml")
     assert inventory.setting(Sites).address == "web"
-    assert "ip daddr 192.0.2.50" in dict(find_vpn_service(inventory).made_files)[RULES]
+    assert "ip daddr 192.0.2.50" in "".join(list_vpn_rules(inventory, inventory.services, {}))
     fewer = load(text.replace("[addresses.web]", '[addresses.web]\ncandidates = ["pi1", "pi2"]'), "home.toml")
-    assert "192.0.2.50" not in dict(find_vpn_service(fewer).made_files)[RULES]
+    assert "192.0.2.50" not in "".join(list_vpn_rules(fewer, fewer.services, {}))
     with pytest.raises(InventoryError, match="one UDP port"):
         load(text.replace("51820/udp", "51820"), "home.toml")
 

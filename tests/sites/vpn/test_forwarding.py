@@ -10,7 +10,7 @@ import pytest
 
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.inventory import load
-from picluster.sites.vpn.forwarding import LIMIT
+from picluster.provision.node_context import SourceFile
 from picluster.sites.vpn.service import TEMPLATE, find_vpn_service
 from tests.sites.outside import run
 from tests.support.step_script import StepScript
@@ -66,8 +66,8 @@ def networks():
 
 def test_only_published_ports_of_containers_are_reached(networks, tmp_path):
     assert networks.reaches("eth0", "10.88.0.2")
-    for _ in range(2):
-        run(networks.pi, StepScript(tmp_path).path, "prepare-firewall")
+    inventory = load(f'{HOME}[services.wiki]\nimage = "wiki:1"\naddress = "vpn"', "home.toml")
+    run(networks.pi, *StepScript(tmp_path).write_rules(inventory, "pi1"))
     assert networks.reaches("eth0", "10.77.0.100", 8080)
     assert networks.reaches("podman0", "10.77.0.2")
     assert networks.reaches("eth0", "192.168.5.2"), "other forwarding is the owner's matter"
@@ -75,14 +75,13 @@ def test_only_published_ports_of_containers_are_reached(networks, tmp_path):
 
 
 def test_devices_reach_the_home_and_what_the_template_adds(networks, tmp_path):
-    files = dict(find_vpn_service(load(HOME, "home.toml")).firewall_files)
-    rules, template = tmp_path / "rules", tmp_path / "template"
-    rules.write_text(files.pop(LIMIT))
-    [unit] = (text.replace(LIMIT, str(rules)).replace(TEMPLATE, str(template)) for text in files.values())
+    inventory = load(f'{HOME}files = {{ "{TEMPLATE}" = "device.conf" }}', "home.toml")
+    [(_, unit)] = find_vpn_service(inventory).firewall_files
+    scripts = StepScript(tmp_path)
 
     def start(text, encoding="utf-8"):
-        template.write_text(text, encoding)
-        for command in re.findall("^ExecStartPre=(.*)", StepScript(tmp_path).redirect(unit), re.MULTILINE):
+        scripts.write_rules(inventory, "pi1", {"device.conf": SourceFile(text.encode(encoding), 0o644)})
+        for command in re.findall("^ExecStartPre=(.*)", scripts.redirect(unit), re.MULTILINE):
             run(networks.pi, "sh", "-c", command)
 
     if shutil.which("iptables"):  # as Docker leaves it

@@ -16,6 +16,8 @@ from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.failover.system.gate import Gate
 from picluster.inventory.files import read_inventory
 from picluster.lab.switch import Switch
+from picluster.provision.node_context import SourceFile
+from picluster.services.firewall.install import RULES
 from picluster.sites.system.wireguard_keys import generate_device_keys
 from picluster.sites.vpn.devices import (
     Device,
@@ -25,8 +27,7 @@ from picluster.sites.vpn.devices import (
     remove_device_section,
     render_device_configuration,
 )
-from picluster.sites.vpn.forwarding import LIMIT
-from picluster.sites.vpn.service import RULES, TEMPLATE, find_vpn_service
+from picluster.sites.vpn.service import find_vpn_service
 from tests.patience import until
 from tests.sites.outside import DNS, PUBLIC, ROUTER, ROUTER_MAC, SWITCH, VPN, interface_name, phone_beyond, run, tunnel
 from tests.support.step_script import StepScript
@@ -50,19 +51,18 @@ to = "{SWITCH}:5000"
 
 
 class Pi:
-    def __init__(self, number, switch, made_files, directory, stack):
+    def __init__(self, number, switch, inventory, directory, stack):
         self.name, self.network = interface_name(), stack.enter_context(NetworkNamespace.create())
         self.file = directory / f"{self.name}.conf"
         switch.plug(f"pi{number}", self.network, f"02:00:00:00:01:0{number}", [f"10.77.0.1{number}/24"])
         run(self.network, "ip", "route", "add", "default", "via", ROUTER)
-        unit = "".join(text for path, text in sorted(made_files.items()) if path.endswith(".conf"))
-        for name, path in {"rules": RULES, "limit": LIMIT}.items():
-            rules = directory / f"{self.name}-{name}.nft"
-            rules.write_text(made_files[path].replace('"picluster"', f'"{self.name}"'))
-            unit = unit.replace(path, str(rules))
-        unit = StepScript(directory / self.name).redirect(unit)
-        self.unit, self.stack = unit.replace("%i", self.name), stack
-        self.unit = self.unit.replace(TEMPLATE, str(directory / "wireguard/device.conf"))
+        unit = "".join(text for _, text in sorted(find_vpn_service(inventory).generated_files))
+        scripts = StepScript(directory / self.name)
+        template = SourceFile((directory / "wireguard/device.conf").read_bytes(), 0o644)
+        scripts.write_rules(inventory, "pi1", {"wireguard/device.conf": template})
+        rules = scripts.root / RULES[1:]
+        rules.write_text(rules.read_text().replace('"picluster"', f'"{self.name}"'))
+        self.unit, self.stack = scripts.redirect(unit).replace("%i", self.name), stack
         with self.network.enter():
             self.door = stack.enter_context(socket.create_server(("", 80)))
             only_neighbours = ["--local-service", "--bind-dynamic", "--no-resolv", f"--host-record=nas.home,{WEB}"]
@@ -132,9 +132,7 @@ def test_a_phone_reaches_names_sites_and_the_home_through_whichever_pi_has_the_a
         stack.callback(switch.close)
         switch.plug("router", router, ROUTER_MAC, [f"{ROUTER}/24"])
         phone, printer = stack.enter_context(phone_beyond(router)), stack.enter_context(socket.create_server((SWITCH, 631)))
-        pi1, pi2 = (
-            Pi(number, switch, dict(find_vpn_service(inventory).generated_files), tmp_path, stack) for number in (1, 2)
-        )
+        pi1, pi2 = (Pi(number, switch, inventory, tmp_path, stack) for number in (1, 2))
         pi1.start(server)
         pi1.reload(add_device_section(server, device, keys))
         pi2.start(add_device_section(server, device, keys))

@@ -1,0 +1,100 @@
+"""Installs a node's packet rules, the script that loads them, and the units that start it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from picluster.agent.install import companion
+from picluster.core.frozen import frozen_dataclass
+from picluster.provision.facts import Facts, FactsQuery
+from picluster.provision.network_settings import PART
+from picluster.provision.node_context import NodeContext
+from picluster.provision.plan import Change
+from picluster.provision.resources import AbsentFile, Resource, TextFile
+from picluster.provision.restarts import Effect, RetiredUnit, Service
+from picluster.provision.steps import Run
+from picluster.services.links.install import LinkFile
+
+PACKAGE = "nftables"
+NAME = "picluster-firewall"
+SCRIPT = f"/usr/local/libexec/{NAME}"
+RULES = "/var/lib/picluster/packet-rules"
+UNIT = f"{NAME}.service"
+TRIGGER = f"{NAME}.path"
+SUBJECT = "packet rules"
+STAMP = "packet-rules"
+FORMER_NAME = "picluster-old-addresses"
+"""In picluster 0.7.0, old addresses had a script, a file and two units of their own."""
+REMOVE_RULES = (
+    f"rm -f {RULES}; if [ -x {SCRIPT} ]; then {SCRIPT} restore; "
+    "elif nft list table ip picluster_old >/dev/null 2>&1; then nft delete table ip picluster_old; fi"
+)
+
+
+@frozen_dataclass
+class _Needed:
+    """A resource that other parts of the plan bring along, since the steps of units call the script."""
+
+    resource: TextFile | AbsentFile | RetiredUnit
+    parts: tuple[str, ...]
+
+    @property
+    def question(self) -> FactsQuery:
+        return self.resource.question
+
+    @property
+    def mark(self) -> str:
+        return self.resource.path if isinstance(self.resource, RetiredUnit) else self.resource.mark
+
+    def plan_changes(self, facts: Facts) -> Iterator[Change]:
+        return (replace(change, needed_by=self.parts) for change in self.resource.plan_changes(facts))
+
+
+@frozen_dataclass
+class _NeededEffect(Effect):
+    parts: tuple[str, ...] = ()
+
+    def plan_changes(self, facts: Facts) -> Iterator[Change]:
+        return (replace(change, needed_by=self.parts) for change in Effect.plan_changes(self, facts))
+
+
+class Firewall:
+    """The resources for a node with these rules. Without any, the node gets none of them."""
+
+    def __init__(self, context: NodeContext, rules: str) -> None:
+        self._units = context.material.units
+        self._rules = rules
+        self._parts = ("services", companion.PART) if PACKAGE in context.facts.packages else ("services",)
+
+    def list_packages(self) -> tuple[str, ...]:
+        return (PACKAGE,) if self._rules else ()
+
+    def list_files(self) -> tuple[_Needed, ...]:
+        """These come before the script of the units' steps, which needs them."""
+        if not self._rules:
+            return ()
+        script = LinkFile(PART, SCRIPT, self._units[NAME].encode(), 0o755)
+        return _Needed(script, self._parts), _Needed(LinkFile(PART, RULES, self._rules.encode()), self._parts)
+
+    def list_activation(self) -> Iterator[Resource]:
+        """These come after the packages, and before the agent may hold a new address or start a new service."""
+        former_rules = _Needed(AbsentFile(PART, "/var/lib/picluster/old-addresses", secret=True), self._parts)
+        for name in (f"{FORMER_NAME}.path", f"{FORMER_NAME}.service"):
+            yield _Needed(RetiredUnit(PART, name, f"{companion.UNITS}/{name}"), self._parts)
+        yield from (_Needed(AbsentFile(PART, f"/usr/local/libexec/{FORMER_NAME}", secret=True), self._parts), former_rules)
+        if not self._rules:
+            yield from self._list_removal(former_rules)
+            return
+        yield _NeededEffect(PART, SUBJECT, "have changed", STAMP, self.list_files(), (Run(SCRIPT, "restore"),), self._parts)
+        unit, trigger = (
+            TextFile(companion.PART, f"{companion.UNITS}/{name}", self._units[name].encode()) for name in (UNIT, TRIGGER)
+        )
+        yield from (unit, trigger, Service(companion.PART, TRIGGER, (unit, trigger)))
+
+    def _list_removal(self, former_rules: _Needed) -> Iterator[Resource]:
+        yield from (RetiredUnit(PART, name, f"{companion.UNITS}/{name}") for name in (TRIGGER, UNIT))
+        rules = AbsentFile(PART, RULES, secret=True)
+        yield rules
+        yield Effect(PART, SUBJECT, "are no longer needed", STAMP, (rules, former_rules), (Run("sh", "-c", REMOVE_RULES),))
+        yield AbsentFile(PART, SCRIPT, secret=True)

@@ -1,0 +1,184 @@
+"""The real script and kernel: a node's rules follow from its inventory and from what it runs, and not from its past."""
+
+import os
+import random
+import shlex
+import subprocess
+from contextlib import ExitStack
+
+import pytest
+
+from picluster.core.system.network.namespaces import NetworkNamespace
+from picluster.inventory.files import read_inventory
+from picluster.provision.node_context import SourceFile
+from picluster.services.containers.install import build_unit
+from tests.support.rulesets import LIST_RULES, read_rules
+from tests.support.step_script import StepScript
+
+pytestmark = pytest.mark.needs("root", "nft", "iptables", "ip")
+
+OLD = "192.168.1.11"
+CHOICES = {
+    "wiki": (True, False),
+    "port": ("127.0.0.1:8080:80", "8080:80", "127.0.0.1:8081:80"),
+    "floats": (False, True),
+    "listed": ("", '8080 = ["192.168.1.0/24"]\n443 = ["203.0.113.0/24"]', '53 = ["everyone"]'),
+    "guard": ("", 'allow = ["192.168.1.0/24"]'),
+    "link": ("default", "proxy"),
+    "vpn": (False, True),
+    "mark": ("", "1 given-away wiki pi1"),
+    "source": ("", "7 ip saddr 10.88.0.5", "8 ip saddr 10.88.0.6"),
+}
+VPN = """[addresses.vpn]
+address = "192.168.1.70"
+[services.vpn]
+unit = "wg-quick@picluster.service"
+address = "vpn"
+run = "everywhere"
+ports = ["51820/udp"]
+"""
+DNS = """[services.dns]
+unit = "dnsmasq.service"
+address = "web"
+run = "everywhere"
+files = { "/etc/systemd/system/dnsmasq.service.d/settings.conf" = "unit.conf" }
+"""
+
+
+def write_inventory(folder, more="", **changes):
+    state = {name: values[0] for name, values in CHOICES.items()} | changes
+    shared = f"networks: [{state['link']}]}}}}\nnetworks: {{proxy: {{external: true}}}}"
+    (folder / "wiki.yml").write_text(f"services: {{wiki: {{image: a, ports: ['{state['port']}'], {shared}")
+    (folder / "notes.yml").write_text(f"services: {{notes: {{image: a, ports: ['53:53'], {shared}")
+    text = '[cluster]\nname = "home"\n[network]\nsubnet = "192.168.1.0/24"\n[addresses.web]\naddress = "192.168.1.60"\n'
+    text += f'[nodes.pi1]\naddress = "{"192.168.1.21" if state["floats"] else OLD}"\n[nodes.pi2]\n[nodes.pi3]\n'
+    text += f'[addresses.house]\naddress = "{OLD}"\nwas = "pi1"\n' * state["floats"] + VPN * state["vpn"]
+    text += f'[old_addresses."{OLD}".ports]\n{state["listed"]}\n' * bool(state["listed"])
+    if state["wiki"]:
+        for number, app in enumerate(("wiki", "notes"), 61):
+            text += f'[apps.{app}]\ncompose = "{app}.yml"\naddress = "192.168.1.{number}"\nold_address = "{OLD}"\n'
+        text += f'[sites."wiki.home"]\nservice = "wiki"\nport = {state["port"].split(":")[-2]}\n{state["guard"]}\n'
+    (folder / "home.toml").write_text(text + more)
+    return read_inventory(folder / "home.toml")
+
+
+class Node(ExitStack):
+    def __init__(self, folder):
+        super().__init__()
+        self.scripts = StepScript(folder)
+        self._network = self.enter_context(NetworkNamespace.create())
+
+    def run(self, line):
+        with self._network.enter():
+            return subprocess.run(["sh", "-ec", line], check=True, stdout=subprocess.PIPE, text=True).stdout
+
+    def apply(self, inventory, mark="", source="", files=None, **_):
+        self.scripts.write("var/lib/picluster-orders/service-orders", f"home\n{mark}\n")
+        self.scripts.write("run/picluster-links/wiki.on-node", source)
+        self.run(shlex.join(self.scripts.write_rules(inventory, "pi1", files)))
+
+    def restore(self):
+        """The decoy's network would need a mount."""
+        self.scripts.stand_in("ip", '[ "$1" != -netns ] || cat >/dev/null')
+        return self.run(f"{self.scripts.root}/picluster-firewall restore")
+
+    def run_steps(self, inventory, key):
+        [wiki] = (service for service in inventory.services if service.name == "wiki")
+        for line in build_unit(wiki, wiki.container, "image").service:
+            if line.startswith(f"{key}="):
+                self.run(self.scripts.redirect(line.partition("=")[2].lstrip("-")))
+
+    def observe(self):
+        return read_rules(self.run(LIST_RULES)) | {self.run("cat /proc/sys/net/ipv4/ip_local_reserved_ports")}
+
+    def list_private_ports(self):
+        return sorted(line.split(" dport ")[1].split()[0] for line in self.observe() if "private" in line and "drop" in line)
+
+
+@pytest.fixture
+def node(tmp_path):
+    with Node(tmp_path / "node") as made:
+        yield made
+
+
+@pytest.mark.slow
+def test_after_any_history_a_node_has_the_rules_of_a_new_one(tmp_path, node):
+    chance = random.Random(int(os.environ.get("SEED", "1")))
+    state = {}
+    edits = [(name, value) for name, values in CHOICES.items() for value in values if name != "wiki"]
+    for step, (name, value) in enumerate([*chance.sample(edits, len(edits)), ("wiki", False), ("vpn", False)]):
+        state[name] = value
+        inventory = write_inventory(tmp_path, **state)
+        node.apply(inventory, **state)
+        if damage := chance.choice(("", "", "nft flush ruleset", "iptables -F", "nft add table ip picluster_door_wiki")):
+            node.run(damage)
+            node.restore()
+        with Node(tmp_path / str(step)) as new_node:
+            new_node.apply(inventory, **state)
+            assert node.observe() == new_node.observe(), (step, state, damage)
+
+
+def test_a_private_port_is_closed_while_the_inventory_or_the_running_version_says_so(tmp_path, node):
+    private, opened = (write_inventory(tmp_path, port=port) for port in CHOICES["port"][:2])
+    node.apply(private)
+    node.run_steps(private, "ExecStartPre")
+    assert node.list_private_ports() == ["8080"]
+    node.apply(opened)
+    assert node.list_private_ports() == ["8080"], "the old version still runs"
+    node.run_steps(private, "ExecStopPost")
+    node.run_steps(opened, "ExecStartPre")
+    assert node.list_private_ports() == []
+    node.run_steps(private, "ExecStartPre")
+    node.run("nft flush ruleset")
+    node.restore()
+    assert node.list_private_ports() == ["8080"], "the update was undone"
+
+
+def test_an_ordinary_start_changes_no_rule(tmp_path, node):
+    inventory = write_inventory(tmp_path)
+    node.apply(inventory)
+    for program in ("nft", "iptables"):
+        node.scripts.stand_in(program, "exit 1")
+    node.run_steps(inventory, "ExecStartPre")
+    node.run_steps(inventory, "ExecStopPost")
+    assert node.scripts.take_calls() == []
+
+
+def test_what_belongs_to_the_owner_stays(tmp_path, node):
+    node.run("nft add table ip own; echo 9000-9010 >/proc/sys/net/ipv4/ip_local_reserved_ports")
+    for bridge in ("br-guests", "br-0123456789ab"):
+        node.scripts.write(f"sys/class/net/{bridge}")
+    node.apply(write_inventory(tmp_path))
+    assert [
+        line.split('"')[1] for line in node.observe() if "to_docker" in line and '"br-' in line and "accept" in line
+    ] == ["br-guests"]
+    assert "53,9000-9010\n" in node.observe()
+    node.apply(write_inventory(tmp_path, wiki=False))
+    assert node.observe() == {"9000-9010\n"}
+    assert "table ip own" in node.run("nft list tables")
+
+
+@pytest.mark.parametrize("runs", [True, False])
+def test_a_file_that_a_running_service_has_loaded_is_loaded_again(tmp_path, node, runs):
+    file = tmp_path / "clients.nft"
+    file.write_text("table inet clients\ndelete table inet clients\ntable inet clients {\n}\n")
+    unit = SourceFile(f"[Service]\nExecStartPre=/usr/sbin/nft -f {file}\n".encode(), 0o644)
+    node.apply(write_inventory(tmp_path, DNS, wiki=False), files={"unit.conf": unit})
+    node.scripts.stand_in("systemctl", f"exit {int(not runs)}")
+    assert [bool(node.restore()), bool(node.restore())] == [runs, False]
+    assert ("table inet clients" in node.run("nft list tables")) == runs
+
+
+@pytest.mark.parametrize(("reload", "reloads", "has_decoy"), [("exit 1", 2, False), ("exit 0", 1, True)])
+def test_the_decoy_is_silent_while_podman_fails_to_restore_its_rules(tmp_path, node, reload, reloads, has_decoy):
+    """A reload that succeeds without a trace means a kind of firewall that the script cannot read."""
+    node.apply(write_inventory(tmp_path))
+    node.scripts.write("run/picluster-container.wiki")
+    node.scripts.stand_in("podman", f'[ "$1" != network ] || {reload}; echo wiki {os.getpid()} 1 10.88.0.5')
+    node.scripts.stand_in("nsenter", "exit 1")
+    node.restore()
+    node.restore()
+    assert node.scripts.take_calls().count("podman network reload wiki") == reloads
+    assert any("dport 7652" in line for line in node.observe()) == has_decoy
+    node.run(f"{node.scripts.path} clean-up wiki")
+    assert any("dport 7652" in line for line in node.observe())
