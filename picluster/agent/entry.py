@@ -70,6 +70,10 @@ def run_agent(path: Path, *, urgent: bool = False) -> None:
         reloads = Reloads(partial(read_configuration, path), agent.reconfigure)
         reload = partial(reloads.request_reload, partial(report_refused_reload, agent))
         agent.start()
+        if settings.mode is Mode.KERNEL:
+            from picluster.agent.system.ruleset_watch import watch_ruleset  # noqa: PLC0415  Linux alone has netlink
+
+            watch_ruleset(settings.run_dir)
         for gap in refused_privileges:
             agent.emit(Event(EventKind.NOT_COVERED, Severity.WARNING, gap))
         # Objects that exist by now stay until the end, so they are excluded from garbage collection. That reduced a full

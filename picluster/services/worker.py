@@ -15,10 +15,11 @@ from functools import partial
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.workers import CompanionPart, Worker
 from picluster.agent.configuration import Mode, NodeSettings
-from picluster.agent.requests import CheckResult, RestartService, Updating
+from picluster.agent.requests import CheckResult, Updating
 from picluster.core.conditions.reasons import Code
 from picluster.core.model.containers import Port
 from picluster.core.model.services import Check, RunMode, Service, ServiceReport, ServiceState
+from picluster.core.unit_steps import FIREWALL_REQUEST
 from picluster.errors import ControlError
 
 ACTIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL)
@@ -31,8 +32,8 @@ SLOW_S = 0.5
 IDLE_S = 60.0
 LOST_S = 4.0
 """How long a published port may lead nowhere, as while a firewall is reloaded."""
-PORT_REPAIR_INTERVAL_S = 300.0
-"""The shortest time between two restarts for a port that leads nowhere."""
+RESTORING_S = 60.0
+"""How long the address stays while the node restores Podman's rules, which it does for one container after the other."""
 
 
 @dataclass(slots=True)
@@ -47,8 +48,6 @@ class _CheckState:
     """The time since which a published port leads nowhere, or None."""
     starting_s: float | None = None
     """The time since which the service is starting, or None."""
-    mended_s: float = -PORT_REPAIR_INTERVAL_S
-    """The time of the last restart for a port that led nowhere."""
 
 
 def check_services(
@@ -60,7 +59,7 @@ def check_services(
     """Run the services' health checks and send the results to the agent, until the companion stops.
 
     A service is checked only while it starts or runs on this node. The agent reports when that changes. `leads_nowhere`
-    tells whether a published port has lost its firewall rules; if that lasts, the service is restarted. `run_check` runs one
+    tells whether a published port has lost its firewall rules; if that lasts, the service is unhealthy. `run_check` runs one
     check, and returns its problem, or an empty string if it passes.
     """
     states = [_CheckState(service) for service in services]
@@ -91,7 +90,7 @@ def _check_if_due(
 
     The state of a service that is not active on this node is reset. `run_check` returns a check's problem, or an empty
     string; the result goes to the agent. If `leads_nowhere` says that a published port has lost its firewall rules, the
-    check is skipped, and the service may be restarted. `state` gets the next due time and the count of failures.
+    check is skipped. `state` gets the next due time and the count of failures.
     """
     service = state.service
     began_s = time.monotonic()
@@ -107,7 +106,7 @@ def _check_if_due(
         state.due_s = _compute_next_due_s(began_s, service.check.every_s if service.check else PORTS_S)
     if is_due or state.starting_s is not None:
         with suppress(ControlError):
-            if not _repair_lost_ports(state, report, leads_nowhere, watch):
+            if not _report_lost_ports(state, report, leads_nowhere, watch):
                 _check_and_report(state, report, run_check, watch, is_due=is_due)
     if state.starting_s is None:
         return state.due_s
@@ -138,14 +137,13 @@ def _check_and_report(
     watch.ask(CheckResult(service.name, reported_problem, passed=not problem))
 
 
-def _repair_lost_ports(
+def _report_lost_ports(
     state: _CheckState, report: ServiceReport, leads_nowhere: Callable[[Port], bool], watch: AgentClient
 ) -> bool:
-    """Report and restart a service whose published port keeps leading nowhere. Return whether a port leads nowhere now.
+    """Report a service whose published port keeps leading nowhere. Return whether a port leads nowhere now.
 
-    A restart makes Podman write its firewall rules again. `leads_nowhere` tells whether a TCP port has lost these rules.
     That has to last for `LOST_S` after Podman has started the container: before, it has reserved the port without the rules,
-    for as long as a slow board needs. Restarts are at least `PORT_REPAIR_INTERVAL_S` apart.
+    for as long as a slow board needs.
     """
     service = state.service
     published_ports = service.ports if service.container and not service.container.uses_host_network else ()
@@ -153,15 +151,10 @@ def _repair_lost_ports(
     is_started = report.state is not ServiceState.STARTING or report.find_reason(Code.CHECK_PENDING, Code.PORT_PENDING)
     state.lost_s = (state.lost_s or time.monotonic()) if lost_port and is_started else None
     if state.lost_s is not None and time.monotonic() >= state.lost_s + LOST_S:
-        problem = f"its port {lost_port} leads nowhere, since Podman's firewall rules are gone"
-        if (
-            may_restart := time.monotonic() >= state.mended_s + PORT_REPAIR_INTERVAL_S
-        ):  # It restarts here, so its address has to stay.
+        if time.monotonic() < state.lost_s + RESTORING_S:
             watch.ask(Updating(service.name, PORTS_S))
+        problem = f"its port {lost_port} leads nowhere, since Podman's firewall rules are gone"
         watch.ask(CheckResult(service.name, problem, passed=False))
-        if may_restart:
-            state.mended_s = time.monotonic()
-            watch.ask(RestartService(service.name, problem))
     return lost_port is not None
 
 
@@ -202,8 +195,9 @@ def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[
         from picluster.services.system.health_checks import run_health_check  # noqa: PLC0415  saves memory on a Pi Zero
         from picluster.services.system.published_ports import PublishedPorts  # noqa: PLC0415  as above
 
+        ports = PublishedPorts(on_loss=(place.run_dir / FIREWALL_REQUEST).touch)
         yield CompanionPart(
-            "checks", partial(check_services, checked_services, run_health_check, watch, PublishedPorts().leads_nowhere)
+            "checks", partial(check_services, checked_services, run_health_check, watch, ports.leads_nowhere)
         )
 
 

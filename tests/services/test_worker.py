@@ -52,7 +52,7 @@ def test_a_port_that_is_reserved_before_its_rules_are_there_causes_no_restart(mo
     assert heard == [], "nor does the reservation count as an answer"
 
 
-def test_a_published_port_that_leads_nowhere_is_reported_and_mended_by_one_restart(monkeypatch):
+def test_a_published_port_that_leads_nowhere_is_reported_and_restarts_nothing(monkeypatch):
     monkeypatch.setattr("picluster.services.worker.LOST_S", 0)
     heard = []
     watch = agent(ServiceState.RUNNING, heard)
@@ -60,7 +60,7 @@ def test_a_published_port_that_leads_nowhere_is_reported_and_mended_by_one_resta
     service = replace(DNS, container=Container("dns"), ports=(Port(53, 53),))
     check_services([service], lambda _check: "", watch, leads_nowhere=lambda _port: True)
     assert "port 53 leads nowhere" in heard[0]
-    assert heard.count("restart") == 1
+    assert "restart" not in heard
 
 
 def test_what_does_not_run_here_is_not_asked():

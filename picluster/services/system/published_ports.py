@@ -21,6 +21,7 @@ LISTENING = "0A"
 CONNECT_S = 1.0
 SHARED_S = 1.0
 """How long all containers share one reading of the kernel's tables, which takes milliseconds."""
+CALL_PAUSE_S = 15.0
 TRUSTED_S = 300.0
 """A port is tried again after this long, since a queue that is full does not grow."""
 
@@ -44,7 +45,15 @@ class PublishedPorts:
     container is tried again only when its queue has changed.
     """
 
-    def __init__(self, tables: Sequence[Path] = TABLES, now_s: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        tables: Sequence[Path] = TABLES,
+        now_s: Callable[[], float] = time.monotonic,
+        on_loss: Callable[[], object] = lambda: None,
+    ) -> None:
+        """`on_loss` is called now and then while a port leads nowhere. The agent does not see iptables-legacy lose rules."""
+        self._on_loss = on_loss
+        self._next_call_s = 0.0
         self._tables = tables
         self._now_s = now_s
         self._queues: list[Socket] = []
@@ -62,6 +71,9 @@ class PublishedPorts:
         if queues == harmless and self._now_s() < until_s:
             return False
         if queues and self._connection_ends_on_node(published):
+            if self._now_s() >= self._next_call_s:
+                self._next_call_s = self._now_s() + CALL_PAUSE_S
+                self._on_loss()
             return True
         self._harmless[published] = (queues, self._now_s() + TRUSTED_S)
         return False

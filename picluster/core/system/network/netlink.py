@@ -17,6 +17,7 @@ import os
 import socket
 import struct
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from types import TracebackType
 from typing import NamedTuple, Self
 
@@ -39,6 +40,7 @@ NLMSG_DONE = 3
 NLMSGERR_ATTR_MSG = 1
 NLA_F_NESTED = 0x8000
 NLA_TYPE_MASK = 0x3FFF
+SO_RCVBUFFORCE = 33
 SOL_NETLINK = 270
 NETLINK_ADD_MEMBERSHIP = 1
 NETLINK_NO_ENOBUFS = 5
@@ -138,19 +140,19 @@ class Netlink:
     def fileno(self) -> int:
         return self._socket.fileno()
 
-    def ignore(self, kind: int) -> None:
-        """Filter out notifications of this type, so that they do not wake the process.
+    def ignore(self, *kinds: int) -> None:
+        """Filter out the datagrams that begin with a notification of these types, so that they do not wake the process.
 
-        `kind` is a message type, such as RTM_NEWADDR. The filter replaces any earlier one.
+        The filter replaces any earlier one.
         """
-        # The kernel writes it in the machine's byte order, but filters read big-endian.
-        program = (
-            encode_instruction(LOAD_HALF, KIND_OFFSET)
-            + encode_instruction(JUMP_IF_EQUAL, socket.htons(kind), 0, 1)
-            + REFUSE
-            + PASS
-        )
-        attach_filter(self._socket, program)
+        # The kernel writes the type in the machine's byte order, but filters read big-endian.
+        refusals = (encode_instruction(JUMP_IF_EQUAL, socket.htons(kind), 0, 1) + REFUSE for kind in kinds)
+        attach_filter(self._socket, encode_instruction(LOAD_HALF, KIND_OFFSET) + b"".join(refusals) + PASS)
+
+    def enlarge_queue(self, size_bytes: int) -> None:
+        """Needs CAP_NET_ADMIN outside of any user namespace. Otherwise the queue keeps its size."""
+        with suppress(PermissionError):
+            self._socket.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, size_bytes)
 
     def ignore_losses(self) -> None:
         """Tell the kernel to report no error (ENOBUFS) when it drops messages that do not fit into the socket."""
@@ -218,15 +220,19 @@ class Netlink:
             self.receive_pending()
             raise error
 
+    def receive_datagram(self) -> list[Message]:
+        """Return the messages of one waiting datagram, or none. Raises OSError(ENOBUFS) if notifications were lost."""
+        try:
+            return list(split_messages(memoryview(self._socket.recv(RECEIVE_BYTES, MSG_DONTWAIT))))
+        except BlockingIOError:
+            return []
+
     def receive_pending(self) -> list[Message]:
         """Return all waiting messages, without blocking. Raises OSError(ENOBUFS) if notifications were lost."""
         pending_messages: list[Message] = []
-        while True:
-            try:
-                data = self._socket.recv(RECEIVE_BYTES, MSG_DONTWAIT)
-            except BlockingIOError:
-                return pending_messages
-            pending_messages += split_messages(memoryview(data))
+        while messages := self.receive_datagram():
+            pending_messages += messages
+        return pending_messages
 
     def close(self) -> None:
         self._socket.close()

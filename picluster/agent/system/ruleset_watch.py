@@ -1,0 +1,114 @@
+"""Notices when a program deletes packet rules, and asks `picluster-firewall.service` to restore what is missing.
+
+The gate restores its own rules. Its renewals are filtered out in the kernel, so this thread sleeps while nothing changes.
+"""
+
+from __future__ import annotations
+
+import errno
+import select
+import threading
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from picluster.core.system.network.netlink import Message, Netlink, parse_attributes
+from picluster.core.system.network.nftables import (
+    GENERIC,
+    NETLINK_NETFILTER,
+    NFNL_SUBSYS_NFTABLES,
+    NFT_MSG_DELRULE,
+    NFT_MSG_DELSETELEM,
+    NFT_MSG_DELTABLE,
+    NFT_MSG_NEWRULE,
+    NFT_MSG_NEWSETELEM,
+    NFT_MSG_NEWTABLE,
+    NFTA_TABLE_NAME,
+)
+from picluster.core.unit_steps import FIREWALL_REQUEST
+
+# linux/netfilter/nfnetlink.h, linux/netfilter/nf_tables.h
+NFNLGRP_NFTABLES = 7
+NFT_MSG_NEWGEN = 15
+QUEUE_BYTES = 4 << 20
+QUIET_S = 0.1
+"""Changes that follow each other within this time are judged together."""
+PATIENCE_S = 3.0
+"""Podman deletes single rules at each stop of a container. The request waits so long then, and does not slow a restart."""
+YIELD_S = 0.001
+"""This thread has the agent's real-time priority, and must not keep a single core from it."""
+
+
+class Deletions:
+    """What a series of changes has taken from tables other than the agent's."""
+
+    def __init__(self) -> None:
+        self.missing_tables: set[tuple[int, bytes]] = set()
+        self.changed_tables: set[tuple[int, bytes]] = set()
+
+    def add(self, messages: Iterable[Message]) -> None:
+        for message in messages:
+            kind = message.kind & 0xFF
+            if kind not in (NFT_MSG_NEWTABLE, NFT_MSG_DELTABLE, NFT_MSG_NEWRULE, NFT_MSG_DELRULE):
+                continue
+            name = bytes(parse_attributes(message.body[GENERIC.size :]).get(NFTA_TABLE_NAME, b"")).rstrip(b"\0")
+            table = (message.body[0], name)
+            if name == b"picluster" or name.startswith(b"picluster-"):
+                continue
+            if kind == NFT_MSG_DELTABLE:
+                self.missing_tables.add(table)
+            elif kind == NFT_MSG_NEWTABLE:
+                self.missing_tables.discard(table)
+            elif kind == NFT_MSG_DELRULE:
+                self.changed_tables.add(table)
+            elif name.startswith(b"picluster_"):  # the service has written it anew, and must not start itself
+                self.changed_tables.discard(table)
+
+
+def watch_ruleset(run_dir: Path) -> None:
+    """Start the thread. A kernel without nftables has no rules to lose, and the gate reports it."""
+    request = run_dir / FIREWALL_REQUEST
+    try:
+        netlink = open_notifications()
+    except OSError:
+        return
+    threading.Thread(target=_request_after_deletions, args=(netlink, request), name="ruleset", daemon=True).start()
+
+
+def open_notifications() -> Netlink:
+    netlink = Netlink(NETLINK_NETFILTER, [NFNLGRP_NFTABLES])
+    netlink.ignore(*(NFNL_SUBSYS_NFTABLES << 8 | kind for kind in (NFT_MSG_NEWSETELEM, NFT_MSG_DELSETELEM, NFT_MSG_NEWGEN)))
+    netlink.enlarge_queue(QUEUE_BYTES)
+    return netlink
+
+
+def _request_after_deletions(netlink: Netlink, request: Path) -> None:
+    due_s: float | None = time.monotonic()  # rules may have gone while no agent ran
+    while True:
+        if select.select([netlink], [], [], None if due_s is None else max(0.0, due_s - time.monotonic()))[0]:
+            delay_s = read_changes(netlink)
+            if delay_s is not None:
+                due_s = min(time.monotonic() + delay_s, due_s or float("inf"))
+        if due_s is not None and time.monotonic() >= due_s:
+            due_s = None
+            with suppress(OSError):  # the probes of the other nodes lead to the same request
+                request.touch()
+
+
+def read_changes(netlink: Netlink) -> float | None:
+    """Read a series of changes, and return how soon they need a request, or None if they do not."""
+    deletions = Deletions()
+    is_incomplete = False
+    end_s = time.monotonic() + PATIENCE_S
+    while time.monotonic() < end_s and select.select([netlink], [], [], QUIET_S)[0]:
+        try:
+            deletions.add(netlink.receive_datagram())
+        except OSError as error:
+            if error.errno != errno.ENOBUFS:
+                raise
+            is_incomplete = True
+        time.sleep(YIELD_S)
+    if deletions.missing_tables:
+        return 0.0
+    return PATIENCE_S if deletions.changed_tables or is_incomplete else None

@@ -1,0 +1,50 @@
+"""Which changes of the real kernel's rules lead to a request, and how soon."""
+
+import subprocess
+from contextlib import ExitStack
+
+import pytest
+
+from picluster.agent.system.ruleset_watch import PATIENCE_S, open_notifications, read_changes
+from picluster.core.system.network.namespaces import NetworkNamespace
+
+pytestmark = pytest.mark.needs("root", "nft")
+
+TABLES = ("picluster", "picluster-waiting", "picluster_old", "netavark")
+BEGINNING = "; ".join(f"table ip {name} {{ set s {{ type ipv4_addr; }}; chain c {{ accept; }}; }}" for name in TABLES)
+
+
+@pytest.fixture
+def change():
+    with ExitStack() as stack:
+        stack.enter_context(stack.enter_context(NetworkNamespace.create()).enter())
+        subprocess.run(["nft", BEGINNING], check=True)
+        netlink = stack.enter_context(open_notifications())
+
+        def run(commands):
+            subprocess.run(["nft", commands], check=True)
+            return netlink
+
+        yield run
+
+
+@pytest.mark.parametrize(
+    ("commands", "delay_s"),
+    [
+        ("flush ruleset", 0),
+        ("delete table ip picluster_old", 0),
+        ("delete table ip netavark", 0),
+        ("flush table ip picluster_old", PATIENCE_S),
+        ("flush table ip netavark; add rule ip netavark c drop", PATIENCE_S),
+        ("flush table ip picluster_old; add rule ip picluster_old c drop", None),
+        ("add rule ip netavark c drop", None),
+        ("delete table ip picluster; flush table ip picluster-waiting", None),
+    ],
+)
+def test_only_a_deletion_by_another_program_needs_a_request(change, commands, delay_s):
+    assert read_changes(change(commands)) == delay_s
+
+
+def test_renewals_do_not_wake_the_thread(change):
+    change("add element ip picluster s { 10.0.0.1 }")
+    assert change("flush set ip picluster s; add element ip picluster s { 10.0.0.2 }").receive_pending() == []
