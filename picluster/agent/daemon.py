@@ -62,7 +62,7 @@ from picluster.core.interfaces import (
 )
 from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
 from picluster.core.model.inventory import FloatingAddress
-from picluster.core.model.messages import Connected, DataReports, Fragment, Heartbeat, Services
+from picluster.core.model.messages import Connected, DataReports, Fragment, Heartbeat, Probe, Services
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeView
 from picluster.errors import KernelError, TransitionError
 from picluster.failover.effects import Effect
@@ -293,7 +293,7 @@ class Agent:
                 self._connections.receive_connections(clock.now_ns(), received.message)
             elif isinstance(received.message, DataReports):
                 self.services.receive_peer_data(clock.now_ns(), received.message, received.sender)
-            elif not isinstance(received.message, Heartbeat | Fragment):
+            elif not isinstance(received.message, Heartbeat | Fragment | Probe):
                 # A voter counts its grant from now on, so the clock is read after the claim was taken from the socket.
                 now_ns = clock.now_ns()
                 if not self.latency_meter.consume_answer(now_ns, received):
@@ -486,7 +486,9 @@ class Agent:
         if now_ns >= self.placement.due_ns:
             self._carry_out(self.placement.review_interfaces(now_ns, self.member))
         peers = list(self.messenger.links)
-        self.messenger.send_heartbeats(now_ns, self._build_heartbeat(now_ns), self._heartbeats.take_next_batch(peers))
+        batch = self._heartbeats.take_next_batch(peers)
+        self.messenger.review_paths(now_ns, batch, self.placement.networks)
+        self.messenger.send_heartbeats(now_ns, self._build_heartbeat(now_ns), batch)
         if self._heartbeats.finish_round_if_complete(peers):
             if len(peers) > PEERS_PER_TURN:
                 self.messenger.has_news = True  # the next turn reviews the peers, so that this one stays short

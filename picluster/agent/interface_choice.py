@@ -2,9 +2,9 @@
 
 One board's Ethernet port is `eth0`, another's `end0`, and a third uses Wi-Fi. The inventory may name an interface for a
 node, an address or all. Where it names none, or one that cannot carry the address here, the floating address goes on the
-interface on which this machine has an address of its own in the same subnet. This is checked again when the machine's
-addresses change. So a floating address follows the machine's own one to a bridge, and a node knows before a takeover whether
-it could hold it.
+interface on which this machine has an address of its own in the same subnet, a cable before Wi-Fi. This is checked again
+when the machine's links or addresses change. So a floating address follows the machine's own one to a bridge, it returns to
+the cable, and a node knows before a takeover whether it could hold it.
 """
 
 from __future__ import annotations
@@ -19,13 +19,18 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import AddressKeeper
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import AUTO, FORMER_INTERFACE, FloatingAddress, Inventory, IPAddress
-from picluster.core.model.local_network import NetworkInterface
+from picluster.core.model.local_network import NetworkInterface, is_ethernet, is_wireless
 from picluster.errors import KernelError
 from picluster.failover.effects import Effect, Emit
 from picluster.failover.member import Member
+from picluster.failover.membership.path_choice import Networks, rank_networks
 
 CHECK_INTERVAL_NS = 10_000_000_000
 """Interval of checks without a reported change, since new addresses are not reported."""
+RETURN_NS = 10_000_000_000
+"""How long a better interface has to be usable before a held address changes to it, so that none follows a link that
+flaps."""
+RETURN_CHECK_NS = 1_000_000_000
 
 
 @frozen_dataclass
@@ -40,14 +45,13 @@ class InterfaceChoice:
 def choose_interface(
     floating: FloatingAddress,
     configured: str,
-    current: str,
     interfaces: Iterable[NetworkInterface],
     floating_ips: Collection[IPAddress],
 ) -> InterfaceChoice:
     """Choose the interface for a floating address: the configured one if it is usable, or else one in the address's subnet.
 
-    The result has a problem if none can carry the address. `current` is the present interface. `floating_ips` are all
-    floating addresses, which do not count as a machine's own.
+    The result has a problem if none can carry the address. `floating_ips` are all floating addresses, which do not
+    count as a machine's own.
     """
     address = floating.address
     by_name = {link.name: link for link in interfaces}
@@ -64,13 +68,14 @@ def choose_interface(
     in_subnet = [
         name for name, addresses in own_addresses.items() if any(address in own_address.network for own_address in addresses)
     ]
+    in_subnet.sort(key=is_wireless)
     if not in_subnet and address.version == 6:
         # DHCPv6 gives addresses without a subnet.
         in_subnet = [name for name, addresses in own_addresses.items() if addresses]
     if not in_subnet and configured == AUTO and own_addresses.get(FORMER_INTERFACE):
         in_subnet = [FORMER_INTERFACE]
     if in_subnet:
-        best = min(in_subnet, key=lambda name: (not by_name[name].up, name != configured, name != current))
+        best = min(in_subnet, key=lambda name: (not by_name[name].up, name != configured))
         return InterfaceChoice(best, "" if by_name[best].up else f"{best} has no link")
     if configured in by_name:
         missing = f"no IPv{address.version} address of this machine's own" if not own_addresses[configured] else "no link"
@@ -124,8 +129,12 @@ class AddressInterfaces:
         self._reported_notices: tuple[str, ...] = ()
         self.due_ns = 0
         """When the next check is due."""
+        self._better_since_ns: dict[tuple[str, str], int] = {}
+        """Since when a held address could be on a better interface, by address and that interface."""
         self.note = ""
-        """The heartbeat's note on an address that lies outside the node's network; empty if none does."""
+        """The heartbeat's note on an address that lies outside the node's network, or is on Wi-Fi."""
+        self.networks: Networks = ()
+        """The subnets of this machine at the last check, the best first."""
         self.use_inventory(inventory)
 
     @property
@@ -158,7 +167,7 @@ class AddressInterfaces:
             if previous is not None:
                 interface = previous.interface
             elif interfaces is not None:
-                interface = choose_interface(floating, interface, "", interfaces, self._floating_ips).interface
+                interface = choose_interface(floating, interface, interfaces, self._floating_ips).interface
             self._floating_by_name[floating.name] = replace(floating, interface=interface)
         self.due_ns = 0
 
@@ -182,37 +191,69 @@ class AddressInterfaces:
         self.due_ns = now_ns + CHECK_INTERVAL_NS
         if interfaces is None:
             return []
+        interfaces = [replace(link, up=False) if link.name in down else link for link in interfaces]
         held = {held.address for held in member.report_leases(now_ns)}
-        linkless = {*down, *(link.name for link in interfaces if not link.up)}
+        linkless = {link.name for link in interfaces if not link.up}.union(down)
+        better_since_ns = self._better_since_ns
+        self._better_since_ns = {}
         obstacles: dict[str, str] = {}
         effects: list[Effect] = []
         for floating in self.floating_addresses:
-            if floating.priority_of(self._node) is None:
-                continue
-            if floating.interface in (linkless if floating.name in held else down):
+            name = floating.name
+            choice = choose_interface(floating, self._configured_interfaces[name], interfaces, self._floating_ips)
+            problem = choice.problem
+            if floating.interface in (linkless if name in held else down):
+                problem = f"{floating.interface} has no link"
+                choice = InterfaceChoice(floating.interface)
+            elif name in held and problem:
                 self.due_ns = now_ns
-                obstacles[floating.name] = f"{floating.interface} has no link"
                 continue
-            # A held address stays on its interface as long as possible: each change resets its connections.
-            stays = floating.name in held and floating.name not in self._changed
-            preferred = floating.interface if stays else self._configured_interfaces[floating.name]
-            choice = choose_interface(floating, preferred, floating.interface, interfaces, self._floating_ips)
-            if choice.problem:
+            if problem and floating.priority_of(self._node) is not None:
                 self.due_ns = now_ns
-                if floating.name in held:
+                obstacles[name] = problem
+            if choice.interface == floating.interface:
+                continue
+            if name in held and name not in self._changed and self._can_stay(floating, interfaces):
+                since_ns = better_since_ns.get((name, choice.interface), now_ns)
+                if now_ns < since_ns + RETURN_NS:
+                    self._better_since_ns[name, choice.interface] = since_ns
+                    self.due_ns = min(self.due_ns, now_ns + RETURN_CHECK_NS)
                     continue
-                obstacles[floating.name] = choice.problem
-            if choice.interface != floating.interface:
-                moved = replace(floating, interface=choice.interface)
-                self._floating_by_name[floating.name] = moved
-                if floating.name in held:
-                    effects += member.restore_removed_address(now_ns, floating.name)
-                else:
-                    self._watch_interface(moved)
+            self._floating_by_name[name] = replace(floating, interface=choice.interface)
+            if name in held:
+                text = f"{name} goes from {floating.interface} to {choice.interface}"
+                effects += [
+                    *member.handle_interface_change(now_ns, name),
+                    Emit(Event(EventKind.FITNESS, Severity.INFO, text)),
+                ]
+            else:
+                self._watch_interface(self._floating_by_name[name])
         self._changed = frozenset()
-        cause = find_address_outside_subnet(self.floating_addresses, interfaces)
-        self.note = str(cause) if cause and self._floating_by_name[cause.value()].priority_of(self._node) is not None else ""
+        self.networks = rank_networks(interfaces)
+        self.note = "; ".join(map(str, self._list_reasons(interfaces)))
         return [*member.set_obstacles(now_ns, obstacles), *effects, *self._report_new_notices()]
+
+    def _can_stay(self, floating: FloatingAddress, interfaces: Iterable[NetworkInterface]) -> bool:
+        choice = choose_interface(floating, floating.interface, interfaces, self._floating_ips)
+        return choice == InterfaceChoice(floating.interface)
+
+    def _list_reasons(self, interfaces: Sequence[NetworkInterface]) -> Iterator[Reason]:
+        """Yield that an address lies outside this node's network, and that one is on Wi-Fi although the inventory does not
+        ask for that and the machine has a port for a cable."""
+        own = {
+            floating.name: floating for floating in self.floating_addresses if floating.priority_of(self._node) is not None
+        }
+        if (outside := find_address_outside_subnet(self.floating_addresses, interfaces)) and outside.value() in own:
+            yield outside
+        wireless = [
+            floating.interface
+            for name, floating in own.items()
+            if is_wireless(floating.interface) and not is_wireless(self._configured_interfaces[name])
+        ]
+        used = {floating.interface for floating in own.values()}
+        ports = [link.name for link in interfaces if is_ethernet(link.name) and link.name not in used]
+        if wireless and ports:
+            yield make_reason(Code.ON_WIFI, wireless[0], ports[0])
 
     def handle_link_change(self, now_ns: int, member: Member, interface: str, *, up: bool) -> list[Effect]:
         """Choose the interfaces again after one has gained or lost its link, and return the effects to run.

@@ -13,6 +13,7 @@ from random import Random
 
 from picluster import __version__
 from picluster.agent.observation.peer_events import PeerEvents
+from picluster.core.conditions.notes import split_wifi_note
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.interfaces import ALL_DESCRIPTORS, Datagrams
@@ -21,10 +22,22 @@ from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.events import Event
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.membership import PeerView
-from picluster.core.model.messages import DataReports, Dead, Envelope, Fragment, Grant, Hearing, Heartbeat, Message, Services
+from picluster.core.model.messages import (
+    DataReports,
+    Dead,
+    Envelope,
+    Fragment,
+    Grant,
+    Hearing,
+    Heartbeat,
+    Message,
+    Probe,
+    Services,
+)
 from picluster.discovery.sightings import SightingTable
 from picluster.errors import WireError
 from picluster.failover.configuration_step import supersedes
+from picluster.failover.membership.path_choice import Networks
 from picluster.failover.membership.peer_link import PeerLink, silent_after_ns
 from picluster.failover.wire import Codec, Keyring, WireFault
 from picluster.failover.wire.fragments import Reassembly, split_into_fragments
@@ -120,6 +133,19 @@ class Messenger:
         for endpoint in targets:
             self._datagrams.send(endpoint, datagram)
 
+    def review_paths(self, now_ns: int, peers: Iterable[str], networks: Networks) -> None:
+        """Probe for better paths to these nodes, which are about to get a heartbeat. Of two nodes only the first by name
+        does, so that they cannot disagree."""
+        for link in (self.links[peer] for peer in peers if peer in self.links and peer > self.identity.node):
+            heartbeat = link.heartbeat
+            if heartbeat and heartbeat.role is not Role.OBSERVER and find_wire_support(heartbeat.version).fallbacks:
+                for target, probe in link.review_path(now_ns, networks).items() if link.is_heard(now_ns) else ():
+                    self._send_unsequenced(target, link.peer, probe)
+
+    def _send_unsequenced(self, endpoint: Endpoint, to: str, message: Message) -> None:
+        identity = self.identity
+        self._datagrams.send(endpoint, self._codec.encode(Envelope(identity.node, identity.incarnation, to, 1, 0, message)))
+
     def send_heartbeats(self, now_ns: int, heartbeat: Heartbeat, peers: Iterable[str]) -> None:
         """Send the heartbeat to each of these peers, with that peer's challenge and statistics on how this node hears
         it."""
@@ -131,7 +157,9 @@ class Messenger:
             # One that is silent may come back with older software.
             version = link.heartbeat.version if link.heartbeat is not None and link.is_heard(now_ns) else FIRST_RELEASE
             vitals = trim_vitals_for_release(heartbeat.vitals, version)
-            self.send(now_ns, link.peer, replace(heartbeat, challenge=link.challenge, hearings=hearings, vitals=vitals))
+            note = heartbeat.note if find_wire_support(version).fallbacks else split_wifi_note(heartbeat.note)[0]
+            message = replace(heartbeat, challenge=link.challenge, hearings=hearings, vitals=vitals, note=note)
+            self.send(now_ns, link.peer, message)
 
     def send_services(self, now_ns: int, services: Services) -> None:
         """Send the summary of this node's services to all peers whose release can read it."""
@@ -208,7 +236,7 @@ class Messenger:
                 self.counters[fault] += 1
             elif isinstance(envelope.message, Fragment):
                 yield from self._add_fragment(now_ns, envelope, envelope.message)
-            else:
+            elif not isinstance(envelope.message, Probe):
                 yield envelope
 
     def _add_fragment(self, now_ns: int, envelope: Envelope, fragment: Fragment) -> Iterator[Envelope]:
@@ -245,10 +273,7 @@ class Messenger:
             self.has_news = True
         elif supersedes(epoch, heartbeat.epoch) and not is_believed:
             bare_heartbeat = Heartbeat(identity.role, epoch, False, False, False, 0, __version__, 0)
-            self._datagrams.send(
-                source,
-                self._codec.encode(Envelope(identity.node, identity.incarnation, envelope.sender, 1, 0, bare_heartbeat)),
-            )
+            self._send_unsequenced(source, envelope.sender, bare_heartbeat)
         elif supersedes(epoch, heartbeat.epoch) and heartbeat.holds:
             # Agents of 0.3.0 know no recovery. They end the leases of a node that they are told is dead, also their own.
             for name, peer_heartbeat in self.get_live_heartbeats(now_ns).items():
@@ -291,6 +316,10 @@ class Messenger:
         link = self.links.get(envelope.sender)
         if link is None:
             return "stranger"
+        if isinstance(envelope.message, Probe):
+            if answer := link.receive_probe(source, envelope.incarnation, envelope.message):
+                self._send_unsequenced(source, link.peer, answer)
+            return ""
         previous_heartbeat = link.heartbeat
         unable = link.reported_unable
         previous_endpoint = link.endpoint

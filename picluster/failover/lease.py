@@ -129,6 +129,11 @@ class Lease:
         self._member.add_effect(Announce(self.floating.name, self.end_ns))
         self._member.add_effect(Emit(event_text.make_address_restored_event(self.floating)))
 
+    def change_interface(self, now_ns: int) -> None:
+        """Hold and announce the address again, now that it has another interface. The lease stays as it is."""
+        self._request_hold()
+        self.announcements.begin(now_ns)
+
     # ── inside ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def _request_hold(self) -> None:

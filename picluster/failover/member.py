@@ -281,6 +281,14 @@ class Member:
             candidacy.lease.restore()
         return self._take_effects()
 
+    def handle_interface_change(self, now_ns: int, address: str) -> list[Effect]:
+        """Return the effects that put a held address on the interface that was just chosen for it."""
+        self._expire_leases(now_ns)
+        candidacy = self.candidacies.get(address)
+        if candidacy and candidacy.holding:
+            candidacy.lease.change_interface(now_ns)
+        return self._take_effects()
+
     def handle_gateway_answer(self, now_ns: int, address: str, number: int) -> list[Effect]:
         """Pass the gateway's answer to `AskGateway` on to the address's candidacy, where it may count as a vote. `number`
         identifies the claim that it answers."""

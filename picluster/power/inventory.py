@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from picluster.core.model.inventory import AUTO, FloatingAddress, Inventory, Node
+from picluster.core.model.inventory import FloatingAddress, Inventory, Node
+from picluster.core.model.local_network import is_wireless
 from picluster.core.model.power import Plug
 from picluster.inventory.section import Section
 from picluster.inventory.value_reader import Table
-
-WIRELESS_PREFIX = "wl"
-"""How names of wireless interfaces begin (man 7 systemd.net-naming-scheme)."""
 
 
 def apply_fence_keys(
@@ -45,7 +43,7 @@ def _find_fencing_obstacles(floating: FloatingAddress, nodes: Mapping[str, Node]
         ]:
             yield f"{name} shares its outlet with {' and '.join(sharing_nodes)}", "Give each its own outlet"
         interface = node.interface or floating.interface
-        if interface != AUTO and interface.startswith(WIRELESS_PREFIX):
+        if is_wireless(interface):
             problem = f"{name} is connected by Wi-Fi ({interface}), whose pauses look like a failed node"
             yield problem, "Connect it by a cable, or delete fence"
 

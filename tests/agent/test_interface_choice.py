@@ -25,9 +25,9 @@ def link(name: str, *addresses: str, up: bool = True) -> NetworkInterface:
     return NetworkInterface(name, up, tuple(map(ip_interface, addresses)))
 
 
-def chosen(wanted: str, *links: NetworkInterface, floating: FloatingAddress = WEB, current: str = "") -> InterfaceChoice:
+def chosen(wanted: str, *links: NetworkInterface, floating: FloatingAddress = WEB) -> InterfaceChoice:
     return choose_interface(
-        floating, wanted, current, (link("lo", "127.0.0.1/8", "::1/128"), *links, DOCKER), (WEB.address, WEB6.address)
+        floating, wanted, (link("lo", "127.0.0.1/8", "::1/128"), *links, DOCKER), (WEB.address, WEB6.address)
     )
 
 
@@ -39,7 +39,7 @@ def test_it_goes_where_the_own_address_is(wanted: str, name: str) -> None:
 
 @pytest.mark.parametrize("wanted", [AUTO, "eth0"])
 def test_it_follows_the_own_address_onto_a_bridge(wanted: str) -> None:
-    assert chosen(wanted, link("eth0"), link("br0", OWN), current="eth0") == InterfaceChoice("br0")
+    assert chosen(wanted, link("eth0"), link("br0", OWN)) == InterfaceChoice("br0")
 
 
 def test_an_interface_that_is_named_and_there_is_taken() -> None:
@@ -53,10 +53,8 @@ def test_a_socket_without_a_cable_is_none_where_there_is_wifi() -> None:
     assert chosen("eth0", link("eth0", OWN, up=False), link("wlan0", "10.77.0.12/24")) == InterfaceChoice("wlan0")
 
 
-def test_of_two_in_the_subnet_it_stays_where_it_is() -> None:
-    both = link("eth0", OWN), link("wlan0", "10.77.0.12/24")
-    assert chosen(AUTO, *both) == InterfaceChoice("eth0")
-    assert chosen(AUTO, *both, current="wlan0") == InterfaceChoice("wlan0")
+def test_of_two_in_the_subnet_the_cable_is_taken() -> None:
+    assert chosen(AUTO, link("wlan0", "10.77.0.12/24"), link("enx0011", OWN)) == InterfaceChoice("enx0011")
 
 
 def test_without_an_address_in_the_subnet_the_reason_is_told() -> None:
@@ -99,7 +97,9 @@ def test_an_address_that_is_held_follows_onto_a_bridge_and_is_announced_there() 
     bench.keeper.changed = True
     bench.step()
     assert bench.agent.placement.get_floating_address("web").interface == "br0"
-    assert bench.history()[:2] == [("hold", "web"), ("announce", "web")]
+    bench.step()
+    assert bench.actions("hold", "announce")[:2] == [("hold", "web"), ("announce", "web")]
+    assert not bench.told(EventKind.RESTORED)
     bench.run(1_000)
     assert bench.keeper.held == {"web"}
 
@@ -180,12 +180,42 @@ def test_an_interface_that_is_missing_here_is_told_once() -> None:
     assert told.text in bench.agent.build_snapshot("12:00").notices
 
 
-def test_an_address_that_is_held_stays_when_the_named_interface_comes_back() -> None:
-    bench = Bench('[network]\ninterface = "end0"\n').holding()
-    bench.keeper.links += (link("end0", "10.77.0.12/24"),)
+ON_WIFI = "pi1 is on Wi-Fi (wlan0) instead of its cable (eth0)"
+
+
+def on_wifi(more=""):
+    bench = Bench(more)
+    bench.keeper.links = (link("eth0", OWN, up=False), link("wlan0", "10.77.0.21/24"))
+    return bench.holding()
+
+
+@pytest.mark.parametrize("more", ["", '[network]\ninterface = "eth0"\n'])
+def test_a_held_address_returns_to_the_cable_once_that_has_stopped_flapping(more):
+    bench = on_wifi(more)
+    for _ in range(2):
+        bench.observe(LinkChanged("eth0", up=True))
+        bench.run(7_000)
+        bench.observe(LinkChanged("eth0", up=False))
+    assert bench.agent.placement.get_floating_address("web").interface == "wlan0"
+    assert ON_WIFI in bench.agent.build_snapshot("").notices
+    bench.observe(LinkChanged("eth0", up=True))
     bench.run(12_000)
     assert bench.agent.placement.get_floating_address("web").interface == "eth0"
-    assert bench.keeper.held == {"web"}
+    assert not bench.agent.build_snapshot("").notices
+    assert not bench.actions("let_go")
+
+
+def test_wifi_is_no_fault_and_agents_that_would_take_it_for_one_are_not_told():
+    bench = on_wifi()
+    assert bench.agent.build_snapshot("").nodes[0].note == ""
+    assert f"pi1 {said(bench).note}" == ON_WIFI
+    bench.puppets["pi2"].state = replace(bench.puppets["pi2"].state, version="0.7.0")
+    bench.run(1_000)
+    assert said(bench).note == ""
+
+
+def test_wifi_that_the_inventory_names_is_no_fallback():
+    assert not on_wifi('[network]\ninterface = "wlan0"\n').agent.build_snapshot("").notices
 
 
 def test_a_reload_moves_it_to_the_interface_that_is_named_now() -> None:

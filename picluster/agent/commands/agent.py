@@ -100,7 +100,7 @@ def _choose_interfaces(settings: AgentConfiguration) -> Iterator[tuple[FloatingA
         return  # `examine_kernel` has reported that netlink does not work
     for floating in inventory.configuration.addresses:
         if floating.priority_of(name) is not None:
-            choice = choose_interface(floating, inventory.interface(name, floating), "", interfaces, floating_ips)
+            choice = choose_interface(floating, inventory.interface(name, floating), interfaces, floating_ips)
             yield replace(floating, interface=choice.interface), choice.problem
 
 

@@ -14,6 +14,7 @@ from picluster.agent.messenger import MOST_HEARINGS, Messenger
 from picluster.agent.observation.service_data import build_data_view
 from picluster.agent.observation.service_urls import build_service_url
 from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
+from picluster.core.conditions.notes import split_wifi_note
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.measures import NS_PER_S
@@ -83,7 +84,7 @@ def take_snapshot(
         addresses=tuple(builder.build_address_view(floating) for floating in inventory.configuration.addresses),
         quorum=builder.build_quorum_view(),
         events=tuple(events),
-        notices=tuple(filter(None, (describe_maintenance(nodes), *notices))),
+        notices=tuple(filter(None, (describe_maintenance(nodes), *builder.list_wifi_notices(), *notices))),
         slack_ms=inventory.configuration.timing.slack_ms,
         services=tuple(builder.build_service_view(service) for service in inventory.services),
     )
@@ -172,6 +173,11 @@ class _SnapshotBuilder:
             and self._judge_node_state(node, self.peer_reports.get(node.name, PeerReport(None))) is not NodeState.STARTING
         ]
 
+    def list_wifi_notices(self) -> list[str]:
+        heartbeats = {name: self.peer_reports[name].heartbeat for name in self.names if name in self.peers}
+        notes = {name: split_wifi_note(heartbeat.note)[1] for name, heartbeat in heartbeats.items() if heartbeat}
+        return [f"{name} {note}" for name, note in notes.items() if note]
+
     def build_node_view(self, node: Node) -> NodeView:
         """Return a node's state, link quality and sensor readings. Current values are left out if the node is not live."""
         peer_report = self.peer_reports.get(node.name, PeerReport(None))
@@ -198,7 +204,7 @@ class _SnapshotBuilder:
             holds=tuple(held.address for held in heartbeat.holds) if is_live else (),
             epoch=heartbeat.epoch,
             version=heartbeat.version,
-            note=heartbeat.note,
+            note=split_wifi_note(heartbeat.note)[0],
             uptime_s=heartbeat.uptime_us / 1e6 if is_live else None,
             vitals=heartbeat.vitals if is_live else None,
             identifying=heartbeat.identifying and is_live,

@@ -80,6 +80,14 @@ def is_lossy(note: str) -> bool:
     return "its link loses" in note
 
 
+@lru_cache(maxsize=16)
+def split_wifi_note(note: str) -> tuple[str, str]:
+    """Return a heartbeat note without the sentence that the node is on Wi-Fi, and that sentence. It is no fault, and comes
+    last."""
+    faults, _, last = note.rpartition("; ")
+    return (faults, last) if last.startswith(SENTENCES[Code.ON_WIFI].partition(" (")[0]) else (note, "")
+
+
 def _parse_sentence(sentence: str) -> Reason:
     """Return the reason that a sentence stands for. An unknown sentence gets the code `OTHER`."""
     matches = ((code, pattern.fullmatch(sentence)) for code, pattern in _compile_patterns())

@@ -82,6 +82,7 @@ class Code(enum.Enum):
     LINK_LOSSY = "link-lossy"
     NO_BROADCASTS = "no-broadcasts"
     ADDRESS_OUTSIDE = "address-outside"
+    ON_WIFI = "on-wifi"
     READING = "reading"
     NO_GATE = "no-gate"
     DATAGRAMS_DROPPED = "datagrams-dropped"
@@ -157,6 +158,7 @@ SENTENCES = {
     Code.LINK_LOSSY: "its link loses about {} % of its packets",
     Code.NO_BROADCASTS: "{} at {} does not answer broadcasts",
     Code.ADDRESS_OUTSIDE: "{} lies outside its network {}",
+    Code.ON_WIFI: "is on Wi-Fi ({}) instead of its cable ({})",
     Code.NO_GATE: (
         "If this agent hangs or is killed, the kernel continues to answer for its addresses for up to three seconds:  {}"
     ),

@@ -17,6 +17,16 @@ def is_container_bridge(interface: str) -> bool:
     return CONTAINER_BRIDGE.fullmatch(interface) is not None
 
 
+def is_wireless(interface: str) -> bool:
+    """Judge by the name: `wlan0`, or `wl…` as in man 7 systemd.net-naming-scheme."""
+    return interface.startswith("wl")
+
+
+def is_ethernet(interface: str) -> bool:
+    """Judge by the name: `eth0`, or `en…` as in man 7 systemd.net-naming-scheme."""
+    return interface.startswith(("eth", "en"))
+
+
 @frozen_dataclass
 class MdnsService:
     """A service that was announced by mDNS."""

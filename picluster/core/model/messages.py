@@ -264,11 +264,19 @@ class Dead:
     incarnation: int
 
 
+@frozen_dataclass
+class Probe:
+    """Tests one path to a peer, which answers to the datagram's source (`picluster.failover.membership.path_choice`)."""
+
+    number: int
+    is_answer: bool = False
+
+
 LeaseMessage = Claim | Grant | Refusal | Offer | Release
 """The messages that decide about the lease of an address."""
 FencingMessage = Unheard | Dead
 """The messages about a holder that has fallen silent (`picluster.failover.fencing`)."""
-Message = Heartbeat | Services | DataReports | Fragment | Connected | LeaseMessage | FencingMessage
+Message = Heartbeat | Services | DataReports | Fragment | Connected | Probe | LeaseMessage | FencingMessage
 
 
 @frozen_dataclass

@@ -16,8 +16,9 @@ from a silent peer, a new challenge is drawn, too: a datagram that echoes it was
 accepted.
 
 Endpoint. The source of an accepted datagram is the peer's endpoint from then on (as in WireGuard's roaming), so a changed
-address is known with the first datagram. While the peer is silent, heartbeats go to all endpoints from mDNS and the
-inventory. A floating address is never an endpoint, since it leads to whichever node holds it.
+address is known with the first datagram. While the peer is silent or does not hear this node, heartbeats go to all endpoints
+from mDNS and the inventory; `path_choice` returns to the best one afterwards. A floating address is never an endpoint, since
+it leads to whichever node holds it.
 
 Order. Datagrams can arrive out of order. Endpoint, age and heartbeat are those of the highest sequence number; of a datagram
 with a lower one only the message is used.
@@ -35,7 +36,8 @@ from random import Random
 
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.membership import PeerView
-from picluster.core.model.messages import DataReports, Envelope, Hearing, Heartbeat, Services
+from picluster.core.model.messages import DataReports, Envelope, Hearing, Heartbeat, Probe, Services
+from picluster.failover.membership.path_choice import Networks, PathChoice
 from picluster.failover.membership.replay_window import ReplayWindow
 
 SENDING_TIMES_KEPT = 256
@@ -81,6 +83,9 @@ class PeerLink:
         """When an earlier incarnation last returned: then two machines run with the peer's name."""
         self._hints: tuple[Endpoint, ...] = ()
         self._floating_hosts: Collection[str] = frozenset()
+        self._paths = PathChoice()
+        self._is_unheard = False
+        """Whether the peer reports that this node is silent."""
         self._unverified_source: Endpoint | None = None
         """The source of a rejected heartbeat that may come from a new incarnation of the peer."""
         self._chance = chance
@@ -112,6 +117,8 @@ class PeerLink:
 
     def exclude_hosts(self, floating_hosts: Collection[str]) -> None:
         """Use none of these floating addresses as the peer's from now on, even if it was learned before."""
+        if floating_hosts != self._floating_hosts:
+            self._paths.forget_answers()
         self._floating_hosts = floating_hosts
         self.set_endpoint_hints(self._hints)
         if self.endpoint is not None and self.endpoint.host in floating_hosts:
@@ -131,11 +138,24 @@ class PeerLink:
 
     def choose_endpoints(self, now_ns: int, *, search: bool) -> tuple[Endpoint, ...]:
         """Return where to send: the peer's known endpoint, if any. With `search`, return all endpoints at which a peer
-        may be that is silent, or has no known endpoint."""
-        if not search or (self.is_heard(now_ns) and self.endpoint is not None):
+        may be that is silent, does not hear this node, or has no known endpoint."""
+        if not search or (self.is_heard(now_ns) and self.endpoint is not None and not self._is_unheard):
             return (self.endpoint,) if self.endpoint is not None else ()
         endpoints = (self.endpoint, self.configured, self._unverified_source, *self._hints)
         return tuple(dict.fromkeys(endpoint for endpoint in endpoints if endpoint is not None))
+
+    def review_path(self, now_ns: int, networks: Networks) -> dict[Endpoint, Probe]:
+        """Change to a better endpoint that has proved to work, and return the probes that are due. Call it right before a
+        heartbeat, from which the peer learns of the change."""
+        if now_ns < self._paths.due_ns or self.endpoint is None:
+            return {}
+        self.endpoint, probes = self._paths.begin_round(now_ns, self.endpoint, self.configured, self._hints, networks)
+        return probes
+
+    def receive_probe(self, source: Endpoint, incarnation: int, probe: Probe) -> Probe | None:
+        """Return the answer that goes back to the source, if any. A probe is no sign of life, and moves no endpoint."""
+        is_valid = incarnation == self.incarnation and source.host not in self._floating_hosts
+        return self._paths.receive(source, probe) if is_valid else None
 
     # ── receiving ───────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -181,6 +201,7 @@ class PeerLink:
         """Update the loss and the round trip from what the peer reports about its last datagrams from this node. The round
         trip is a moving average, and stays as it is if the datagram's sending time is no longer kept."""
         self.loss_to_percent = hearing.loss_percent
+        self._is_unheard = hearing.age_us * 1_000 > self.silent_ns
         sent_ns = self._sent_ns.get(hearing.sequence)
         if sent_ns is None:
             return
@@ -211,6 +232,8 @@ class PeerLink:
                 self.twin_ns = now_ns
         self.incarnation = envelope.incarnation
         self._unverified_source = None
+        self._paths = PathChoice()
+        self._is_unheard = False
         self._window = ReplayWindow()
         self._window.accept(envelope.sequence)
         self.challenge = self._draw_challenge()

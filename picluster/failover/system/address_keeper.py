@@ -340,6 +340,8 @@ class KernelAddressKeeper:
             self._floating_by_name[floating.name] = floating
             return
         if registered is not None:
+            if registered.address == floating.address and self._until_ns.pop(floating.name, None) is not None:
+                self._stale_filters.add(registered.interface)  # its connections go on, so `let_go` must not reset them
             self.let_go(registered)
         self._addresses.clean([floating.address])
         if self._gate is not None:

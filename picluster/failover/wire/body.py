@@ -20,6 +20,7 @@ from picluster.core.model.messages import (
     Heartbeat,
     Message,
     Offer,
+    Probe,
     Refusal,
     Release,
     Services,
@@ -50,6 +51,7 @@ _REFUSAL = struct.Struct("!QIB")
 _RELEASE = struct.Struct("!QB")
 _OFFER = struct.Struct("!B")
 _DEAD = struct.Struct("!Q")
+_PROBE = struct.Struct("!QB")
 
 _MOST_U64 = (1 << 64) - 1
 _KIND_HEARTBEAT = 1
@@ -65,6 +67,7 @@ _KIND_DATA = 10
 _KIND_CONNECTED = 11
 _KIND_FRAGMENT = 12
 _KIND_GRANT_WITH_HISTORY = 13
+_KIND_PROBE = 14
 _REPORT = struct.Struct("!BIBII")
 _NO_PERCENT = 0xFF
 _NO_AGE = 0xFFFF_FFFF
@@ -181,7 +184,7 @@ def _write_grant(grant: Grant) -> tuple[int, bytes]:
 
 
 def _write_report_or_fencing(
-    message: Services | DataReports | Fragment | Connected | Unheard | Dead, room: int
+    message: Services | DataReports | Fragment | Connected | Probe | Unheard | Dead, room: int
 ) -> tuple[int, bytes]:
     """Encode a message that is neither a heartbeat nor about a lease, and return the code of its kind and its bytes. `room`
     is the number of bytes available, and limits only the reports on services and data."""
@@ -194,6 +197,8 @@ def _write_report_or_fencing(
             return _KIND_FRAGMENT, write_fragment(message)
         case Connected():
             return _KIND_CONNECTED, write_connected(message)
+        case Probe():
+            return _KIND_PROBE, _PROBE.pack(message.number, message.is_answer)
         case Unheard():
             return _KIND_UNHEARD, write_name(message.node)
         case Dead():
@@ -259,6 +264,11 @@ def _read_dead(body: bytes, offset: int) -> tuple[Dead, int]:
     return Dead(node, incarnation), offset
 
 
+def _read_probe(body: bytes, offset: int) -> tuple[Probe, int]:
+    number, is_answer = _PROBE.unpack_from(body, offset)
+    return Probe(number, (False, True)[is_answer]), offset + _PROBE.size
+
+
 _READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
     _KIND_HEARTBEAT: read_heartbeat,
     _KIND_CLAIM: _read_claim,
@@ -273,4 +283,5 @@ _READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
     _KIND_CONNECTED: read_connected,
     _KIND_FRAGMENT: read_fragment,
     _KIND_GRANT_WITH_HISTORY: _read_grant_with_history,
+    _KIND_PROBE: _read_probe,
 }

@@ -19,6 +19,8 @@ class WireSupport:
     """Whether the agent knows reports on data, the message `connected`, and the latest sensor readings."""
     fragments: bool
     grant_history: bool
+    fallbacks: bool
+    """Whether the agent answers probes, and knows that the note of a node on Wi-Fi is no fault."""
 
 
 @lru_cache(maxsize=16)
@@ -31,5 +33,9 @@ def find_wire_support(version: str) -> WireSupport:
         return not any(version.startswith(f"0.{earlier}.") for earlier in range(1, minor))
 
     return WireSupport(
-        services=is_at_least(2), data_reports=is_at_least(3), fragments=is_at_least(4), grant_history=is_at_least(6)
+        services=is_at_least(2),
+        data_reports=is_at_least(3),
+        fragments=is_at_least(4),
+        grant_history=is_at_least(6),
+        fallbacks=is_at_least(8),
     )

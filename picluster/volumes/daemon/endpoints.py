@@ -54,14 +54,15 @@ class Endpoints:
         address of it is known.
 
         The agent's answer is cached, much shorter for a node that has not answered its last call. A node with an address in
-        the inventory needs no agent, and none is asked for as long as that node answers.
+        the inventory needs no agent, and none is asked for as long as it answers there. Any other address may be that of its
+        Wi-Fi, which is to be left when the cable is back.
         """
         inventory_node = self._inventory.node(node)
         if inventory_node is None:
             raise VolumeError(f"{node} is not in the inventory")
         endpoint, has_answered = self._last_calls.get(node, (("", 0), False))
         is_written = inventory_node.address is not None
-        if is_written and has_answered:
+        if has_answered and endpoint[0] == str(inventory_node.address):
             return endpoint
         is_settled = has_answered and node in self._addresses
         cache_ns = ADDRESS_CACHE_NS if is_settled else ADDRESS_CACHE_NS // (5 if is_written else 25)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import ipaddress
 import socket
+from dataclasses import replace
 
 import pytest
 
@@ -64,6 +65,21 @@ def test_a_holder_that_waits_for_its_turn_meanwhile_spares_its_clients_the_waiti
             for end in (service, served, client):
                 end.close()
             keeper.close()
+
+
+@isolated
+def test_a_connection_outlasts_a_change_of_the_interface() -> None:
+    with Scene() as scene:
+        scene.plug_in_pi("wlan0", "dc:a6:32:00:00:02", last=2)
+        keeper = KernelAddressKeeper(scene.clock)
+        scene.take(keeper, replace(FLOATING, interface="wlan0"))
+        service, served, client = connected(scene, FLOATING)
+        scene.take(keeper, FLOATING)
+        client.sendall(b"x")
+        assert served.recv(1) == b"x"
+        assert scene.configured().count(host_route(FLOATING)) == 1
+        for end in (service, served, client, keeper):
+            end.close()
 
 
 @isolated

@@ -19,6 +19,7 @@ from picluster.core.model.messages import (
     Held,
     Message,
     Offer,
+    Probe,
     Refusal,
     RefusalReason,
     Release,
@@ -45,6 +46,7 @@ refusals = st.builds(Refusal, names, u64, st.sampled_from(RefusalReason), option
 offers = st.builds(Offer, names, causes)
 releases = st.builds(Release, names, u64, optional_names, causes)
 unheard, dead = st.builds(Unheard, names), st.builds(Dead, names, u64)
+probes = st.builds(Probe, u64, st.booleans())
 held = st.builds(Held, names, u32, u64, optional_names, causes, u64)
 hearings = st.builds(Hearing, names, u64, u32, st.integers(0, 100), u32)
 flags = st.none() | st.booleans()
@@ -92,7 +94,7 @@ def in_envelopes(messages: st.SearchStrategy[Message]) -> st.SearchStrategy[Enve
 
 
 envelopes = in_envelopes(
-    st.one_of(claims, grants, refusals, offers, releases, heartbeats, unheard, dead, data_reports, connected)
+    st.one_of(claims, grants, refusals, offers, releases, heartbeats, unheard, dead, probes, data_reports, connected)
 )
 
 
@@ -162,6 +164,7 @@ EXAMPLES: tuple[Envelope, ...] = (
         )
     ),
     envelope(Offer("web", Cause.MOVED)),
+    envelope(Probe(7, is_answer=True)),
     envelope(Unheard("pi3")),
     envelope(Dead("pi3", 0x0123456789ABCDEF)),
 )

@@ -41,6 +41,17 @@ def test_a_written_address_gives_way_to_the_one_at_which_the_node_is_heard(heard
     assert endpoints.find("pi2") == (called, 7001)
 
 
+def test_copies_return_from_the_wifi_although_the_node_answers_there():
+    heard = {"pi2": "192.0.2.22"}
+    now_ns = 100 * NS_PER_S
+    endpoints = Endpoints(make_inventory("192.0.2.2"), heard.copy, lambda: now_ns)
+    endpoints.note_call("pi2", endpoints.find("pi2"), has_answered=True)
+    assert endpoints.find("pi2") == ("192.0.2.22", 7001)
+    heard["pi2"] = "192.0.2.2"
+    now_ns += 6 * NS_PER_S
+    assert endpoints.find("pi2") == ("192.0.2.2", 7001)
+
+
 def test_one_answer_of_the_agent_serves_many_requests_until_one_fails():
     answers = [{"pi2": "192.0.2.2"}, {"pi2": "192.0.2.9"}, {}]
     now_ns = 100 * NS_PER_S
