@@ -81,7 +81,10 @@ class ServiceGate:
                 self._installed_groups |= existing_groups
                 self._netlink.commit(encode_batch(*self._build_table_messages(now)))
             elif existing_groups:
-                self._renew_leases(existing_groups, now)
+                try:
+                    self._renew_leases(existing_groups, now)
+                except FileNotFoundError:  # another program has flushed the ruleset
+                    self._netlink.commit(encode_batch(*self._build_table_messages(now)))
         except OSError as error:
             self._installed_groups.clear()
             raise KernelError(f"the kernel cannot silence services ({error.strerror})") from error
