@@ -91,17 +91,25 @@ class AgentConfiguration(NodeSettings):
     def fixed_at_start(self) -> dict[str, object]:
         """The settings that an agent cannot change while it runs, by their names for users."""
         return {
-            "the cluster's name": self.inventory.cluster,
-            "this node's name": self.node.name,
-            "its role": self.node.role,
-            "its port": self.node.port,
-            "its serial number": self.node.serial,
+            **list_fixed_settings(self.inventory, self.node),
             "mode": self.mode,
             "hosts": self.hosts,
             "run_dir": self.run_dir,
             "loopback.ports": tuple(sorted(self.loopback_ports.items())),
             "loopback.switch": self.switch,
         }
+
+
+def list_fixed_settings(inventory: Inventory, node: Node) -> dict[str, object]:
+    """Return what a node's agent takes from the inventory only at its start. It refuses a reload that changes any of it, so
+    `up` restarts it."""
+    return {
+        "the cluster's name": inventory.cluster,
+        "this node's name": node.name,
+        "its role": node.role.value,
+        "its port": node.port,
+        "its serial number": node.serial,
+    }
 
 
 def read_configuration(path: Path) -> AgentConfiguration:

@@ -153,6 +153,22 @@ def hash_dependencies(dependencies: tuple[Dependency, ...]) -> str:
 
 
 @frozen_dataclass
+class StartSettings:
+    """A dependency on the part of a file that a daemon reads only at its start, while it reloads the rest."""
+
+    part: str
+    mark: str
+
+    @property
+    def question(self) -> FactsQuery:
+        return FactsQuery()
+
+    def plan_changes(self, _facts: Facts, /) -> Iterator[Change]:
+        """Yield nothing: the file is another resource."""
+        yield from ()
+
+
+@frozen_dataclass
 class RetiredUnit:
     """A unit of picluster that is no longer needed."""
 

@@ -11,6 +11,7 @@ import tomllib
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 
+from picluster.agent.configuration import list_fixed_settings
 from picluster.agent.install import companion, sudo_rules
 from picluster.core.model.services import ORDERS_DIR
 from picluster.core.texts.amounts import join_with_and
@@ -18,7 +19,7 @@ from picluster.features import load_feature_parts
 from picluster.provision.needs import AgentFiles, Needs
 from picluster.provision.node_context import NodeContext
 from picluster.provision.resources import AbsentFile, Directory, Link, Resource, TextFile, build_managed_file
-from picluster.provision.restarts import Service
+from picluster.provision.restarts import Service, StartSettings
 from picluster.provision.settings import GroupMembership, OldSoftware, Software, User
 
 PART = "agent"
@@ -50,7 +51,8 @@ def resources(context: NodeContext) -> Iterator[Resource]:
     yield from sudo_rules.resources(context, PART, HOME)
     yield Directory(PART, ORDERS_DIR, 0o755, f"{USER}:{USER}")
     yield from (agent_toml, inventory, key, service)
-    restart_for = (software, sysusers_file, service, agent_toml)
+    fixed = StartSettings(PART, repr(list_fixed_settings(context.inventory, context.node)))
+    restart_for = (software, sysusers_file, service, agent_toml, fixed)
     reload_reason = _explain_needed_reload(context)
     restart_only = _has_missed_epoch(context)
     yield Service(PART, UNIT, restart_for, (inventory, key), False, reload_reason, restart_only, _describe_handover(context))

@@ -27,6 +27,7 @@ from tests.provision.example_nodes import (
     DEBIAN_PC,
     DEBIAN_PI,
     FRESH,
+    INVENTORY,
     KEY,
     MATERIAL,
     NAS,
@@ -435,6 +436,18 @@ def test_an_upgrade_that_is_cut_off_arrives_and_leaves_one_environment() -> None
 def test_an_agent_that_says_it_lives_by_others_reads_its_files(agent: AgentFact, why: str) -> None:
     found = plan("pi1", replace(done("pi1", TRIXIE), agent=agent))
     assert [change.reason for change in found.changes if change.what == "picluster"] == ([why] if why else [])
+
+
+@pytest.mark.parametrize(
+    ("edit", "state"),
+    [("port = 7000", "restarted"), ('serial = "10000000abcdef99"', "restarted"), ('switch = "attic"', "reloaded")],
+)
+def test_an_agent_restarts_for_what_it_cannot_reload(edit: str, state: str) -> None:
+    text = INVENTORY.replace("[nodes.pi1]", f"[nodes.pi1]\n{edit}")
+    edited = {"inventory": load(text, "home.toml"), "material": replace(MATERIAL, inventory_text=text.encode())}
+    for name, expected in (("pi1", state), ("pi2", "reloaded")):
+        [change] = [change for change in plan(name, done(name, TRIXIE), **edited).changes if change.what == "picluster"]
+        assert encode_step(change.steps[0])["state"] == expected
 
 
 @pytest.mark.parametrize(("epoch", "state"), [(2, "reloaded"), (1, "restarted")])
