@@ -41,7 +41,7 @@ from picluster.volumes.daemon.stalls import TICK_S, StallDetector
 from picluster.volumes.daemon.storage_watch import StorageWatch
 from picluster.volumes.daemon.warm_starts import WarmStarts
 from picluster.volumes.rules import messages
-from picluster.volumes.rules.assignment import Assignment, explain_restart
+from picluster.volumes.rules.assignment import Assignment, explain_restart, extract_membership
 from picluster.volumes.rules.mirror import choose_mirror_port
 from picluster.volumes.space.system.watch import SpaceWatch
 from picluster.volumes.system.btrfs import PLACE, VolumeFiles
@@ -117,6 +117,7 @@ class ServedVolumes:
         self._daemon = daemon
         self._path = path
         self._assignment = Assignment(place.inventory, place.node.name)
+        place = replace(place, inventory=extract_membership(place.inventory))
         self._reports = build_agent_reports(place)
         self._node = replace(
             build_local_node(place, lambda: self._assignment, path.with_name(KEY_FILE_NAME), self._reports),

@@ -1,7 +1,7 @@
 """What the inventory assigns to the replicator of one node, and which edits it can follow while it runs."""
 
 from picluster.core.model.containers import Volume
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.inventory import Configuration, Inventory, Node
 
 
 class Assignment:
@@ -32,8 +32,8 @@ def explain_restart(old: Assignment, new: Assignment) -> str:
     It follows new volumes, and services that come, go or change. But a volume that it has begun to serve keeps its
     settings, its peers and its lease for the life of the process.
     """
-    if _extract_membership(old.inventory) != _extract_membership(new.inventory):
-        return "the nodes or voters have changed"
+    if extract_membership(old.inventory) != extract_membership(new.inventory):
+        return "the subnet, nodes or voters have changed"
     for volume in old.local_volumes:
         if new.volumes.get(volume.name) != volume:
             return f"the volume {volume.name} has changed or left"
@@ -44,10 +44,12 @@ def explain_restart(old: Assignment, new: Assignment) -> str:
     return ""
 
 
-def _extract_membership(inventory: Inventory) -> object:
-    """Return the nodes' endpoints, the voters and the epoch, as a value by which two inventories are compared."""
-    endpoints = {(node.name, node.address, node.port) for node in inventory.nodes}
-    return endpoints, inventory.configuration.voters, inventory.configuration.epoch
+def extract_membership(inventory: Inventory) -> Inventory:
+    """Return the part of the inventory that the replicator keeps from its start. It gets no more than this, so that nothing
+    else can be out of date after a reload."""
+    nodes = (Node(node.name, address=node.address, port=node.port) for node in inventory.nodes)
+    configuration = Configuration(inventory.configuration.epoch, inventory.configuration.voters, ())
+    return Inventory("", tuple(sorted(nodes, key=lambda node: node.name)), configuration, inventory.subnet)
 
 
 def _list_leases(assignment: Assignment, volume: Volume) -> set[object]:

@@ -35,7 +35,9 @@ def test_only_a_change_of_a_volume_that_it_serves_needs_a_restart(before, after,
     assert not explain_restart(assign(INVENTORY + before, "nas"), assign(INVENTORY + after, "nas"))
 
 
-@pytest.mark.parametrize(("old", "new"), [("epoch = ", "epoch = 1"), ("[nodes.pi2]", "[nodes.pi2]\nport = 7000")])
+@pytest.mark.parametrize(
+    ("old", "new"), [("epoch = ", "epoch = 1"), ("[nodes.pi2]", "[nodes.pi2]\nport = 7000"), ("1.0/24", "0.0/23")]
+)
 def test_a_change_of_the_cluster_restarts_a_voter_too(old, new):
     edited = INVENTORY.replace(old, new)
     assert "nodes or voters" in explain_restart(assign(INVENTORY + COPIED, "nas"), assign(edited + COPIED, "nas"))
