@@ -158,6 +158,7 @@ class Agent:
             self._carry_out,
             self.emit,
         )
+        self._use_settings(self._started_ns, settings)
 
     def _create_effect_runner(self, ports: Ports) -> EffectRunner:
         return EffectRunner(
@@ -180,7 +181,7 @@ class Agent:
         """
         ports = self.ports
         configuration = self.inventory.configuration
-        ports.keeper.clear_addresses(self.placement.floating_addresses)
+        self.placement.clear_addresses()
         now_ns = ports.clock.now_ns()
         remembered = dict(self._terms.restore_terms(configuration, now_ns))
         shared_term = remembered.pop("")
@@ -402,14 +403,19 @@ class Agent:
         self._carry_out(self.member.reconfigure(self.ports.clock.now_ns(), inventory.configuration))
         self.latency_meter.abort_measurement("the inventory was read again")
         self._unguard_removed_addresses(self.placement.floating_addresses, inventory.configuration.addresses)
+        self._use_settings(now_ns, settings)
+        self._carry_out(self.placement.review_interfaces(self.ports.clock.now_ns(), self.member))
+        self._heartbeats.hurry(self.ports.clock.now_ns())
+
+    def _use_settings(self, now_ns: int, settings: AgentConfiguration) -> None:
+        """Have each part derive what it needs from the settings, and drop the rest. A start and a reload both end here."""
+        inventory = settings.inventory
         self.settings = settings
         self.inventory = inventory
-        self.services.use_inventory(inventory)
-        self.placement.use_inventory(inventory)
-        self._carry_out(self.placement.review_interfaces(self.ports.clock.now_ns(), self.member))
         self.messenger.use_inventory(now_ns, inventory, settings.keyring)
         self.ports.beacon.leave_out([floating.address for floating in inventory.configuration.addresses])
-        self._heartbeats.hurry(self.ports.clock.now_ns())
+        for part in (self.services, self.placement, self._handover_checks, self._connections, self._last_takeovers):
+            part.use_inventory(inventory)
 
     def _unguard_removed_addresses(self, before: Sequence[FloatingAddress], after: Sequence[FloatingAddress]) -> None:
         remaining = {(floating.name, floating.address) for floating in after}

@@ -23,6 +23,11 @@ class HandoverChecks:
         self._forced_targets: dict[str, str] = {}
         """The node on which a user wants an address although its services may not run there, by address."""
 
+    def use_inventory(self, inventory: Inventory) -> None:
+        for by_address in (self.cancel_reasons, self._forced_targets):
+            for address in by_address.keys() - {floating.name for floating in inventory.configuration.addresses}:
+                del by_address[address]
+
     def approve_standby(self, now_ns: int, inventory: Inventory) -> None:
         """Raise ValueError if no other node could run a service of this node whose data is copied.
 

@@ -110,6 +110,10 @@ def find_address_outside_subnet(
     return None
 
 
+def _identify(floating: FloatingAddress) -> tuple[str, IPAddress, str]:
+    return floating.name, floating.address, floating.interface
+
+
 def _is_routable(address: IPAddress) -> bool:
     return not address.is_loopback and not address.is_link_local
 
@@ -126,6 +130,8 @@ class AddressInterfaces:
         """The interface that the inventory names for this node, by address."""
         self._changed: frozenset[str] = frozenset()
         """Addresses whose interface in the inventory has changed since the last check."""
+        self._cleared: set[tuple[str, IPAddress, str]] = set()
+        """The name, IP address and interface of each address that the keeper guards."""
         self._reported_notices: tuple[str, ...] = ()
         self.due_ns = 0
         """When the next check is due."""
@@ -170,6 +176,12 @@ class AddressInterfaces:
                 interface = choose_interface(floating, interface, interfaces, self._floating_ips).interface
             self._floating_by_name[floating.name] = replace(floating, interface=interface)
         self.due_ns = 0
+
+    def clear_addresses(self) -> None:
+        """Remove what an earlier run has left of the addresses, and guard them. Raises KernelError if one is this machine's
+        own."""
+        self._keeper.clear_addresses(self.floating_addresses)
+        self._cleared = set(map(_identify, self.floating_addresses))
 
     def list_notices(self) -> tuple[str, ...]:
         """Return a sentence for each address that goes on another interface than the inventory names."""
@@ -226,8 +238,7 @@ class AddressInterfaces:
                     *member.handle_interface_change(now_ns, name),
                     Emit(Event(EventKind.FITNESS, Severity.INFO, text)),
                 ]
-            else:
-                self._watch_interface(self._floating_by_name[name])
+        self._guard_addresses(interfaces, held)
         self._changed = frozenset()
         self.networks = rank_networks(interfaces)
         self.note = "; ".join(map(str, self._list_reasons(interfaces)))
@@ -270,10 +281,19 @@ class AddressInterfaces:
             if text not in previous_notices:
                 yield Emit(Event(EventKind.FITNESS, Severity.WARNING, text))
 
-    def _watch_interface(self, floating: FloatingAddress) -> None:
-        """Make the address keeper watch the link of the address's interface from now on."""
-        with suppress(KernelError):  # the address is this machine's own by now; `hold` will report that
-            self._keeper.clear_addresses([floating])
+    def _guard_addresses(self, interfaces: Iterable[NetworkInterface], held: Collection[str]) -> None:
+        """Have the keeper guard each address and watch its interface, as after a start, also if the rules were removed.
+
+        One that this machine still has as its own is left alone: the gate would disconnect the machine.
+        """
+        own_ips = {address.ip for link in interfaces for address in link.addresses if address.network.num_addresses > 1}
+        guarded = [floating for floating in self.floating_addresses if floating.address not in own_ips]
+        new = [floating for floating in guarded if _identify(floating) not in self._cleared and floating.name not in held]
+        with suppress(KernelError):  # the next check tries again, and `hold` reports it
+            if new:
+                self._keeper.clear_addresses(new)
+            self._cleared = set(map(_identify, guarded))
+            self._keeper.restore_gate()
 
     def _read_interfaces(self) -> Sequence[NetworkInterface] | None:
         """Return this machine's network interfaces; None if they cannot be read, or the keeper needs none."""

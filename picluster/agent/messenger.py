@@ -108,6 +108,9 @@ class Messenger:
                 link.configured = Endpoint(str(node.address), node.port) if node.address else None
                 self.links[node.name] = link
         self.links |= {name: link for name, link in observers.items() if inventory.node(name) is None}
+        self._fragments = {name: fragments for name, fragments in self._fragments.items() if name in self.links}
+        for name in previous_links.keys() - self.links.keys():
+            self._events.forget_peer(name)
         self._floating_hosts = frozenset(str(floating.address) for floating in inventory.configuration.addresses)
         for name, link in self.links.items():
             link.silent_ns = self.silent_ns

@@ -70,6 +70,9 @@ class Reachability:
         `held` are the addresses that it holds, and `peers` the latest heartbeats of live peers.
         """
         holders = {lease.address: name for name, heartbeat in peers.items() for lease in heartbeat.holds}
+        self._checks = {
+            floating.name: self._checks[floating.name] for floating in addresses if floating.name in self._checks
+        }
         for floating in addresses:
             self._check_holder(now_ns, floating, "" if floating.name in held else holders.get(floating.name, ""), peers)
         if now_ns >= self._unfit_until_ns:

@@ -133,7 +133,11 @@ class AddressKeeper(Protocol):
 
     def clear_addresses(self, addresses: Iterable[FloatingAddress]) -> None:
         """Remove all these addresses from this machine and close their gates. To be called before the agent sends its first
-        datagram."""
+        datagram, and for each address that is new or has another interface, unless it is held."""
+        ...
+
+    def restore_gate(self) -> None:
+        """Create the gate again if another program has removed it. A holder does so with each renewal anyway."""
         ...
 
     def prepare(self, floating: FloatingAddress) -> None:

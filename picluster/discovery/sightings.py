@@ -57,14 +57,21 @@ class SightingTable:
         self._nodes = frozenset(nodes)
         self._runs: dict[str, dict[int, _Run]] = {}
         self._observers: dict[int, _Run] = {}
-        self._strangers: dict[str, int] = {}
-        self._clusters: dict[str, int] = {}
+        self._strangers: dict[str, _Run] = {}
+        self._clusters: dict[str, _Run] = {}
         self._sighting_count = 0
 
     def set_nodes(self, nodes: Collection[str]) -> None:
-        """Replace the names of the inventory's nodes after it was reloaded, and forget the sightings of removed nodes."""
+        """Replace the names of the inventory's nodes after it was reloaded. A removed node becomes a stranger, and a
+        stranger that was added is found without another sighting."""
         self._nodes = frozenset(nodes)
-        self._runs = {node: runs for node, runs in self._runs.items() if node in self._nodes}
+        for node in [node for node in self._runs if node not in self._nodes]:
+            if runs := self._runs.pop(node):
+                self._strangers[node] = next(reversed(runs.values()))
+        for node in [node for node in self._strangers if node in self._nodes]:
+            run = self._strangers.pop(node)
+            self._runs[node] = {run.sighting.incarnation: run}
+        _drop_oldest(self._strangers, MOST_STRANGERS)
 
     def observe(self, sighting: DiscoveredAgent, now_ns: int) -> None:
         """Record an mDNS sighting of an agent. A sighting without endpoints is a goodbye, and removes the entry."""
@@ -91,12 +98,12 @@ class SightingTable:
 
     def other_clusters(self, now_ns: int) -> tuple[str, ...]:
         """Return the names of other clusters that were sighted recently, in alphabetical order."""
-        return tuple(sorted(name for name, at_ns in self._clusters.items() if now_ns - at_ns <= FORGET_NS))
+        return tuple(sorted(name for name, run in self._clusters.items() if now_ns - run.at_ns <= FORGET_NS))
 
     def find_unknown_nodes(self, now_ns: int) -> tuple[str, ...]:
         """Return the node names that were recently sighted in this cluster but are not in the inventory, in alphabetical
         order."""
-        return tuple(sorted(name for name, at_ns in self._strangers.items() if now_ns - at_ns <= FORGET_NS))
+        return tuple(sorted(name for name, run in self._strangers.items() if now_ns - run.at_ns <= FORGET_NS))
 
     def find_duplicate_nodes(self, now_ns: int) -> tuple[str, ...]:
         """Return the nodes under whose name two machines seem to run, in alphabetical order. The usual cause is a copied
@@ -133,12 +140,11 @@ class SightingTable:
         runs[sighting.incarnation] = _Run(sighting, first, self._sighting_count, now_ns)
         _drop_oldest(runs, limit)
 
-    @staticmethod
-    def _record_name(names: dict[str, int], name: str, sighting: DiscoveredAgent, now_ns: int, limit: int) -> None:
-        """Store when a name was sighted, keeping at most `limit` names, or remove the name if the sighting is a goodbye."""
+    def _record_name(self, names: dict[str, _Run], name: str, sighting: DiscoveredAgent, now_ns: int, limit: int) -> None:
+        """Store a name's last sighting, keeping at most `limit` names, or remove the name if the sighting is a goodbye."""
         names.pop(name, None)
         if sighting.endpoints:
-            names[name] = now_ns
+            names[name] = _Run(sighting, self._sighting_count, self._sighting_count, now_ns)
         _drop_oldest(names, limit)
 
     @staticmethod

@@ -14,7 +14,7 @@ from picluster.agent.interface_choice import AddressInterfaces
 from picluster.agent.messenger import Messenger
 from picluster.core.interfaces import TcpClients
 from picluster.core.measures import NS_PER_MS, NS_PER_S
-from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.messages import Connected, TcpClient
 from picluster.failover.ballot import NEVER_NS
 from picluster.failover.member import Member
@@ -51,6 +51,11 @@ class DeadConnections:
         self._next_scan_ns = 0
         self._repeat_ns = 0
         self._successors: dict[str, list[str]] = {}
+
+    def use_inventory(self, inventory: Inventory) -> None:
+        names = {floating.name for floating in inventory.configuration.addresses}
+        self._clients_by_address = {name: clients for name, clients in self._clients_by_address.items() if name in names}
+        self._successors = {name: nodes for name, nodes in self._successors.items() if name in names}
 
     @property
     def due_ns(self) -> int:

@@ -85,6 +85,10 @@ class LocalServices:
         self.leases.kill_readdressed_services(inventory)  # while the old inventory is in force
         self.outbox.next_repeat_ns = 0
         self._tasks.removed_services = frozenset()
+        used_mb = self._tasks.used_mb
+        self._tasks.used_mb = {
+            service.name: used_mb[service.name] for service in inventory.services if service.name in used_mb
+        }
         self.catalog.use_inventory(inventory)
 
     def repeat_requests(self, now_ns: int) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 from picluster.agent.observation.snapshot_builder import PeerReport
 from picluster.core.frozen import replace
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.messages import Held
 from picluster.failover.configuration_step import supersedes
 
@@ -20,6 +21,10 @@ class LastTakeovers:
 
     def __init__(self) -> None:
         self._latest: dict[str, tuple[str, int, int]] = {}
+
+    def use_inventory(self, inventory: Inventory) -> None:
+        find_address = inventory.configuration.find_address
+        self._latest = {address: takeover for address, takeover in self._latest.items() if find_address(address)}
 
     def drop_outdated_holds(self, reports: Mapping[str, PeerReport], now_ns: int) -> dict[str, PeerReport]:
         """Record the takeovers in the nodes' reports, and return the reports without addresses that others have taken

@@ -69,6 +69,7 @@ class PeerEvents:
         """Forget that the peer was present, so that its absence causes no event."""
         self._present.discard(name)
         self._endpoints.pop(name, None)
+        self._twin_reported_ns.pop(name, None)
 
     def _report_arrival(self, name: str, link: PeerLink) -> Event:
         self._endpoints[name] = link.endpoint or Endpoint("", 0)

@@ -151,6 +151,10 @@ class KernelAddressKeeper:
         for floating in floating_addresses:
             self._until_ns.pop(floating.name, None)
 
+    def restore_gate(self) -> None:
+        if self._gate is not None:
+            self._gate.restore()
+
     def prepare(self, floating: FloatingAddress) -> None:
         """Add the address behind a closed gate, so that a following `hold` is quick. Errors are ignored. Nothing is added
         without a gate, if the address is held already, or if its interface has no own address."""

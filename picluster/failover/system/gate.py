@@ -261,6 +261,18 @@ class Gate:
             self._has_nat_rules = True
             self._recreate_tables(self._covered.values())
 
+    def restore(self) -> None:
+        """Create the rules again if another program has changed them. Raises KernelError."""
+        try:
+            if not self._covered or read_generation(self._netlink) == self._generation.number:
+                return
+        except OSError as error:
+            raise _explain_nftables_error(error) from error
+        if not self._are_rules_intact():
+            self._generation.number = UNKNOWN_GENERATION  # if the next step fails, a renewal compares again
+            self._recreate_tables(self._covered.values())
+            self._restored = True
+
     def take_restored_flag(self) -> bool:
         """Return whether the rules had to be created again since the last call, because another program had changed them."""
         restored = self._restored

@@ -69,6 +69,9 @@ class LoopbackAddressKeeper:
         for floating in addresses:
             self.let_go(floating)
 
+    def restore_gate(self) -> None:
+        """Do nothing, since a port has no gate."""
+
     def prepare(self, floating: FloatingAddress) -> None:
         """Do nothing, since a bound port answers at once."""
 

@@ -122,6 +122,7 @@ class Keeper:
     rightless: str = ""
     changed: bool = False
     links: tuple[NetworkInterface, ...] = (NetworkInterface("eth0", up=True, addresses=(ip_interface("10.77.0.11/24"),)),)
+    guarded: dict[str, tuple[IPAddress, str]] = field(default_factory=dict)
     looks: bool = False
     """Whether addresses can be looked up on the wire here."""
 
@@ -146,6 +147,10 @@ class Keeper:
 
     def clear_addresses(self, addresses: Iterable[FloatingAddress]) -> None:
         self.record.append(("clean slate", *(floating.name for floating in addresses)))
+        self.guarded |= {floating.name: (floating.address, floating.interface) for floating in addresses}
+
+    def restore_gate(self) -> None:
+        """Nobody removes it."""
 
     def prepare(self, floating: FloatingAddress) -> None:
         """What is seen of it is `hold`."""
@@ -164,6 +169,7 @@ class Keeper:
 
     def forget(self, floating: FloatingAddress) -> None:
         self._do("forget", floating.name)
+        self.guarded.pop(floating.name, None)
 
     def announce(self, floating: FloatingAddress) -> None:
         self._do("announce", floating.name)
@@ -353,7 +359,8 @@ class Bench:
         self.codec = Codec("bench", KEYRING)
         self.puppets = {name: Puppet(self, name, 2000 + number) for number, name in enumerate(("pi2", "pi3"))}
 
-    def settings_with(self, newer: Inventory) -> AgentConfiguration:
+    @staticmethod
+    def settings_with(newer: Inventory) -> AgentConfiguration:
         node = newer.node("pi1")
         assert node is not None
         return AgentConfiguration(node, newer, Path("/nowhere"), keyring=KEYRING)

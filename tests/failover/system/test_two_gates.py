@@ -46,6 +46,34 @@ def test_renewals_of_services_are_no_foreign_change_and_hide_none() -> None:
 
 @pytest.mark.needs("root", "nft")
 @isolated
+def test_a_renewal_restores_the_rules_of_all_services_after_a_flush() -> None:
+    services = ServiceGate()
+    until_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME) + 600_000 * MS
+    for name in ("home", "diary"):
+        services.open({name: (Path("/"), 1)}, until_ns)
+    before = subprocess.check_output(["nft", "--terse", "list", "ruleset"])
+    subprocess.run(["nft", "flush", "ruleset"], check=True)
+    services.open({"home": (Path("/"), 1)}, until_ns)
+    assert subprocess.check_output(["nft", "--terse", "list", "ruleset"]) == before != b""
+
+
+@pytest.mark.needs("root", "nft")
+@isolated
+def test_a_gate_without_a_lease_is_restored_too() -> None:
+    gate = Gate()
+    gate.cover(FLOATING)
+    before = subprocess.check_output(["nft", "list", "ruleset"])
+    subprocess.run(["nft", "add", "table", "inet", "other"], check=True)
+    gate.restore()
+    assert not gate.take_restored_flag()
+    subprocess.run(["nft", "flush", "ruleset"], check=True)
+    gate.restore()
+    assert gate.take_restored_flag()
+    assert subprocess.check_output(["nft", "list", "ruleset"]) == before != b""
+
+
+@pytest.mark.needs("root", "nft")
+@isolated
 def test_the_kernel_gets_the_timeout_of_a_services_lease() -> None:
     services = ServiceGate()
     for lease_s in (1_000, 5_000):
