@@ -8,14 +8,17 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from picluster.agent.configuration import read_keyring
+from picluster.agent.configuration import compute_files_digest, read_keyring
 from picluster.agent.observation.entry import open_observer
 from picluster.agent.observation.observer import Observer, SnapshotFeed
 from picluster.core.console.options import option, repeated
 from picluster.core.console.time_arguments import parse_duration_s
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import Plain, to_plain
 from picluster.core.model.snapshot import ClusterSnapshot, Health, NodeState
 from picluster.core.texts.link_faults import NOT_SENDING_STATES
+from picluster.errors import PiclusterError
+from picluster.failover.wire import Keyring
 from picluster.failover.wire.releases import find_wire_support
 from picluster.inventory.commands.inventory_option import InventoryOption, find_inventory
 from picluster.inventory.files import read_inventory
@@ -64,26 +67,46 @@ class ObserverOptions(InventoryOption):
     )
 
 
+class ClusterFiles:
+    """The inventory and the key of the cluster that is observed."""
+
+    def __init__(self, options: ObserverOptions) -> None:
+        self._inventory = find_inventory(options.inventory)
+        self._key = options.key_file or find_cluster_key_file(self._inventory)
+        self._digest = ""
+
+    def read(self) -> tuple[Inventory, Keyring]:
+        self._digest = compute_files_digest(self._inventory, self._key)
+        return read_inventory(self._inventory), read_keyring(self._key)
+
+    def reload(self, observer: Observer) -> None:
+        """Give the observer the files if they have changed. Raises PiclusterError, once for each change."""
+        if compute_files_digest(self._inventory, self._key) not in ("", self._digest):  # an editor may be replacing one
+            inventory, keyring = self.read()
+            if inventory.cluster != observer.messenger.inventory.cluster:
+                raise PiclusterError(f"{self._inventory} is about another cluster now; run the command again")
+            observer.use_inventory(inventory, keyring)
+
+
 def join_cluster(options: ObserverOptions) -> Observer:
     """Read the inventory and the cluster's key, and return an open observer, which the caller has to close."""
-    path = find_inventory(options.inventory)
-    inventory = read_inventory(path)
-    keyring = read_keyring(options.key_file or find_cluster_key_file(path))
-    return open_observer(inventory, keyring, options.hosts)
+    return open_observer(*ClusterFiles(options).read(), options.hosts)
 
 
 def open_feed(options: ObserverOptions) -> SnapshotFeed:
     """Join the cluster as an observer that keeps running in a thread, and return the feed of its snapshots.
 
-    Waits until the first snapshot shows the cluster, but at most `ARRIVAL_S`.
+    Waits until the first snapshot shows the cluster, but at most `ARRIVAL_S`. The feed follows edits of the inventory and
+    the key.
     """
-    observer = join_cluster(options)
+    files = ClusterFiles(options)
+    observer = open_observer(*files.read(), options.hosts)
     try:
         observe_until(observer, ARRIVAL_S, lambda snapshot: snapshot.health is not Health.DOWN)
     except BaseException:
         observer.close()
         raise
-    return SnapshotFeed(observer)
+    return SnapshotFeed(observer, lambda: files.reload(observer))
 
 
 def observe_until(observer: Observer, timeout_s: float, condition: Callable[[ClusterSnapshot], bool]) -> None:

@@ -11,7 +11,7 @@ import threading
 import time
 from bisect import insort
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from random import Random
 
 from picluster import __version__
@@ -26,11 +26,13 @@ from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.messages import Heartbeat
 from picluster.core.model.snapshot import ClusterSnapshot, EventView
+from picluster.errors import PiclusterError
 from picluster.failover.wire import Keyring
 
 EVENTS_KEPT = 100
 SNAPSHOT_INTERVAL_S = 0.1
 """Interval of a feed's snapshots."""
+RELOAD_INTERVAL_S = 1.0
 ARRIVAL_NS = 3_000_000_000
 """How long after joining an observer does not report what it finds as new events."""
 
@@ -50,7 +52,6 @@ class Observer:
     def __init__(
         self, identity: Identity, inventory: Inventory, keyring: Keyring, ports: ObserverPorts, chance: Random
     ) -> None:
-        self._inventory = inventory
         self._clock = ports.clock
         self._datagrams = ports.datagrams
         self._beacon = ports.beacon
@@ -63,6 +64,17 @@ class Observer:
         """The events with their wall-clock time, in the order in which they happened, not in which they were noticed."""
         self._log_messages: deque[str] = deque(maxlen=EVENTS_KEPT)
         self._log_handler = EventLogHandler(self._log_messages.append)
+        self.use_inventory(inventory, keyring)
+
+    def use_inventory(self, inventory: Inventory, keyring: Keyring) -> None:
+        self._inventory = inventory
+        self.messenger.use_inventory(self._clock.now_ns(), inventory, keyring)
+        self._beacon.leave_out([floating.address for floating in inventory.configuration.addresses])
+        self._last_takeovers.use_inventory(inventory)
+
+    def warn(self, text: str) -> None:
+        """Add a warning to the events of the next snapshot."""
+        self._log_messages.append(text)
 
     def filenos(self) -> tuple[int, ...]:
         """Return the descriptors to wait on: those of the datagram sockets and of the mDNS beacon."""
@@ -138,8 +150,10 @@ class Observer:
 class SnapshotFeed:
     """Runs an observer in a thread of its own, for programs that only need its latest snapshot."""
 
-    def __init__(self, observer: Observer) -> None:
+    def __init__(self, observer: Observer, reload: Callable[[], None] = lambda: None) -> None:
+        """`reload` is called every second in the observer's thread. Its PiclusterError becomes a warning."""
         self._observer = observer
+        self._reload = reload
         self._latest = observer.snapshot()
         self._failure: Exception | None = None
         self._stop = threading.Event()
@@ -166,8 +180,15 @@ class SnapshotFeed:
 
         `latest` raises it in the caller's thread.
         """
+        reload_s = 0.0
         try:
             while not self._stop.is_set():
+                if time.monotonic() >= reload_s:
+                    reload_s = time.monotonic() + RELOAD_INTERVAL_S
+                    try:
+                        self._reload()
+                    except PiclusterError as error:
+                        self._observer.warn(f"the earlier inventory stays in use: {' '.join(str(error).split())}")
                 self._observer.run_for(SNAPSHOT_INTERVAL_S)
                 self._latest = self._observer.snapshot()
         except Exception as error:  # `latest` raises it in the caller's thread
