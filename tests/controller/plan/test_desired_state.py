@@ -440,7 +440,7 @@ def test_an_agent_that_says_it_lives_by_others_reads_its_files(agent: AgentFact,
 
 @pytest.mark.parametrize(
     ("edit", "state"),
-    [("port = 7000", "restarted"), ('serial = "10000000abcdef99"', "restarted"), ('switch = "attic"', "reloaded")],
+    [("port = 7000", "restarted"), (f'serial = "{TRIXIE.serial}"', "restarted"), ('switch = "attic"', "reloaded")],
 )
 def test_an_agent_restarts_for_what_it_cannot_reload(edit: str, state: str) -> None:
     text = INVENTORY.replace("[nodes.pi1]", f"[nodes.pi1]\n{edit}")
