@@ -28,6 +28,7 @@ from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.interfaces import AddressKeeper, Clock, TcpClients
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.services import ORDERS_DIR, ORDERS_FILE_NAME
+from picluster.core.portable.clock import reload_time_zone
 from picluster.core.portable.host import LINUX, NAME
 from picluster.core.system.clock import BootClock
 from picluster.core.system.sd_notify import Supervisor
@@ -67,7 +68,7 @@ def run_agent(path: Path, *, urgent: bool = False) -> None:
         agent = Agent(settings, ports, identity, SystemRandom(), journal.log)
         cleanup.callback(agent.close)
         agent.listeners.append(lambda logged: supervisor.set_status(logged.event.text))
-        reloads = Reloads(partial(read_configuration, path), agent.reconfigure)
+        reloads = Reloads(partial(reread_configuration, path), agent.reconfigure)
         reload = partial(reloads.request_reload, partial(report_refused_reload, agent))
         agent.start()
         if settings.mode is Mode.KERNEL:
@@ -187,6 +188,11 @@ def check_board(settings: AgentConfiguration, serial_file: Path = SERIAL_FILE) -
             f"this board's serial number is {serial}, and the inventory expects {expected} for {settings.node.name}: the "
             "card was copied, or put into another Pi. If this board is the right one, correct `serial` in the inventory"
         )
+
+
+def reread_configuration(path: Path) -> AgentConfiguration:
+    reload_time_zone()
+    return read_configuration(path)
 
 
 def report_refused_reload(agent: Agent, refusal: str) -> None:

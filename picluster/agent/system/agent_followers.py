@@ -10,6 +10,7 @@ from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.workers import QUIET_S
 from picluster.agent.configuration import NodeSettings, compute_files_digest, read_node_settings
 from picluster.agent.system.control import ask, follow
+from picluster.core.portable.clock import reload_time_zone
 from picluster.core.signal_orders import Order
 from picluster.core.system.daemon import Daemon
 from picluster.core.system.file_changes import watch_file_changes
@@ -26,6 +27,7 @@ def read_settings_with_digest(path: Path) -> tuple[NodeSettings, str]:
     The files are read again after the digest: a change between the two reads that is reverted later would otherwise stay in
     use, and no comparison of digests would show it.
     """
+    reload_time_zone()
     while True:
         settings = read_node_settings(path)
         digest = compute_files_digest(path, settings.inventory_file)

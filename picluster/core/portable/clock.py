@@ -21,6 +21,17 @@ def choose_boot_clock() -> Callable[[], int]:
     return partial(time.clock_gettime_ns, time.CLOCK_MONOTONIC)
 
 
+def reload_time_zone() -> None:
+    """Have this process use the machine's present time zone: the C library reads it only once.
+
+    `tzset` stops all threads while it waits for the disk, so the file is read into the page cache first.
+    """
+    if sys.platform != "win32":
+        with suppress(OSError):
+            Path("/etc/localtime").read_bytes()
+        time.tzset()
+
+
 def detect_local_time_zone() -> str | None:
     """Return this machine's time zone, such as Europe/Berlin, or None if unknown. Windows has names of its own, which
     tzlocal translates."""

@@ -20,6 +20,7 @@ from picluster.core.model.containers import Volume, copies_note_name, derive_mir
 from picluster.core.model.events import LAST_SECONDS
 from picluster.core.model.executor_messages import SendData
 from picluster.core.model.volume_notes import closing_note_name
+from picluster.core.portable.clock import reload_time_zone
 from picluster.core.portable.line_writer import LineWriter
 from picluster.core.requests import Answer, Request
 from picluster.core.system import board_reset
@@ -143,6 +144,7 @@ class ServedVolumes:
         """Read the inventory again, and serve its new volumes too. Raises PiclusterError, and goes on as before, if the
         inventory is wrong or needs a restart."""
         with self._reloading:
+            reload_time_zone()
             assignment = Assignment(read_node_settings(self._path).inventory, self._node.name)
             if reason := explain_restart(self._assignment, assignment):
                 log(f"needs a restart: {reason}")
