@@ -1,7 +1,6 @@
 """Each key of the inventory works on a fresh card at the first attempt, and takes effect by one `up` on a running node."""
 
 import random
-import re
 from contextlib import suppress
 from fnmatch import fnmatch
 
@@ -13,42 +12,10 @@ from picluster.errors import PiclusterError
 from picluster.inventory.keys import collect_inventory_keys
 from tests.controller.keys import table
 from tests.controller.keys.home import Home, apply_parts, make_cards, run_up
+from tests.controller.keys.leftovers import LEFTOVER
 from tests.controller.keys.table import ROWS, merge, parse, remove
 
 BASE = parse(table.BASE)
-LEFTOVERS = {
-    "packages stay with their files, since other programs may use them by now": [
-        r"package .*",
-        r"file /etc/(haproxy/haproxy.cfg|wiki/wiki.conf)",
-    ],
-    "data stays, and so does the account that owns the backups": [
-        r"file /(srv/.*|var/lib/picluster-(logs|rehearsals|backup(/\.ssh|/repository)?)|var/cache/picluster-backup)",
-        r"file /etc/sysusers.d/picluster-backup.conf|line /etc/passwd picluster-backup:.*",
-    ],
-    "the units that clean up after services stay: logs, files that were set aside, a full card": [
-        r"(file /etc/systemd/system/|enabled |running )picluster-(logs|layers|card|verify)\.(service|timer|path)",
-        r"file /etc/systemd/system/container-.service.d/picluster.card.conf",
-    ],
-    "what the units of containers call stays, since they need it to stop, and after a rollback": [
-        r"file /usr/local/(libexec/picluster-(step|links)|share/picluster-(docker|hooks)/.*)",
-        r"file /var/lib/picluster/links",
-    ],
-    "time zone, locale and Wi-Fi country are left as they are when the inventory does not set them": [
-        r"(file|link) /etc/(localtime|timezone|locale.conf|default/locale)",
-        r"line /etc/locale.gen .*|kernel cfg80211.ieee80211_regdom",
-    ],
-    "ARP settings stay, since a node that is no candidate any more still has to hand its addresses over": [
-        r"file /etc/sysctl.d/90-picluster-network.conf|sysctl net.ipv4.conf.all.*",
-    ],
-    "an earlier login keeps the controller's key and its groups, so that a wrong `user` locks nobody out": [
-        r"file (/home/\w+|/root)/.ssh(/authorized_keys)?|member (picluster|systemd-journal) \w+",
-    ],
-    "a PC that becomes a witness keeps its host name and its settings of SSH and apt, which are its owner's from then on": [
-        r"host name|file /etc/(hostname|hosts|apt/apt.conf.d/15picluster|ssh/sshd_config.d/10-picluster.conf)",
-    ],
-}
-"""What a node may keep from an earlier inventory, with the reason. It applies only where `up` leaves a fresh card alone."""
-LEFTOVER = re.compile("|".join(pattern for patterns in LEFTOVERS.values() for pattern in patterns))
 STOCK = {name: node.describe_state() for name, node in make_cards().items()}
 
 
