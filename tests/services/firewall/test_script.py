@@ -66,6 +66,7 @@ class Node(ExitStack):
     def __init__(self, folder):
         super().__init__()
         self.scripts = StepScript(folder)
+        self.invocation = self.scripts.write("run/systemd/units/invocation:container-wiki.service")
         self._network = self.enter_context(NetworkNamespace.create())
 
     def run(self, line):
@@ -132,6 +133,20 @@ def test_a_private_port_is_closed_while_the_inventory_or_the_running_version_say
     node.run("nft flush ruleset")
     node.restore()
     assert node.list_private_ports() == ["8080"], "the update was undone"
+
+
+def test_a_container_that_was_killed_leaves_no_rules(tmp_path, node):
+    private, opened = (write_inventory(tmp_path, port=port, guard=CHOICES["guard"][1]) for port in CHOICES["port"][:2])
+    node.apply(opened, source=CHOICES["source"][1])
+    node.run_steps(private, "ExecStartPre")
+    node.scripts.stand_in("podman")
+    node.run(f"INVOCATION_ID=next {node.scripts.path} start wiki image '' -- podman run")
+    assert node.list_private_ports() == []
+    node.run_steps(private, "ExecStartPre")
+    assert any("snat" in line for line in node.observe())
+    node.invocation.unlink()
+    node.restore()
+    assert [line for line in node.observe() if "snat" in line or "private" in line] == []
 
 
 def test_an_ordinary_start_changes_no_rule(tmp_path, node):
