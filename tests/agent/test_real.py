@@ -207,3 +207,17 @@ def test_two_cables() -> None:
         view = others[0].node(holder.name)
         assert view["endpoint"].startswith("10.78.0.")
         assert view["note"] == "eth0 has no link"
+
+
+@isolated
+def test_agents_that_have_met_by_ipv6_change_to_ipv4_while_one_of_them_renews() -> None:
+    need_ipv6()
+    with RealBench(ipv4=False, floating="fd77::100") as bench:
+        holder = bench.pis[bench.start()]
+        if holder.name != "pi1":
+            assert holder.run("move", "web", "--to", "pi1").returncode == 0
+        for pi in bench.running:
+            with pi.links() as links:
+                links.add_address("eth0", f"10.77.0.{10 + pi.number}/24")
+        until(lambda: all("pi1 is at 10.77.0.11:" in bench.pis[name].log for name in ("pi2", "pi3")), "pi1 sends by IPv4")
+        assert all(bench.pis["pi1"].node(name)["endpoint"].startswith("10.") for name in ("pi2", "pi3"))

@@ -62,6 +62,8 @@ class PathChoice:
         self._sources: set[Endpoint] = set()
         """Where this round's answers came from."""
         self._answered_rounds = 0
+        self._left: Endpoint | None = None
+        """The endpoint that was left for a better one at the beginning of this round."""
         self._newest_question = 0
 
     def begin_round(
@@ -76,13 +78,20 @@ class PathChoice:
         answered = [source for source in self._sources if rank(source) < rank(endpoint)]
         self._sources.clear()
         self._answered_rounds = self._answered_rounds + 1 if answered else 0
+        self._left = None
         if self._answered_rounds >= ANSWERED_ROUNDS:
+            self._left = endpoint
             self._answered_rounds = 0
             endpoint = min(answered, key=rank)
         others = (other for other in dict.fromkeys((configured, *hints)) if other is not None and other != endpoint)
         targets = [other for other in others if rank(other) < rank(endpoint)]
         self._awaited = range(now_ns, now_ns + len(targets))
         return endpoint, {target: Probe(number) for target, number in zip(targets, self._awaited, strict=True)}
+
+    def has_just_left(self, now_ns: int, source: Endpoint) -> bool:
+        """Tell whether a datagram from this source may have been sent before the peer learned of a change. A holder's
+        heartbeats follow its claims, so their grants would undo each change."""
+        return self._left is not None and now_ns < self.due_ns and source == self._left
 
     def forget_answers(self) -> None:
         self._sources.clear()

@@ -187,7 +187,8 @@ class PeerLink:
             self.well_since_ns = now_ns
         self._is_window_suspect = False
         self.heard_ns = now_ns
-        self.endpoint = None if source.host in self._floating_hosts else source
+        if not self._paths.has_just_left(now_ns, source):
+            self.endpoint = None if source.host in self._floating_hosts else source
         if isinstance(envelope.message, Heartbeat):
             self._record_heartbeat(now_ns, envelope.message)
         elif isinstance(envelope.message, Services):

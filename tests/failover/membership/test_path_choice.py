@@ -11,11 +11,11 @@ from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
 from picluster.core.model.local_network import NetworkInterface
-from picluster.core.model.messages import Probe
+from picluster.core.model.messages import Claim, Probe
 from picluster.failover.membership.path_choice import PathChoice, rank_networks
 from picluster.inventory import load
 from tests.agent.support.workbench import KEYRING, MS, Datagrams
-from tests.failover.membership.pair import heartbeat
+from tests.failover.membership.pair import GRANT, heartbeat
 
 INVENTORY = load('[cluster]\nname = "home"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n', "home.toml")
 NETWORKS = (ip_network("10.77.0.0/24"), ip_network("192.168.1.0/24"))
@@ -30,6 +30,8 @@ class TwoNodes:
     def __init__(self, version="0.8.0"):
         self.now_ns = 1_000_000 * MS
         self.heartbeat = replace(heartbeat(), version=version)
+        self.is_renewing = False
+        """Whether pi1 sends a claim right before each heartbeat, whose grant arrives after it."""
         self.dead = set()
         """Pairs of a sender and a path."""
         self.wires = {name: Datagrams([]) for name in ("pi1", "pi2")}
@@ -47,10 +49,17 @@ class TwoNodes:
         for _ in range(seconds * 4):
             for name, peer in (("pi1", "pi2"), ("pi2", "pi1")):
                 self.now_ns += 125 * MS
+                if self.is_renewing and name == "pi1":
+                    self.nodes[name].send(self.now_ns, peer, Claim("web", 1, 1, 1))
+                    self._carry(name, peer)
+                    self.nodes[peer].send(self.now_ns, name, GRANT)
                 self.nodes[name].review_paths(self.now_ns, [peer], NETWORKS)
                 self.nodes[name].send_heartbeats(self.now_ns, self.heartbeat, [peer])
                 self._carry(name, peer)
                 self._carry(peer, name)
+                if self.is_renewing and name == "pi1":
+                    self.nodes[name].send(self.now_ns, peer, Claim("web", 2, 1, 1))
+                    self._carry(name, peer)
 
     def _carry(self, sender, receiver):
         for to, data in self.wires[sender].sent:
@@ -80,6 +89,14 @@ def test_heartbeats_fall_back_and_return(dead, fallback, senders):
     for _ in range(10):
         nodes.run(1, dead, senders)
         assert nodes.path == fallback
+    nodes.run(7)
+    assert nodes.path == "cable"
+
+
+def test_a_grant_that_is_under_way_does_not_undo_the_return():
+    nodes = TwoNodes()
+    nodes.run(4, ["cable"])
+    nodes.is_renewing = True
     nodes.run(7)
     assert nodes.path == "cable"
 
