@@ -122,6 +122,17 @@ TARGETS = {
         "services/old_addresses/ports.py controller/old_addresses/commands/handover.py",
         "services/old_addresses controller/old_addresses",
     ),
+    "packet-rules": Target(
+        "controller/plan/packet_rules.py services/firewall/containers.py services/old_addresses/section.py "
+        "agent/system/ruleset_watch.py",
+        "services/old_addresses/test_ports.py agent/system/test_ruleset_watch.py",
+        "services/firewall services/old_addresses/test_packet_rules.py sites/vpn/test_forwarding.py",
+    ),
+    "old-firewall": Target(
+        "apps/moves/old_firewall.py apps/moves/forwarded_ports.py",
+        "apps/moves/test_port_question.py",
+        "apps/moves/test_old_firewall.py",
+    ),
     "services/timers": Target("services/timers/run_decision.py", "services/timers/test_turn.py"),
     "moves/proof": Target(
         "apps/moves/proof/comparison.py apps/moves/proof/mount_comparison.py apps/moves/proof/verdict.py", "apps/moves/proof"
