@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from zlib import crc32
 
 from picluster.core.model.inventory import Inventory, IPAddress
 from picluster.core.model.service_notes import ports_stamp_path
@@ -269,7 +270,15 @@ def _render_site(
     if any(server.agent_port for server in site_servers):
         yield f'    default-server agent-check agent-inter 500ms agent-send "{site.service}\\n"'
     for server in site_servers:
-        yield " ".join([f"    server {server.name} {server.host}:{site.port}", *_list_server_options(site, server)])
+        name = _name_server(site, server, source)
+        yield " ".join([f"    server {name} {server.host}:{site.port}", *_list_server_options(site, server)])
+
+
+def _name_server(site: Site, server: Server, source: str) -> str:
+    """At a reload, the saved state of a server with the same name overrules its ports and TLS, and keeps it down if it has
+    no check any more. So a server with other settings gets another name."""
+    settings = f"{server.host} {site.port} {server.agent_port} {site.https} {source}"
+    return f"{server.name}.{crc32(settings.encode()):08x}"
 
 
 def _list_server_options(site: Site, server: Server) -> Iterator[str]:

@@ -159,7 +159,7 @@ port = 8123
         with served(place):
             door.until(lambda: door.ask("ha.home")[0] == 200, "it answers")
             door.until(
-                lambda: re.search("^ha.home,home,.*,UP,", door.command("show stat"), re.MULTILINE), "a check has passed"
+                lambda: re.search(r"^ha.home,home\..*,UP,", door.command("show stat"), re.MULTILINE), "a check has passed"
             )
         visitor = threading.Thread(target=lambda: answers.append(door.ask("ha.home")[0]))
         visitor.start()

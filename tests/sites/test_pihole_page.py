@@ -65,7 +65,6 @@ def test_a_site_of_any_service_can_lead_to_the_holder():
     with pytest.raises(InventoryError, match="photos has no floating address"):
         load(text, "home.toml")
     photos, door = load(text.replace("[services.photos]", '[services.photos]\naddress = "web"'), "home.toml").services
-    assert [line for line in door.made_files[0][1].splitlines() if line.startswith("    server ")] == [
-        "    server web 192.168.1.50:8000"
-    ]
+    servers = [line.split()[2:] for line in door.made_files[0][1].splitlines() if line.startswith("    server ")]
+    assert servers == [["192.168.1.50:8000"]]
     assert not photos.drained_ports
