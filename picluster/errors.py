@@ -168,6 +168,10 @@ class VolumeWaitsError(VolumeError):
     """A volume cannot be opened yet, since it waits for other nodes."""
 
 
+class NewVolumeWaitsError(VolumeWaitsError):
+    """A volume that has never been used waits for other nodes."""
+
+
 class UseUnknownError(PiclusterError, RuntimeError):
     """Whether a program still writes to the data cannot be determined."""
 

@@ -169,6 +169,8 @@ SENTENCES = {
 }
 """The sentence for each code. A reason with any other code carries its text as its value. Agents of 0.3.0 get these
 sentences, and decide by some of them."""
+NEW_VOLUME = "new"
+"""The second value of `DATA_WAITS` for a volume that has never been used."""
 BY_WALL_CLOCK = "wall-clock"
 """Marks an age that relies on a node's time of day (`picluster.core.conditions.older_copies`)."""
 LASTING_CODES = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON, Code.PORTS_LEFT, Code.CARD_DAMAGED)

@@ -18,7 +18,7 @@ from dataclasses import asdict, replace
 from typing import Any, Protocol
 
 from picluster.core.conditions.notes import encode_reasons
-from picluster.core.conditions.reasons import Code, Reason, extract_error_reason, make_reason
+from picluster.core.conditions.reasons import NEW_VOLUME, Code, Reason, extract_error_reason, make_reason
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume, copies_note_name
 from picluster.core.model.volume_notes import format_opening_note, opening_note_name, size_note_name
@@ -29,9 +29,11 @@ from picluster.errors import (
     DataLostError,
     DataMisplacedError,
     DiskMissingError,
+    NewVolumeWaitsError,
     VolumeError,
     VolumeWaitsError,
 )
+from picluster.volumes.daemon.first_copy import FirstCopy
 from picluster.volumes.daemon.majority_record import MajorityRecord, new_identity
 from picluster.volumes.daemon.mirrors import Mirrors
 from picluster.volumes.daemon.node import LocalNode
@@ -80,6 +82,7 @@ class Replicator:
         self._record = MajorityRecord(node)
         self._copies = SnapshotCopies(node, self._record)
         self._mirrors = Mirrors(node, self._record)
+        self._first_copy = FirstCopy(node, self._record)
         self._locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
         """A lock for each volume, so that it is not closed for one service while it is opened for another."""
         self._owner_locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
@@ -117,7 +120,7 @@ class Replicator:
                 with self._locks[name]:
                     self._stopped_services.discard(service)
                     node.check_place(volume)
-                    data_description = self._get_backend(volume).open(volume)
+                    data_description = self._open_or_begin(volume)
                     node.check_place(volume)  # a mirror names its version only when it is mounted
                 break
             except VolumeWaitsError as error:
@@ -148,6 +151,15 @@ class Replicator:
         node.write_note(name, "")
         node.log(f"opened {name}: {data_description}")
         return data_description
+
+    def _open_or_begin(self, volume: Volume) -> str:
+        backend = self._get_backend(volume)
+        try:
+            return backend.open(volume)
+        except DataElsewhereError:
+            if not self._first_copy.claim(volume):
+                raise
+        return backend.open(volume)
 
     def close(self, name: str, service: str = "") -> None:
         """Close the volume after a service has stopped, unless other services still use it. Without `service`, close it in
@@ -278,6 +290,8 @@ class Replicator:
                 return self._copies.answer(self._get_local_volume(request.volume), request)
             case messages.TakeStartList() if self._starts is not None:
                 return self._starts.receive(request, pieces)
+            case messages.AskBlank():
+                return self._first_copy.answer(self._get_local_volume(request.volume))
             case messages.AskAccepted() | messages.DiscardData():
                 return self._mirrors.answer(self._get_local_volume(request.volume), request)
         return self._copies.list_snapshots(self._get_local_volume(request.volume))
@@ -306,12 +320,14 @@ class Replicator:
         """
         volume = self._get_local_volume(name)
         error = ""
+        self._first_copy.notice(volume)
         try:
             self._write_usability_note(volume)
             self._lost_volumes.discard(name)
         except VolumeWaitsError as wait_error:
             if name not in self._checked_volumes and not self._is_paused(name):
-                self._node.write_note(name, encode_reasons(make_reason(Code.DATA_WAITS, wait_error)))
+                marks = (NEW_VOLUME,) if isinstance(wait_error, NewVolumeWaitsError) else ()
+                self._node.write_note(name, encode_reasons(make_reason(Code.DATA_WAITS, wait_error, *marks)))
             return  # a voter that cannot be asked proves nothing
         except (VolumeError, OSError) as failure:
             if isinstance(failure, DataLostError):
@@ -372,15 +388,19 @@ class Replicator:
         """Check this node's copy, and write the note that says why services cannot use it, which is empty if they can. Most
         reasons are raised as VolumeError instead."""
         backend = self._get_backend(volume)
-        note = backend.check_usability(volume)
+        try:
+            note = backend.check_usability(volume)
+        except DataElsewhereError:
+            if not self._first_copy.may_begin_here(volume):
+                raise
+            note = ""
         self._node.check_place(volume)
         if backend.is_open(volume):
             note = ""
         elif note is None:
             current = self._record.read(volume).current
-            note = (
-                "" if self._node.name in current else encode_reasons(make_reason(Code.DATA_ELSEWHERE, " and ".join(current)))
-            )
+            is_usable = self._node.name in current or self._first_copy.may_begin_here(volume)
+            note = "" if is_usable else encode_reasons(make_reason(Code.DATA_ELSEWHERE, " and ".join(current)))
         self._node.write_note(volume.name, note)
 
     def _publish_warnings(self, volume: Volume) -> None:

@@ -384,6 +384,8 @@ def build_local_node(
         may_pause=lambda volume: may_pause(list_services(volume)),
         is_frozen=lambda volume: all(map(processes.is_frozen, list_running_services(volume))),
         is_unbroken=lambda volume, end_ns: is_unbroken(list_services(volume), end_ns),
+        running_at_address=lambda volume: list(filter(processes.pids, get_assignment().services_at_address.get(volume, ()))),
+        has_initial_data=lambda volume: Path(volume.path).exists() and any(Path(volume.path).iterdir()),
     )
 
 

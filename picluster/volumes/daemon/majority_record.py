@@ -64,6 +64,17 @@ class MajorityRecord:
         self.write(volume, writer, before.current)
         return writer
 
+    def claim_new(self, volume: Volume) -> None:
+        """Record that this node begins a volume of which no voter has a record. Raises VolumeWaitsError.
+
+        The record of any opening outranks a claim, so one that arrives late cannot give the volume a second beginning.
+        """
+        name = self._node.name
+        voters = self._node.voters()
+        claim = Record(1, 0, name, (name,))
+        self._check_lease(volume)
+        self._ask_voters(WriteRecord(volume.name, claim), lambda answers: is_settled(claim.turn, answers, voters))
+
     def write(self, volume: Volume, writer: RecordWriter, current: tuple[str, ...], floor: str = "") -> bool:
         """Have a majority of the voters record, while the lease lasts, whose copy is current. Return False if they have done
         so already. Raises VolumeWaitsError if that fails.

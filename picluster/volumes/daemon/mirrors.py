@@ -83,7 +83,7 @@ class Mirrors:
             self._check_not_lost(volume, record)
             if node.name not in record.current:
                 raise DataElsewhereError(make_reason(Code.DATA_ELSEWHERE, " and ".join(record.current)))
-            if record.turn == 0 and mirror.disk == "Inconsistent":
+            if record.count == 0 and mirror.disk == "Inconsistent":
                 if not mirror.is_new:
                     raise VolumeWaitsError(f"waits for {_get_peer(volume, node.name)}: a new volume needs both nodes once")
                 disks.begin(volume)
@@ -101,7 +101,7 @@ class Mirrors:
     def _check_not_lost(self, volume: Volume, record: Record) -> None:
         """Raise DataLostError if the volume has a record, but both disks are new. The disks get their first data before the
         first record is written."""
-        if record.turn and self._node.disks.state(volume).is_new:
+        if record.count and self._node.disks.state(volume).is_new:
             raise DataLostError(make_reason(Code.DATA_LOST, volume.name))
 
     def close(self, volume: Volume) -> None:
@@ -290,7 +290,7 @@ class Mirrors:
             if not open_mirror.closing:
                 node.disks.connect(volume, gives_way=False)
             return None
-        gives_way = node.name not in (record := self._record.read(volume)).current and record.turn > 0
+        gives_way = node.name not in (record := self._record.read(volume)).current and record.count > 0
         if gives_way and not node.disks.state(volume).is_new:
             try:
                 is_peer_accepted = node.call(peer, AskAccepted(volume.name)).accepted

@@ -292,6 +292,10 @@ class LocalNode:
     """Whether this is the first replicator since the boot."""
     wall_s: Callable[[], float] = lambda: 0.0
     """The time of day, which only messages use."""
+    running_at_address: Callable[[str], Collection[str]] = lambda _volume: ()
+    """The services that run once at the address of a volume's services, and have processes here."""
+    has_initial_data: Callable[[Volume], bool] = lambda _volume: True
+    """Whether the directory at a volume's path has files. Raises OSError."""
 
     def close_by_force(self, volume: Volume, unmount: Callable[[Volume], None]) -> None:
         """Kill the services that still use a volume, and then unmount it. Raises VolumeError.

@@ -2,6 +2,7 @@
 
 from picluster.core.model.containers import Volume
 from picluster.core.model.inventory import Configuration, Inventory, Node
+from picluster.core.model.services import RunMode
 
 
 class Assignment:
@@ -16,6 +17,12 @@ class Assignment:
             for name, volume in self.volumes.items()
         }
         """The names of services, by the name of their volume."""
+        addresses = {volume.name: service.address for service in services for volume in service.volumes}
+        self.services_at_address = {
+            name: [service.name for service in services if service.run is RunMode.ONCE and service.address == address]
+            for name, address in addresses.items()
+        }
+        """The names of the services that run once at the address of each volume's services."""
         self.container_volumes = {volume.name for service in services if service.container for volume in service.volumes}
         self.moving_services = {
             service.name: service.moving_volumes[0]

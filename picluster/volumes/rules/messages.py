@@ -47,7 +47,14 @@ class Digest:
     digest: str
 
 
-Answer = CopyHealth | Digest | Recorded | Snapshots | Accepted | Noted
+@frozen_dataclass
+class Blank:
+    """Whether a node has neither a copy of the volume nor files at its path."""
+
+    is_blank: bool
+
+
+Answer = Blank | CopyHealth | Digest | Recorded | Snapshots | Accepted | Noted
 AnswerKind = TypeVar("AnswerKind", bound=Answer)
 Message = TypeVar("Message")
 
@@ -151,6 +158,11 @@ class DigestBlock(Request[Digest]):
     block: int
 
 
+@dataclass(frozen=True)
+class AskBlank(Request[Blank]):
+    """Asks whether the receiver has nothing of the volume. Replicators of 0.7.0 refuse it."""
+
+
 KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
     ReadRecord: ("read", Recorded),
     WriteRecord: ("write", Recorded),
@@ -165,6 +177,7 @@ KINDS: dict[type[Request[Any]], tuple[str, type[Answer]]] = {
     TakeStartList: ("start-list", Noted),
     AskHealth: ("health", CopyHealth),
     DigestBlock: ("digest", Digest),
+    AskBlank: ("blank", Blank),
 }
 """The `do` and the class of the answer, for each class of request."""
 

@@ -27,7 +27,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from picluster.core.majority import is_majority
-from picluster.errors import VolumeWaitsError
+from picluster.errors import NewVolumeWaitsError, VolumeWaitsError
 from picluster.failover.configuration_step import supersedes
 from picluster.volumes.rules.snapshots import turn_of
 
@@ -51,7 +51,7 @@ class Record:
     turn: int = 0
     """Counts the openings of the volume; 0: nothing was recorded yet."""
     count: int = 0
-    """Counts the changes within a turn."""
+    """Counts the changes within a turn; 0: nobody has opened the volume, and `current` is to begin it."""
     writer: str = ""
     current: tuple[str, ...] = ()
     """The nodes whose copy is current."""
@@ -97,8 +97,10 @@ def choose_newest_record(answers: Mapping[str, Record], voters: Sequence[str], n
     written_records = {voter: record for voter, record in answers.items() if voter in voters and record.turn}
     silent_voters = [voter for voter in voters if voter not in answers]
     if silent_voters and not is_majority(written_records, voters):
-        needed_voters = "a majority of the voters" if written_records else "all voters, since this volume is new"
-        raise VolumeWaitsError(f"waits for {needed_voters}; silent: {', '.join(silent_voters)}")
+        silence = f"silent: {', '.join(silent_voters)}"
+        if written_records:
+            raise VolumeWaitsError(f"waits for a majority of the voters; {silence}")
+        raise NewVolumeWaitsError(f"waits for all voters, since this volume is new; {silence}")
     return max(written_records.values(), default=Record(current=tuple(nodes[:1])))
 
 

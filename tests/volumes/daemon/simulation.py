@@ -15,12 +15,13 @@ from functools import partial
 
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.errors import VolumeError
+from picluster.errors import DataElsewhereError, VolumeError
+from picluster.volumes.daemon.first_copy import FirstCopy
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
 from picluster.volumes.daemon.snapshot_copies import SnapshotCopies
 from picluster.volumes.daemon.snapshot_sender import Sender
-from picluster.volumes.rules.messages import OfferSnapshot, WriteRecord
+from picluster.volumes.rules.messages import AskBlank, OfferSnapshot, WriteRecord
 from picluster.volumes.rules.record import Record
 from tests.volumes.daemon.house import Disk, Records
 
@@ -75,6 +76,7 @@ class World:
         self.disks = {name: Disk() for name in self.voters}
         self.records = {name: Records() for name in self.voters}
         self.copies, self.majorities, self.up = {}, {}, set()
+        self.first_copies, self.is_address_shared = {}, seed % 2 == 1
         self.holder = self.stalled = ""
         self.sender, self.promised, self.on_the_way = None, [], []
         self.now_ns = self.writes = self.openings = 0
@@ -113,10 +115,13 @@ class World:
             lambda _volume: self.now_ns + 1 if self.holder == name else 0,
             lambda: self.now_ns,
             *[lambda *_arguments: None] * 4,
+            running_at_address=lambda _volume: ["proxy"] if self.is_address_shared and self.holder == name else [],
+            has_initial_data=lambda _volume: False,
         )
         self.majorities[name] = self.record_kind(node)
         self.majorities[name].ask = partial(self.ask_voters, name)
         self.copies[name] = self.copies_kind(node, self.majorities[name])
+        self.first_copies[name] = FirstCopy(node, self.majorities[name])
         self.up.add(name)
 
     def cut(self, name):
@@ -156,6 +161,8 @@ class World:
     def call(self, _sender, to, request, pieces=()):
         if to not in self.up or to == self.stalled:
             raise VolumeError(f"{to} does not answer")
+        if isinstance(request, AskBlank):
+            return self.first_copies[to].answer(self.volume)
         if not isinstance(request, OfferSnapshot):
             return self.copies[to].list_snapshots(self.volume)
         if pieces:
@@ -180,7 +187,7 @@ class World:
             return
         self.holder = name
         try:
-            self.copies[name].open(self.volume)
+            self.open(name)
         except VolumeError:
             if self.holder == name:
                 self.end_lease()
@@ -188,6 +195,14 @@ class World:
         if not _begins_with(self.disks[name].live, self.promised):
             raise Breach(f"{name} starts with {len(self.disks[name].live)} writes, and {len(self.promised)} were promised")
         self.sender, self.openings = self.copies[name]._senders["diary"], self.openings + 1
+
+    def open(self, name):
+        try:
+            self.copies[name].open(self.volume)
+        except DataElsewhereError:
+            if not self.first_copies[name].claim(self.volume):
+                raise
+            self.copies[name].open(self.volume)
 
     def work(self, *, is_calm=False):
         """A write, and more than `keep` passes. The service goes on, whatever becomes of the record."""

@@ -26,6 +26,7 @@ EXCHANGES = [
     (messages.TakeStartList("home", "wiki"), {"do": "start-list", "service": "wiki"}, messages.Noted(), {}),
     (messages.AskHealth("home", verify=False), {"do": "health"}, HEALTH, {"usable": True}),
     (messages.DigestBlock("home", 7), {"do": "digest", "block": 7}, messages.Digest("ab"), {"digest": "ab"}),
+    (messages.AskBlank("home"), {"do": "blank"}, messages.Blank(True), {"is_blank": True}),
 ]
 
 
