@@ -11,12 +11,14 @@ from picluster.agent.hosting.service_catalog import ServiceCatalog
 from picluster.agent.hosting.service_leases import ServiceLeases
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.agent.hosting.user_orders import UserOrders
-from picluster.core.conditions.reasons import Code, Reason
+from picluster.core.conditions.reasons import NEW_VOLUME, Code, Reason
 from picluster.core.frozen import replace
 from picluster.core.model import messages
 from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
 
 TRANSITIONAL_STATES = (ServiceState.STOPPED, ServiceState.STARTING, ServiceState.STOPPING)
+SETUP_NS = 300_000_000_000
+"""How long after an edit the executor and the replicator may not know a service yet. `up` may still have to start them."""
 
 
 class ServiceReporter:
@@ -41,6 +43,8 @@ class ServiceReporter:
         self._rehearsals = rehearsals
         self._reachability = reachability
         self._wall_s = wall_s
+        self._inventory = catalog.inventory
+        self._setup_end_ns = 0
 
     def build_reports(self, now_ns: int) -> tuple[ServiceReport, ...]:
         """Return the state of each service that may run here. Also updates the decisions whether apps should move."""
@@ -121,6 +125,9 @@ class ServiceReporter:
 
         In maintenance, held addresses stay, and no others should come.
         """
+        if self._catalog.inventory is not self._inventory:
+            self._inventory = self._catalog.inventory
+            self._setup_end_ns = now_ns + SETUP_NS
         if self._orders.maintained:
             return dict.fromkeys(
                 self._catalog.list_candidate_addresses() - self._leases.held_addresses,
@@ -131,7 +138,7 @@ class ServiceReporter:
         for report, service in zip(reports or self.build_reports(now_ns), self._catalog.local_services, strict=True):
             if self._kept_orders.is_stopped(service.name) or self._catalog.is_updating(now_ns, service.name):
                 continue
-            is_able = report.can_run
+            is_able = report.can_run or self._may_wait_here(now_ns, service, report)
             if (moves := self._catalog.get_app_moves(service.name)) and report.state is not ServiceState.MISSING:
                 is_able = not moves.failure or moves.failure.service != service.name
             is_held = service.address in self._leases.held_addresses
@@ -142,3 +149,18 @@ class ServiceReporter:
             elif service.address and not is_held and service.app_name in failed_rehearsals:
                 reasons.setdefault(service.address, f"{service.app_name}: {Reason(Code.REHEARSAL_FAILED)}")
         return reasons
+
+    def _may_wait_here(self, now_ns: int, service: Service, report: ServiceReport) -> bool:
+        """Tell whether a service is still being set up, at an address that other processes are using here.
+
+        Nodes get an edit one after the other. One that is ready first, or lacks the edit, must not draw those away.
+        """
+        if report.state is not ServiceState.MISSING or service.address not in self._leases.held_addresses:
+            return False
+        wait = report.find_reason(Code.DATA_WAITS)
+        is_unknown = report.find_reason(Code.NO_EXECUTOR, Code.COPY_UNCHECKED) and not self._states.is_executor_absent(
+            now_ns
+        )
+        is_pending = (is_unknown and now_ns < self._setup_end_ns) or (wait and wait.value(1) == NEW_VOLUME)
+        neighbours = (other for other in self._catalog.local_services if other.address == service.address)
+        return bool(is_pending) and any(self._states.has_processes(other.name) for other in neighbours)

@@ -35,6 +35,9 @@ class ServiceStates:
     def is_executor_absent(self, now_ns: int) -> bool:
         return now_ns >= self.executor_heard_ns + ABSENT_NS
 
+    def has_processes(self, service: str) -> bool:
+        return self._executor.runs(service)
+
     def _is_awaiting_executor(self, now_ns: int, last_report: ServiceReport) -> bool:
         """Return whether the service runs on while its executor may be restarting. A move would then only interrupt it."""
         is_recent = now_ns < self.executor_heard_ns + RESTARTING_NS
