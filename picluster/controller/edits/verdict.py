@@ -26,6 +26,7 @@ from picluster.controller.edits.holdings import (
 )
 from picluster.controller.edits.missing_files import refuse_missing_files
 from picluster.controller.edits.moved_apps import judge_absent_apps, judge_origins
+from picluster.controller.edits.neighbours import describe_moved_neighbours
 from picluster.controller.edits.old_addresses import judge_old_addresses
 from picluster.controller.edits.renames import map_mounted_folders, match_edited_services
 from picluster.controller.edits.service_rules import judge_backups, judge_services
@@ -66,6 +67,7 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
         *judge_old_addresses(situation),
         *(_resume_migrations(situation, half_done) if half_done else _apply_rules(situation)),
     ]
+    findings += list(describe_moved_neighbours(situation, findings))
     for journal in journals:
         findings += [
             RequiredNodes("", "finishing the interrupted edit", journal.nodes),
