@@ -50,7 +50,7 @@ class KernelClients:
             if family not in self._raw_sockets:
                 self._raw_sockets[family] = socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW)
             self._raw_sockets[family].sendto(
-                _build_tickle_packet(floating.address.packed, client), (socket.inet_ntop(family, client.host), 0)
+                build_tickle_packet(floating.address.packed, client), (socket.inet_ntop(family, client.host), 0)
             )
 
     def keep_waiting(self, floating: FloatingAddress, service: str, ports: Collection[int]) -> None:
@@ -72,7 +72,7 @@ class KernelClients:
                 resource.close()
 
 
-def _build_tickle_packet(source: bytes, client: TcpClient) -> bytes:
+def build_tickle_packet(source: bytes, client: TcpClient) -> bytes:
     """Return an IPv4 or IPv6 packet with a TCP SYN-ACK from the packed source address to the client."""
 
     def pack_segment(checksum: int) -> bytes:
