@@ -22,7 +22,7 @@ for folder in /run /var/lib /etc/systemd/network; do mount -t tmpfs tmpfs $folde
 mount -t sysfs -o ro sysfs /sys
 mkdir -p /run/dbus /run/systemd/netif /run/stubs /var/lib/picluster; chown systemd-network: /run/systemd/netif
 ln -s /bin/true /run/stubs/systemd-run; ln -s /bin/true /run/stubs/systemctl; PATH=/run/stubs:$PATH
-ip link add eth0 type veth peer router; ip link set router up
+mkdir /run/netns; ip netns add house; ip link add eth0 type veth peer router netns house; ip -n house link set router up
 printf %s {shlex.quote(SETTINGS)} >{OWN}
 dbus-daemon --system --fork --nopidfile
 /usr/lib/systemd/systemd-networkd 2>/dev/null &

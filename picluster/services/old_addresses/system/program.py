@@ -20,8 +20,8 @@ import fcntl
 import json
 import sys
 import time
-from collections.abc import Callable
-from contextlib import closing, suppress
+from collections.abc import Callable, Collection, Iterator
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
@@ -34,7 +34,7 @@ from picluster.errors import PiclusterError, ProvisionError
 from picluster.failover.system.arp_ndp import Neighbours
 from picluster.provision.remote.arp import probe_by_arp
 from picluster.services.old_addresses.record import NOT_IN_FORCE, PROGRAM, RECORD, TRIAL_S, AddressChange, parse_record
-from picluster.services.old_addresses.system import network_manager, networkd
+from picluster.services.old_addresses.system import connections, network_manager, networkd
 
 MANAGERS = {"NetworkManager": network_manager, "networkd": networkd}
 KEPT = Path(RECORD)
@@ -153,14 +153,28 @@ def check(old: str, new: str) -> None:
 
 
 def _set_addresses(change: AddressChange, main: str, further: str = "", *, is_lasting: bool) -> None:
-    """Return when the kernel has the addresses, since the managers work in the background."""
     wanted = change.list_addresses(main, further)
     MANAGERS[change.manager].set_addresses(change, wanted, is_lasting=is_lasting)
+    _await_addresses(change, wanted)
+
+
+def _await_addresses(change: AddressChange, wanted: Collection[str]) -> None:
+    """Return when the kernel has the addresses, since the managers work in the background."""
     deadline_s = time.monotonic() + APPEARING_S
     while missing := set(wanted) - set(map(_format_address, _list_addresses())):
         if time.monotonic() > deadline_s:
             raise ProvisionError(f"{change.manager} has not set {min(missing)} on {change.interface}")
         time.sleep(0.05)
+    with _warning_of_open_connections():
+        connections.probe_container_connections()
+
+
+@contextmanager
+def _warning_of_open_connections() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        print(f"an app may take a while to notice that its connections have ended: {error}")
 
 
 def _stop_timer() -> None:
@@ -232,6 +246,8 @@ def undo() -> None:
         MANAGERS[change.manager].end_trial(change, change.list_addresses(change.new, change.old))
     RETURNED.unlink(missing_ok=True)
     ON_TRIAL.unlink()
+    if not change.is_edited or change.is_returning:
+        _await_addresses(change, change.list_addresses(change.new if change.is_returning else change.old)[:1])
 
 
 def drop() -> None:
@@ -243,6 +259,8 @@ def drop() -> None:
         change = replace(_read_present_settings(own, change.old, own["local"]), is_edited=True)
     _set_addresses(change, change.new, is_lasting=True)
     write_durably(KEPT, replace(change, has_old=False).encode(), 0o644)
+    with _warning_of_open_connections():
+        connections.abort_connections_at(change.old)
 
 
 def recall(old: str = "") -> None:
