@@ -8,6 +8,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_with_and
+from picluster.services.links.name_servers import may_span_move
 from picluster.services.links.peers import (
     MovedPort,
     can_translate,
@@ -33,6 +34,8 @@ class Link:
     protocol: str = "tcp"
     works: bool = True
     """Whether the call reaches its target on the Pis."""
+    may_span_move: bool = False
+    """Whether its ends may leave Docker one after the other."""
 
     @property
     def target(self) -> str:
@@ -60,9 +63,9 @@ def _find_links(inventory: Inventory, caller: Service, moved_ports: Sequence[Mov
         for port in moved_ports:
             is_called = number in port.numbers and addresses.get(host, host) in list_old_addresses(caller, port)
             if is_called and port.service.app != caller.app:
-                yield Link(
-                    caller, port.service, host, number, port.protocol, can_translate(owner) and port.is_open_to(caller)
-                )
+                works = can_translate(owner) and port.is_open_to(caller)
+                may_span = addresses.get(host, host) == port.old_address and may_span_move(inventory, caller, port)
+                yield Link(caller, port.service, host, number, port.protocol, works, may_span)
 
 
 def list_called_apps(inventory: Inventory, app: str) -> list[str]:
@@ -77,13 +80,15 @@ def form_groups(
 
     In a group, an app comes after those that it calls, unless they call each other.
     """
-    calls = {(link.caller.app, link.callee.app) for link in list_links(inventory)}
+    links = list_links(inventory)
+    calls = {(link.caller.app, link.callee.app) for link in links}
+    binding_calls = {(link.caller.app, link.callee.app) for link in links if not link.may_span_move}
     volume_users: dict[str, set[str]] = {}
     for service in inventory.services:
         for volume in service.volumes:
             volume_users.setdefault(volume.name, set()).add(service.app)
     groups = {app: frozenset([app]) for app in apps}
-    for related in (*calls, *volume_users.values(), *together):
+    for related in (*binding_calls, *volume_users.values(), *together):
         merged = frozenset(member for app in related for member in groups.get(app, ()))
         groups.update(dict.fromkeys(merged, merged))
     return [_sort_by_calls([app for app in groups if app in group], calls) for group in dict.fromkeys(groups.values())]

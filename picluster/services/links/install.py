@@ -24,7 +24,6 @@ from picluster.services.links.peers import (
     find_held_address,
     get_network,
     list_moved_ports,
-    list_old_addresses,
     list_peers,
 )
 
@@ -75,7 +74,9 @@ def format_links(inventory: Inventory, services: Sequence[Service]) -> str:
     services_by_line: dict[str, list[str]] = {}
     for service in services:
         links = (
-            [*_format_peers(inventory, service), *_format_ports(service, moved_ports)] if has_name_server(service) else []
+            [*_format_peers(inventory, service), *_format_ports(inventory, service, moved_ports)]
+            if has_name_server(service)
+            else []
         )
         for line in links + ["on-node"] * any(list_service_rules(inventory, service, moved_ports)):
             services_by_line.setdefault(line, []).append(service.name)
@@ -96,8 +97,7 @@ def _format_peers(inventory: Inventory, service: Service) -> Iterator[str]:
                 yield f"port {peer.address} {peer.tunnel_end} {port.protocol} dport {port.number}"
 
 
-def _format_ports(service: Service, moved_ports: Sequence[MovedPort]) -> Iterator[str]:
+def _format_ports(inventory: Inventory, service: Service, moved_ports: Sequence[MovedPort]) -> Iterator[str]:
     """Yield the lines of the links file that redirect the service's calls from old Docker addresses to the new ones."""
-    for port in select_redirected_ports(service, moved_ports):
-        old_addresses = ",".join(list_old_addresses(service, port))
-        yield f"port {old_addresses} {port.new_address} {port.protocol} dport {port.format_numbers()}"
+    for port, old_addresses in select_redirected_ports(inventory, service, moved_ports):
+        yield f"port {','.join(old_addresses)} {port.new_address} {port.protocol} dport {port.format_numbers()}"

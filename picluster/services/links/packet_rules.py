@@ -8,6 +8,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.services.containers.name_server import has_name_server
 from picluster.services.firewall.rule_file import SOURCE, Table
+from picluster.services.links.name_servers import may_span_move
 from picluster.services.links.peers import (
     MovedPort,
     can_translate,
@@ -44,8 +45,8 @@ def list_service_rules(inventory: Inventory, service: Service, moved_ports: Sequ
     if can_translate(service) and not has_name_server(service):
         # The kernel translates a connection only once, and Podman has to do so if the port is on this node. So the first
         # chain only rewrites the packet, and the second one follows Podman's.
-        for port in select_redirected_ports(service, moved_ports):
-            old = f"{{ {', '.join(list_old_addresses(service, port))} }}"
+        for port, old_addresses in select_redirected_ports(inventory, service, moved_ports):
+            old = f"{{ {', '.join(old_addresses)} }}"
             selector = f"{port.protocol} dport {port.format_numbers()}"
             new = port.new_address
             yield LINKS.rule("rewrite", f"ip daddr {old} {selector} {SOURCE} ip daddr set {new}", condition)
@@ -60,6 +61,16 @@ def list_service_rules(inventory: Inventory, service: Service, moved_ports: Sequ
             yield from (LINKS.rule(chain, rule, condition) for chain in ("here", "elsewhere"))
 
 
-def select_redirected_ports(service: Service, moved_ports: Sequence[MovedPort]) -> list[MovedPort]:
-    """An app that has not moved yet still answers at its old address. Those that wait too will move with it."""
-    return [port for port in moved_ports if (service.is_held or not port.service.is_held) and port.is_open_to(service)]
+def select_redirected_ports(
+    inventory: Inventory, service: Service, moved_ports: Sequence[MovedPort]
+) -> Iterator[tuple[MovedPort, list[str]]]:
+    """Yield each port with the addresses from which the service's calls are led to it.
+
+    An app that has not moved yet still answers at its old address. Those that wait too will move with it, unless one end of
+    the link is a DNS server.
+    """
+    for port in moved_ports:
+        if (service.is_held or not port.service.is_held) and port.is_open_to(service):
+            is_apart = port.service.is_held and may_span_move(inventory, service, port)
+            if addresses := [old for old in list_old_addresses(service, port) if not (is_apart and old == port.old_address)]:
+                yield port, addresses
