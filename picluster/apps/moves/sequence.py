@@ -190,6 +190,8 @@ class MoveIn(_Move):
     """A move of apps from Docker to the Pis."""
 
     data: IncomingData
+    stages: Sequence[tuple[Docker, IncomingData]] = ()
+    """Parts of `docker` and `data`, if some apps are to run until the last changes of the others are copied."""
 
     def resume(self) -> Ending | None:
         """Finish an earlier move that had switched to the Pis and return `RESUMED`, or leave the apps with Docker and return
@@ -225,8 +227,9 @@ class MoveIn(_Move):
         has_doubts = self._require_consent(self.proof.observe_before(), has_moved=False)
         has_switched = False
         try:
-            self.docker.stop()
-            self.data.copy_rest()
+            for docker, data in self.stages or [(self.docker, self.data)]:
+                docker.stop()
+                data.copy_rest()
             self.proxy.retire()
             self.docker.check_stopped()
             has_switched = True

@@ -28,6 +28,7 @@ from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.commands.ssh_session import Session
 from picluster.provision.nodes.calls import send
 from picluster.services.links.calls import form_groups
+from picluster.services.links.name_servers import list_name_servers
 
 ASK_S = 60.0
 
@@ -200,7 +201,8 @@ class ArrivingApps:
     def _form_groups(self) -> Iterator[list[str]]:
         """Yield the apps that move together, unless they depend on one that this run cannot move.
 
-        Such apps are recorded as failed, and wait no longer. A group is split by Docker host.
+        Such apps are recorded as failed, and wait no longer. A group is split by Docker host. A DNS server comes first if
+        its Pi passes its port on, and otherwise last, since the other moves may need it.
         """
         inventory = read_inventory(self._session.path)
         try:
@@ -208,7 +210,10 @@ class ArrivingApps:
         except PiclusterError as error:
             self._abandon_move(list(self._waiting), f"no app has moved in: {error}")
             return
-        for group in form_groups(inventory, [app.name for app in list_arriving_apps(inventory, ())], behind_proxies):
+        servers = list_name_servers(inventory)
+        ranks = {name: -1 if host.node else 1 for name, (_, host, _) in self._waiting.items() if name in servers}
+        groups = form_groups(inventory, [app.name for app in list_arriving_apps(inventory, ())], behind_proxies)
+        for group in sorted(groups, key=lambda group: sum(ranks.get(name, 0) for name in group)):
             machines = {name: self._waiting[name][1].name for name in group if name in self._waiting}
             lacking = [name for name in group if name not in machines]
             if machines and lacking:

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from picluster.apps.moves.sequence import Ending
+from picluster.apps.moves.sequence import Ending, MoveIn
 from picluster.core.app_marks import AppPlace
 from picluster.errors import PiclusterError, UnfinishedMoveError
 from tests.apps.moves.two_sides import FAULTS, Killed, TwoSides
@@ -192,3 +192,14 @@ def test_the_pis_get_their_app_back_without_docker_if_it_fails_during_the_copy()
 def test_the_long_copy_comes_before_the_outage():
     moments = list_moments("up")
     assert moments.index("copy_while_running") < moments.index("stop") < moments.index("copy_rest")
+
+
+def test_a_later_stage_runs_until_the_last_changes_of_the_earlier_one_are_copied():
+    world, early = TwoSides(), TwoSides()
+    world.install()
+    world.begin_run()
+    early.moments = world.moments
+    MoveIn(*[world] * 6, stages=[(early, early), (world, world)]).run()
+    steps = [name for name in world.moments if name in ("stop", "copy_rest", "mark")][::2]
+    assert steps == ["stop", "copy_rest", "stop", "copy_rest", "mark", "mark"]
+    assert (world.sides, world.broken_rules) == (["pis"], [])

@@ -5,10 +5,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from functools import partial
 
 from picluster.apps.moves.commands.consent import Consent, MoveQuestion
+from picluster.apps.moves.commands.docker_side import DockerSide
 from picluster.apps.moves.commands.leftovers import offer_to_comment_out
 from picluster.apps.moves.commands.moving_group import MovingGroup
 from picluster.apps.moves.commands.processors import check_processors
@@ -26,6 +28,7 @@ from picluster.provision.commands.ssh_session import identify_controller
 from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.services.commands.data_swap import name_replaced_data
+from picluster.services.links.name_servers import list_name_servers
 from picluster.services.volume_data.incoming_data import RemoveIfEmpty, SwapIn
 
 
@@ -69,10 +72,38 @@ def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, st
     moving_apps = [(app, project) for app, _, project in members]
     copies = plan_copies(session.inventory, moving_apps, group.host, exported=group.pis.list_apps_with_docker())
     incoming_folders = _IncomingFolders(group, copies)
-    if not question.ask(group.projects, [*notes, *group.proxy.describe_move()]):
+    servers = [name for name in group.projects if name in list_name_servers(session.inventory)]
+    if not question.ask(group.projects, [*notes, *group.proxy.describe_move(), *_describe_dns_outage(group, servers)]):
         return []
     session.ask_for_password(session.inventory.nodes)
-    return _conclude(group, MoveIn(group.pis, group.docker, group, group, consent, incoming_folders).run(), consent)
+    stages = _plan_stages(group, incoming_folders, servers)
+    return _conclude(group, MoveIn(group.pis, group.docker, group, group, consent, incoming_folders, stages).run(), consent)
+
+
+def _describe_dns_outage(group: MovingGroup, servers: Sequence[str]) -> Iterator[str]:
+    for name in servers:
+        if not group.host.node:
+            yield f"! DNS on {group.host.name} ends with this move. Then give your router the new address, or float the old"
+        elif len(servers) < len(group.projects):
+            yield f"  DNS is down while {name} restarts. It stops last, and starts first"
+        else:
+            yield f"  DNS is down while {name} restarts. No other app stops for that"
+
+
+def _plan_stages(
+    group: MovingGroup, folders: _IncomingFolders, servers: Sequence[str]
+) -> list[tuple[DockerSide, _IncomingFolders]]:
+    """Let the DNS servers of a group answer until the other apps have stopped, and their last changes are copied."""
+    late_projects = {group.projects[name] for name in servers}
+    late_volumes = {
+        volume for service in group.session.inventory.services if service.app in servers for volume in service.volumes
+    }
+    stages = []
+    for is_late in (False, True):
+        parts = {name: parts for name, parts in group.docker.parts.items() if (name in late_projects) is is_late}
+        volumes = [volume for volume in folders.volumes if (volume in late_volumes) is is_late]
+        stages.append((DockerSide(group.host, parts), folders.limit_to(volumes)))
+    return stages if all(docker.parts for docker, _ in stages) else []
 
 
 def _conclude(group: MovingGroup, ending: Ending, consent: Consent) -> list[str]:
@@ -92,6 +123,16 @@ class _IncomingFolders:
         self._copies = copies
         self._transfers: dict[Volume, Transfer] = {}
         self._inventory_text = read_for_nodes(group.session.path)[1]
+
+    @property
+    def volumes(self) -> Collection[Volume]:
+        return self._copies.keys()
+
+    def limit_to(self, volumes: Iterable[Volume]) -> _IncomingFolders:
+        """Return the part for these volumes, which continues the transfers of the whole."""
+        part = copy(self)
+        part._copies = {volume: self._copies[volume] for volume in volumes}
+        return part
 
     def copy_while_running(self) -> None:
         """Stage a first copy of the data in each volume, while the apps still run under Docker.
