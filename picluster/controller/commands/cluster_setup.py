@@ -103,7 +103,7 @@ def run_with_moves_from_docker(session: Session, settings: UpSettings, awaited: 
         if not (report.failed or up_round.plan.refusals or settings.limit or settings.only):
             report = apps.move_in(report, up_run.architectures, up_run.apply_after_moves)
             report = report if settings.names else after_moves.float_old_addresses(session, up_run, report)
-        return up_run.print_result(up_round.plan, after_moves.add_tasks(session, apps.add_results(report)))
+        return up_run.print_result(up_round.plan, after_moves.add_tasks(session, up_round.plan, apps.add_results(report)))
 
 
 def set_up_nodes_as_they_appear(up_run: UpRun, session: Session, awaited: dict[str, str], timeout_s: float) -> int:

@@ -1,4 +1,4 @@
-"""Let the address of your old Docker machine float, so that no device needs a new setting when that machine fails.
+"""Let the address of your old Docker machine float, so that devices can keep using it when that machine fails.
 
     picluster float 192.168.1.11           the Pis answer at this address; if it is a Pi's, that Pi gets another
     picluster float 192.168.1.11 --undo    give it back

@@ -123,10 +123,16 @@ def move_in(stage, device):
         report = type_command(stage, "up")
     assert f"✓ {OLD_ADDRESS} floats" in report
     assert "Or replace it" not in report
+    assert [
+        text
+        for text in ("pi1: password login ends", "raspberrypi.local stops")
+        if text not in report.rpartition("moved in")[2]
+    ] == []
     assert f"{OLD_ADDRESS}/24" not in list_own_addresses(stage)
     type_command(stage, "move house --to pi2")
     assert stage.host_key_at(OLD_ADDRESS) == host_key, "SSH at the old address does not lead to the old Pi"
     assert "nothing to do" in type_command(stage, "up --dry-run")
+    return report
 
 
 def lose_the_old_pi(stage, device):
@@ -171,6 +177,7 @@ def move_back(stage, device):
         report = type_command(stage, f"services export {' '.join(apps)} --to {OLD_PI}")
     assert [app for app in apps if f"✓ {app} runs on {OLD_PI}" not in report] == []
     assert f"replace them by {OLD_ADDRESS}" in report
+    assert f"picluster reset {OLD_PI}" in report
     with device.living_through("only the old Pi boots again", added_s=HANDOVER_S):
         for name in stage.names:
             stage.world.cut(name)

@@ -26,7 +26,7 @@ from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.app_marks import AppMark, AppPlace, describe_refusal
 from picluster.core.console.dialogue import confirm, show_lines
 from picluster.core.console.options import Completion, DryRunOption, YesOption, option, words
-from picluster.core.model.inventory import FloatingAddress, Inventory
+from picluster.core.model.inventory import FloatingAddress, Inventory, Role
 from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError, UnfinishedMoveError
 from picluster.inventory.apps import AppSource, apps_of
@@ -169,6 +169,8 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
     files = read_own_files(session.path, session.inventory)
     if tasks := list(describe_tasks_after_export(inventory, names, find_machine_address(host, session.inventory), files)):
         show_lines(*tasks)
+    if any(node.name == host.node and node.role is Role.MEMBER for node in inventory.nodes) and not staying:
+        show_lines(f"  To give {host.node} its earlier host name and SSH settings back too: picluster reset {host.node}")
     if outdated_nodes := list_nodes_without_marks(snapshot):
         show_lines(
             f"! the release on {join_with_and(outdated_nodes)} forgets this if all Pis are off. Run picluster upgrade"

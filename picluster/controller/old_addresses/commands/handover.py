@@ -80,7 +80,7 @@ class Handover:
         )
         self._push([other for other in inventory.nodes if other.name != node.name])
         report = self._apply(new_apps)
-        success = f"✓ {old} floats, so no device needs a new setting. {node.name} has {node.new_address} now"
+        success = f"✓ {old} floats, so devices can keep using it. {node.name} has {node.new_address} now"
         return self._conclude(replace(report, warnings=(*report.warnings, *warnings)), old, ports, success)
 
     def take_from_absent_machine(self, address: str) -> Report:
@@ -95,7 +95,7 @@ class Handover:
             for ports in list_passed_ports(inventory)
             if (ports.old_address, ports.protocol) == (address, "tcp") and _is_listening(ports.new_address, ports.numbers[0])
         ]
-        return self._conclude(self._apply(), address, ports, f"✓ {address} floats, so no device needs a new setting")
+        return self._conclude(self._apply(), address, ports, f"✓ {address} floats, so devices can keep using it")
 
     def finish(self, floating: FloatingAddress) -> Report:
         """Finish an interrupted handover, and give ports 80 and 443 to the sites if the old Pi has freed them since."""
