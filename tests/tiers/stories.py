@@ -15,6 +15,7 @@ FIXED = (
 COVERED = {
     "addresses/test_network_managers": "services/old_addresses controller/old_addresses",
     "addresses/test_unchanged_devices": "services/old_addresses controller/old_addresses apps/links provision/ssh",
+    "addresses/test_undisturbed_apps": "services/old_addresses services/links apps/moves volumes agent/hosting",
     "apps/test_as_under_docker": "apps/compose services/containers services/sections services/system services/rules",
     "apps/test_container_starts": "services/systemd services/containers services/sections services/install",
     "apps/test_copied_files": "services/files",
