@@ -248,7 +248,7 @@ ROWS = (
     *rows(
         "services.wiki",
         UNIT,
-        unit=('"wiki.service"', '"forum.service"\nservices.wiki.packages = ["forum"]'),
+        unit=('"wiki.service"\nservices.wiki.packages = ["wiki"]', '"forum.service"\nservices.wiki.packages = ["forum"]'),
         run=('"everywhere"', '"once"'),
         address=('"wiki"', f'"spare"\n{ADDRESS}'),
         files=('{ "/etc/wiki/wiki.conf" = "one.conf" }', '{ "/etc/wiki/more.conf" = "two.conf" }'),

@@ -115,6 +115,8 @@ def draw_edit(chance, settings):
     while isinstance(value, dict) and value and chance.random() < 0.7:
         path.append(chance.choice(sorted(value)))
         value = value[path[-1]]
+    if path[0] == "services" and path[-1] == "packages":
+        return settings  # they bring its unit
     return merge(BASE, remove(settings, path))
 
 
