@@ -20,11 +20,11 @@ from picluster.core.portable.sockets import open_probe_socket
 
 
 def probe_host_by_tcp(address: IPAddress, port: int, most_s: float) -> bool | None:
-    """Tell whether a machine has the address: True if a TCP connection is either accepted or refused within `most_s`.
+    """Tell whether a machine has the address: True if a TCP connection is accepted, refused or reset within `most_s`.
     Silence gives False within this machine's subnets, and None outside them, where it proves nothing."""
     with suppress(OSError), open_probe_socket(socket.AF_INET if address.version == 4 else socket.AF_INET6) as probe:
         probe.settimeout(most_s)
-        with suppress(ConnectionRefusedError):
+        with suppress(ConnectionRefusedError, ConnectionResetError):
             probe.connect((str(address), port))
         return True
     return False if is_in_local_subnet(address) else None

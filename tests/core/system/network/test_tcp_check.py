@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import ipaddress
 import socket
+import subprocess
 
+import pytest
+
+from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.core.system.network.tcp_check import probe_host_by_tcp
 
 HERE = ipaddress.IPv4Address("127.0.0.1")
@@ -36,3 +40,13 @@ def test_silence_in_an_own_subnet_says_that_nobody_is_there() -> None:
         finally:
             for one in waiting:
                 one.close()
+
+
+@pytest.mark.needs("root", "nft", "ip")
+def test_a_server_that_closes_during_the_handshake_has_answered() -> None:
+    """The status page does so when its node gets a new inventory, just before `up` probes it."""
+    reset = "type filter hook input priority 0; tcp dport 7654 tcp flags == ack reject with tcp reset;"
+    with NetworkNamespace.create() as network, network.enter():
+        subprocess.run(["sh", "-ec", f"ip link set lo up; nft 'table ip t {{ chain c {{ {reset} }}; }}'"], check=True)
+        with socket.create_server((str(HERE), 7654)):
+            assert probe_host_by_tcp(HERE, 7654, 5.0) is True
