@@ -107,7 +107,7 @@ class OldFirewall:
                 policy = [chain.drop_policy] if chain.drop_policy and end == len(met) else []
                 if policy or any(rule.action != "accept" for rule in rules):
                     lines += [*(rule.text for rule in rules), *policy]
-        return list(dict.fromkeys(lines))
+        return list(dict.fromkeys(filter(None, lines)))
 
 
 def _is_final(met: tuple[_Rule, bool]) -> bool:
@@ -122,7 +122,7 @@ def _follow(
     for rule in (rule for rule in chain.rules if rule.may_match(target)):
         is_limited = is_conditional or rule.is_conditional
         if chain.hook == "forward" and rule.action in DOCKER_ACCEPTS:
-            yield _Rule(rule.text, "accept"), False
+            yield _Rule("", "accept"), False  # the owner has not written it
         elif rule.action in ("accept", *DROPS) or rule.action.startswith(BAN_CHAINS):
             yield rule, is_limited
         elif rule.action == "return" and not rule.is_conditional:

@@ -61,7 +61,7 @@ def test_without_a_firewall_all_ports_of_the_machine_are_listed_in_silence(add, 
 @pytest.mark.parametrize(("answers", "senders"), [((), []), (("",), HOME), (("Everyone",), EVERYONE), (("y", "nobody"), [])])
 def test_a_guarded_port_opens_only_by_an_answer(add, capsys, answers, senders):
     assert add(["dns", "wiki"], FIREWALL, *answers) == {"53/udp": EVERYONE, "8080": senders}
-    assert LIMIT in capsys.readouterr().err
+    assert [line.strip() for line in capsys.readouterr().err.splitlines() if "-A " in line] == [LIMIT]
 
 
 def test_a_firewall_that_cannot_be_read_may_guard_any_port(add, capsys):
