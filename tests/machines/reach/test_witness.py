@@ -40,11 +40,13 @@ def a_pi_mends_its_rules(home):
     home.turn_ufw_on("pi2")
     until_wiki_answers(home)
     container = home.run("pi2", "podman ps --quiet --filter=name=wiki")
+    home.run("pi2", "systemctl stop picluster-firewall.path picluster-firewall.service")  # it would be too quick
     home.run("pi2", "iptables -D FORWARD -i podman+ -j ACCEPT; iptables -D FORWARD -o podman+ -j ACCEPT")
     assert not gets_page(home.device, WIKI, 8080)
-    began_s = time.monotonic()
+    home.run("pi2", "systemctl start picluster-firewall.path")
     until_wiki_answers(home)
-    print(f"== the rules were mended in {time.monotonic() - began_s:.0f} s", flush=True)
+    home.run("pi3", "ip link delete podman-decoy")  # only the probes of the others show that
+    home.stage.until(lambda: "podman-decoy" in home.run("pi3", "ls /sys/class/net"), "the decoy is back", PATIENCE_S)
     home.stage.settled("wiki")
     assert home.run("pi2", "podman ps --quiet --filter=name=wiki") == container
 
