@@ -11,7 +11,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import join_with_and
 from picluster.inventory.apps import services_named
-from picluster.inventory.toml.editor import TomlEditor
+from picluster.inventory.toml.editor import TomlEditor, format_toml_key
 from picluster.services.links.peers import find_held_address, get_links
 from picluster.services.old_addresses.ports import (
     PassedPorts,
@@ -20,7 +20,7 @@ from picluster.services.old_addresses.ports import (
     list_awaited_apps,
     list_passed_ports,
 )
-from picluster.services.old_addresses.section import WEB_PORTS
+from picluster.services.old_addresses.section import KEY, WEB_PORTS
 from picluster.services.sections.resolution import DNS_PORT
 
 MOST_FILES = 12
@@ -57,6 +57,14 @@ def describe_floating(node: str, old: str, new: str) -> tuple[str, str]:
     )
 
 
+def describe_closed_ports(inventory: Inventory, old: str) -> list[str]:
+    """Return a line if the old address forwards ports for nobody, as after a migration without answers."""
+    closed = (ports for ports in list_passed_ports(inventory) if ports.old_address == old and ports.senders == ())
+    keys = dict.fromkeys(ports.format_key() for ports in closed)
+    section = format_toml_key((KEY, old, "ports"))
+    return [f"! No device can use {_name_ports(keys)} at {old}, until you name senders in [{section}]"] if keys else []
+
+
 def describe_tasks_after_move(inventory: Inventory, files: Sequence[OwnFile]) -> dict[str, list[str]]:
     """Return the lines for each old address that does not float, and is not about to."""
     moved = [service for service in inventory.services if not service.is_held]
@@ -72,6 +80,7 @@ def describe_tasks_after_move(inventory: Inventory, files: Sequence[OwnFile]) ->
                 f"! {problem}. To keep it in all devices, {cure}: picluster float {old}",
                 "  Or replace it:",
                 *changes,
+                *describe_closed_ports(inventory, old),
             ]
     return tasks
 

@@ -48,6 +48,11 @@ def test_each_task_has_its_new_value_and_the_file_beside_the_inventory(home):
     ]
 
 
+def test_a_port_that_is_forwarded_for_nobody_is_named(home):
+    home.write_text(f'{home.read_text()}\n[old_addresses."{ADDRESS}".ports]\n"53/udp" = []\n80 = ["everyone"]\n')
+    assert list_tasks(home)[ADDRESS][-1].startswith(f"! No device can use port 53/udp at {ADDRESS}, until")
+
+
 def test_an_address_that_floats_leaves_nothing_to_do(home):
     home.write_text(f'{home.read_text()}\n[addresses.house]\naddress = "{ADDRESS}"\n')
     assert list_tasks(home) == {}

@@ -16,6 +16,7 @@ from ipaddress import IPv4Address
 from typing import TypeVar
 
 from picluster.agent.clients.waiting import Wait
+from picluster.apps.links.tasks import describe_closed_ports
 from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles
 from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.old_addresses.edits import add_floating, remove_floating, set_sites
@@ -233,7 +234,8 @@ class Handover:
             if not (silent := [port for port in silent if not _is_listening(address, port)]):
                 break
         troubles = (*report.troubles, *(f"port {port} of {address} does not answer this machine" for port in silent))
-        return replace(report, troubles=troubles, updates=(*report.updates, *(() if troubles else success)))
+        closed = describe_closed_ports(read_inventory(self._session.path), address)
+        return replace(report, troubles=troubles, updates=(*report.updates, *(() if troubles else success), *closed))
 
 
 def _is_listening(address: str, port: int) -> bool:
