@@ -66,6 +66,7 @@ from picluster.core.model.messages import Connected, DataReports, Fragment, Hear
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeView
 from picluster.errors import KernelError, TransitionError
 from picluster.failover.effects import Effect
+from picluster.failover.former_owner import excuse_former_owner
 from picluster.failover.member import Member
 
 EVENTS_KEPT = 200
@@ -534,7 +535,8 @@ class Agent:
             return self.member.restore_removed_address(now_ns, observation.address)
         if isinstance(observation, ForeignClaim):
             self._network.reachability.record_answer(now_ns, observation.address)
-            return self.member.handle_foreign_claim(now_ns, observation.address, observation.mac)
+            effects = self.member.handle_foreign_claim(now_ns, observation.address, observation.mac)
+            return excuse_former_owner(effects, observation, self.inventory)
         if isinstance(observation, GatewayAnswered):
             return self._effects.handle_gateway_answer(now_ns, observation.number)
         if isinstance(observation, GateRestored):
