@@ -78,10 +78,10 @@ def list_front_door_rules(inventory: Inventory, node: Node) -> Iterator[str]:
     limited = (ports for ports in get_old_addresses(inventory).ports if ports.address == old and ports.senders is not None)
     home = (*PRIVATE_NETWORKS, *([str(inventory.subnet)] if inventory.subnet and inventory.subnet.version == 4 else []))
     for ports in (ports for ports in limited if ports.protocol == "tcp" and node.address):
-        senders = ", ".join(map(str, collapse_addresses(map(IPv4Network, (*home, *(ports.senders or ()))))))
+        senders = _format_networks((*home, *(ports.senders or ())))
         for number in (number for number in WEB_PORTS if number in ports.numbers):
             yield from OLD_DOOR.declare({"input": "filter hook input priority 0"})
-            yield OLD_DOOR.rule("input", f"ip daddr {node.address} tcp dport {number} ip saddr != {{ {senders} }} drop")
+            yield OLD_DOOR.rule("input", f"ip daddr {node.address} tcp dport {number} ip saddr != {senders} drop")
 
 
 def _format_frame() -> Iterator[str]:
@@ -112,15 +112,22 @@ def _format_port_lines(passed: Sequence[PassedPorts], mark: int, *, is_counted: 
         condition = f"{'arrived' if ports.is_awaited else 'present'} {ports.app}" if ports.app else ALWAYS
         selector = f"{ports.protocol} dport {ports.format_numbers()}"
         if ports.senders is not None:
-            yield OLD.rule("arriving", _format_sender_filter(ports.old_address, selector, ports.senders), condition)
+            filters = _format_sender_filters(ports.old_address, selector, ports.senders)
+            yield from (OLD.rule("arriving", rule, condition) for rule in filters)
         yield from _format_selection(ports.old_address, ports.new_address, selector, mark, condition)
         yield reserve_ports(ports.format_numbers())  # the answers to the node's own connections would be passed on
 
 
-def _format_sender_filter(old: str, selector: str, senders: Sequence[str]) -> str:
-    """Return the rule that drops all other senders, except the node's own containers."""
-    others = f" ip saddr != {{ {', '.join(senders)} }}" if senders else ""
-    return f'ip daddr {old} {selector} iifname != "podman*"{others} drop'
+def _format_sender_filters(old: str, selector: str, senders: Sequence[str]) -> Iterator[str]:
+    """Drop all other senders, except the containers of this node's Podman and Docker. The name of an owner's bridge may
+    begin like Docker's, so a container also needs a private address."""
+    others = f" ip saddr != {_format_networks(senders)}" if senders else ""
+    yield f'ip daddr {old} {selector} iifname != "podman*" iifname != "docker0" iifname != "br-*"{others} drop'
+    yield f'ip daddr {old} {selector} iifname "br-*" ip saddr != {_format_networks((*senders, *PRIVATE_NETWORKS))} drop'
+
+
+def _format_networks(networks: Sequence[str]) -> str:
+    return f"{{ {', '.join(map(str, collapse_addresses(map(IPv4Network, networks))))} }}"
 
 
 def _name_chain(old: str, new: str) -> str:

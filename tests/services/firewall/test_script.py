@@ -104,7 +104,7 @@ def node(tmp_path):
 
 @pytest.mark.slow
 def test_after_any_history_a_node_has_the_rules_of_a_new_one(tmp_path, node):
-    chance = random.Random(int(os.environ.get("SEED", "1")))
+    chance = random.Random(int(os.environ.get("PICLUSTER_SEED", "1")))
     state = {}
     edits = [(name, value) for name, values in CHOICES.items() for value in values if name != "wiki"]
     for step, (name, value) in enumerate([*chance.sample(edits, len(edits)), ("wiki", False), ("vpn", False)]):

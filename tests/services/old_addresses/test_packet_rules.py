@@ -68,9 +68,9 @@ class House(ExitStack):
         self.places = {name: self.enter_context(NetworkNamespace.create()) for name in names}
         self._wire()
         for name in NODES:
-            self._serve(name, "0.0.0.0", 22)
-            self._serve(name, APPS["host"], 53)
-            self._serve(f"container of {name}", "0.0.0.0", 1883)
+            self.serve(name, "0.0.0.0", 22)
+            self.serve(name, APPS["host"], 53)
+            self.serve(f"container of {name}", "0.0.0.0", 1883)
 
     def run(self, place, script):
         with self.places[place].enter():
@@ -106,7 +106,7 @@ class House(ExitStack):
         )
         self._configure("visitor", f"{VISITOR}/24", "203.0.113.1")
 
-    def _serve(self, place, address, port):
+    def serve(self, place, address, port):
         def answer(server):
             with suppress(OSError):
                 while server.type == socket.SOCK_STREAM:
@@ -268,6 +268,34 @@ def test_only_listed_senders_reach_a_listed_port(house, floats):
     assert house.ask("device", 1883) == f"container of pi3, {DEVICE}"
     assert house.ask("visitor", 53) == f"pi3, {VISITOR}"
     assert house.ask("container of pi2", 1883).startswith("container of pi3")
+
+
+@pytest.mark.parametrize("bridge", ["docker0", "br-0123456789ab"])
+def test_what_stays_with_docker_needs_no_entry_as_a_sender(house, bridge):
+    house.install(more=f'[old_addresses."{OLD}".ports]\n1883 = ["192.168.1.0/24"]')
+    house.place("pi2", "pi3")
+    house.run("pi1", f"ip link set podman0 down; ip link set podman0 name {bridge} up")
+    assert house.ask("container of pi1", 1883).startswith("container of pi3")
+
+
+def test_a_bridge_of_the_owner_lets_no_visitor_in(house):
+    house.install(floats=False, more=f'[old_addresses."{OLD}".ports]\n53 = ["192.168.1.0/24"]')
+    house.place("pi1", "pi1")
+    house.run("pi1", "ip link set eth0 down; ip link set eth0 name br-lan up; ip route add default via 192.168.1.1")
+    assert house.ask("device", 53) == f"pi1, {DEVICE}"
+    house.patience_s = 0.2
+    assert house.ask("visitor", 53) == "TimeoutError"
+
+
+def test_the_front_door_of_an_old_pi_has_the_senders_of_its_proxy(house):
+    house.serve("pi1", "0.0.0.0", 443)
+    house.place("pi1", "pi2")
+    site = '[addresses.web]\naddress = "192.168.1.60"\n[sites."nas.home"]\nto = "192.168.1.4:80"\n'
+    for senders, answer, patience_s in (("203.0.113.0/24", f"pi1, {VISITOR}", 5), ("198.51.100.0/24", "TimeoutError", 0.2)):
+        house.install(floats=False, more=f'{site}[old_addresses."{OLD}".ports]\n443 = ["{senders}"]')
+        assert house.reaches("pi2", OLD, 443)
+        house.patience_s = patience_s
+        assert house.ask("visitor", 443) == answer
 
 
 def test_a_pi_that_boots_with_its_old_address_stays_reachable(house):
