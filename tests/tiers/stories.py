@@ -13,6 +13,7 @@ FIXED = (
 )
 """How their names begin."""
 COVERED = {
+    "addresses/test_histories": "services/firewall services/systemd services/old_addresses services/links agent discovery",
     "addresses/test_network_managers": "services/old_addresses controller/old_addresses",
     "addresses/test_unchanged_devices": "services/old_addresses controller/old_addresses apps/links provision/ssh",
     "addresses/test_undisturbed_apps": "services/old_addresses services/links apps/moves volumes agent/hosting",

@@ -110,14 +110,18 @@ def _systems():
                 ensure_root_system(print, system)
 
 
+def serve_printer(stage):
+    with stage.world.controller.enter():
+        printer = ThreadingHTTPServer(PRINTER, Printer)
+    threading.Thread(target=printer.serve_forever, daemon=True).start()
+    return printer
+
+
 @contextmanager
 def home_of(stage):
     new(stage)
     put_cards_in(stage, *PIS)
     registry = Images()
     registry.put("plain:1", images.layer(), images.configuration("plain"))
-    with stage.world.controller.enter():
-        printer = ThreadingHTTPServer(PRINTER, Printer)
-    threading.Thread(target=printer.serve_forever, daemon=True).start()
-    with printer, serving(registry, stage.world.controller), logs_after_a_failure(stage):
+    with serve_printer(stage), serving(registry, stage.world.controller), logs_after_a_failure(stage):
         yield Home(stage)
