@@ -71,7 +71,7 @@ def test_an_export_names_the_files_that_have_the_apps_address(home):
 )
 def test_only_a_typed_yes_lets_the_address_float(home, monkeypatch, asks, manager, answer, floats):
     text = home.read_text()
-    proposal = SimpleNamespace(text=text, inventory=load(text, str(home)), sites=SimpleNamespace(sections=""))
+    proposal = SimpleNamespace(text=text, inventory=load(text, str(home)), has_sites=False)
     monkeypatch.setattr(address_offer, "find_free_floating_address", lambda _inventory: "192.168.1.249")
     monkeypatch.setattr(address_offer, "confirm", lambda _question, yes: yes or answer)
     host = SimpleNamespace(node="pi1", run_script=lambda _script: manager)

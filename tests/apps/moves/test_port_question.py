@@ -7,6 +7,7 @@ import pytest
 
 from picluster.apps.links.old_machine import OldMachine
 from picluster.apps.moves.commands import port_question
+from picluster.apps.moves.commands.survey import FolderSurvey
 from picluster.apps.moves.old_firewall import SEPARATOR
 from picluster.core.model.containers import Port
 from picluster.errors import PiclusterError
@@ -31,7 +32,7 @@ def add(tmp_path, monkeypatch):
     ports = (Port(53, 53, "udp"), Port(8080, 80), Port(443, 443))
     machine = OldMachine("pi1", ADDRESS, [SimpleNamespace(containers=[SimpleNamespace(ports=ports)])])
 
-    def run(apps, listing, *answers, sites=""):
+    def run(apps, listing, *answers, sites=False):
         def list_rules(_script):
             if listing is None:
                 raise PiclusterError("on pi1: exit code 1")
@@ -41,9 +42,7 @@ def add(tmp_path, monkeypatch):
         monkeypatch.setattr(port_question, "ask_at_terminal", lambda _question, **_: typed.pop(0))
         text = path.read_text()
         added = [SimpleNamespace(name=name) for name in apps]
-        proposal = SimpleNamespace(
-            text=text, inventory=load(text, str(path)), apps=added, sites=SimpleNamespace(sections=sites)
-        )
+        proposal = SimpleNamespace(text=text, inventory=load(text, str(path)), apps=added, has_sites=sites)
         host = SimpleNamespace(name="pi1", run_script=list_rules)
         path.write_text(port_question.list_forwarded_ports(proposal, host, machine, asks=bool(answers)))
         assert not typed
@@ -54,7 +53,7 @@ def add(tmp_path, monkeypatch):
 
 
 def test_without_a_firewall_all_ports_of_the_machine_are_listed_in_silence(add, capsys):
-    assert add(["dns", "wiki"], "", sites="[sites]") == {"53/udp": EVERYONE, "8080": EVERYONE, "443": EVERYONE}
+    assert add(["dns", "wiki"], "", sites=True) == {"53/udp": EVERYONE, "8080": EVERYONE, "443": EVERYONE}
     assert capsys.readouterr() == ("", "")
 
 
@@ -75,4 +74,20 @@ def test_ports_that_were_forwarded_without_a_list_stay_so(add):
 
 def test_a_later_migration_changes_no_listed_port(add):
     add(["dns", "wiki"], FIREWALL, "home")
-    assert add(["wiki"], "", sites="[sites]") == {"53/udp": EVERYONE, "8080": HOME, "443": EVERYONE}
+    assert add(["wiki"], "", sites=True) == {"53/udp": EVERYONE, "8080": HOME, "443": EVERYONE}
+
+
+@pytest.mark.parametrize(
+    ("labels", "ports"), [("[traefik.http.routers.wiki.rule=Host(`wiki.home`)]", ["80", "443"]), ("[]", [])]
+)
+def test_the_ports_of_a_proxy_are_listed_if_sites_replace_its_routes(tmp_path, labels, ports):
+    write_home(tmp_path)
+    path = tmp_path / "home.toml"
+    (tmp_path / "stacks/wiki").mkdir(parents=True)
+    (tmp_path / "stacks/wiki/compose.yml").write_text(f"services: {{wiki: {{image: a, expose: [80], labels: {labels}}}}}")
+    proposal = FolderSurvey(path, path.read_text(), {}, tmp_path / "stacks").propose(["wiki"])
+    assert [app.name for app in proposal.apps] == ["wiki"]
+    proxy = SimpleNamespace(containers=[SimpleNamespace(ports=(Port(80, 80), Port(443, 443)))])
+    host = SimpleNamespace(name="pi1", run_script=lambda _script: "")
+    text = port_question.list_forwarded_ports(proposal, host, OldMachine("pi1", ADDRESS, [proxy]), asks=False)
+    assert list(tomllib.loads(text).get("old_addresses", {}).get(ADDRESS, {}).get("ports", ())) == ports

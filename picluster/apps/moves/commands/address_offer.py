@@ -19,7 +19,7 @@ def offer_floating(proposal: Proposal, host: DockerHost, old: str, *, asks: bool
     """
     inventory = proposal.inventory
     node = inventory.node(host.node)
-    has_clients = proposal.sites.sections or any(ports.old_address == old for ports in list_passed_ports(inventory))
+    has_clients = proposal.has_sites or any(ports.old_address == old for ports in list_passed_ports(inventory))
     if node is None or not old or not has_clients or find_floating(inventory, old) or node.new_address:
         return proposal.text
     if node.address is not None and str(node.address) != old:

@@ -24,7 +24,7 @@ def list_forwarded_ports(proposal: Proposal, host: DockerHost, machine: OldMachi
     that its firewall may have guarded."""
     inventory = proposal.inventory
     apps = [app.name for app in proposal.apps]
-    targets = list_new_ports(inventory, machine, apps, has_sites=bool(proposal.sites.sections)) if machine.address else {}
+    targets = list_new_ports(inventory, machine, apps, has_sites=proposal.has_sites) if machine.address else {}
     if not targets:
         return proposal.text
     senders: dict[str, Sequence[str] | None] = dict.fromkeys(

@@ -14,6 +14,7 @@ from picluster.apps.compose.draft import ConversionTarget, join_name_parts
 from picluster.apps.compose.project import ComposeProject, find_compose_file, list_stack_folders
 from picluster.apps.links.plan import LinkPlan
 from picluster.apps.recipes.commands.keep_choice import find_ssd_nodes
+from picluster.apps.routes.decisions import RouteOutcome
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
 from picluster.core.frozen import frozen_dataclass
@@ -59,6 +60,12 @@ class Proposal:
     def apps(self) -> list[PlannedApp]:
         """The apps that would be added, without the projects that were refused."""
         return [candidate.added for candidate in self.candidates if candidate.added]
+
+    @property
+    def has_sites(self) -> bool:
+        """Whether a site replaces a route of the old proxy."""
+        as_site = (RouteOutcome.MOVES, RouteOutcome.STAYS, RouteOutcome.EXISTS)
+        return any(decision.outcome in as_site for decision in self.sites.decisions)
 
 
 class Survey:
