@@ -43,8 +43,11 @@ class ServiceReporter:
         self._rehearsals = rehearsals
         self._reachability = reachability
         self._wall_s = wall_s
-        self._inventory = catalog.inventory
-        self._setup_end_ns = 0
+        self._setup_end_ns: int | None = 0
+
+    def expect_new_services(self) -> None:
+        """Give the executor time to report on the services of a new inventory, counted from the next verdict."""
+        self._setup_end_ns = None
 
     def build_reports(self, now_ns: int) -> tuple[ServiceReport, ...]:
         """Return the state of each service that may run here. Also updates the decisions whether apps should move."""
@@ -125,8 +128,7 @@ class ServiceReporter:
 
         In maintenance, held addresses stay, and no others should come.
         """
-        if self._catalog.inventory is not self._inventory:
-            self._inventory = self._catalog.inventory
+        if self._setup_end_ns is None:
             self._setup_end_ns = now_ns + SETUP_NS
         if self._orders.maintained:
             return dict.fromkeys(
@@ -161,6 +163,6 @@ class ServiceReporter:
         is_unknown = report.find_reason(Code.NO_EXECUTOR, Code.COPY_UNCHECKED) and not self._states.is_executor_absent(
             now_ns
         )
-        is_pending = (is_unknown and now_ns < self._setup_end_ns) or (wait and wait.value(1) == NEW_VOLUME)
+        is_pending = (is_unknown and now_ns < (self._setup_end_ns or 0)) or (wait and wait.value(1) == NEW_VOLUME)
         neighbours = (other for other in self._catalog.local_services if other.address == service.address)
         return bool(is_pending) and any(self._states.has_processes(other.name) for other in neighbours)

@@ -90,6 +90,7 @@ class LocalServices:
             service.name: used_mb[service.name] for service in inventory.services if service.name in used_mb
         }
         self.catalog.use_inventory(inventory)
+        self.reporter.expect_new_services()
 
     def repeat_requests(self, now_ns: int) -> None:
         """Repeat the requests to the executor at intervals: it may have restarted, or have missed a datagram."""

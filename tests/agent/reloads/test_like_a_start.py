@@ -98,6 +98,7 @@ HISTORY = {
     "member._voter._latest_numbers": "the same",
     "services.catalog.service_addresses": "the executor has to hear that the last service of an address is gone",
     "services._kept_orders._is_informed": "only after a boot may orders have been missed",
+    "services.reporter._setup_end_ns": "only an edit brings a new service to an address that is held",
 }
 """What may differ, and why."""
 
