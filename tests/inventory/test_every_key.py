@@ -27,6 +27,7 @@ SECTIONS = {
     "sites": ("sites", 'address = "web"'),
     "sites.*": ('sites."wiki.example.org"', 'service = "wiki"'),
     "certificates.*": ('certificates."example.org"', 'provider = "desec"'),
+    "old_addresses.*": ('old_addresses."192.168.1.11"', ""),
     "backup": ("backup", 'to = "pi3"'),
 }
 """By its name in the list of keys, a valid section."""

@@ -91,6 +91,7 @@ COVERED = {
     "provision/test_up": "controller/plan provision dashboard lights",
     "provision/test_up_faults": "provision",
     "provision/test_up_wait": "discovery controller/commands",
+    "provision/test_upgraded_vpn": "sites/vpn services/firewall",
     "provision/test_upgrades": "provision/software services/updates volumes backup",
     "reach/test_who_reaches_what": "services/systemd services/links apps/compose sites",
     "reach/test_witness": "services/witness sites",
