@@ -60,7 +60,8 @@ class Album:
     def wait_until_ps_says(self, text, *, has_tick):
         def is_shown():
             [view] = json.loads(self.stage.picluster("ps", "--json", code=None).text)
-            return view["well"] is has_tick and text in " ".join(self.owner.asks("ps").split())
+            said = " ".join(self.owner.asks("ps").split())
+            return view["well"] is has_tick and text in said
 
         self.stage.until(is_shown, f"ps says {text!r}", 40.0)
 
@@ -95,7 +96,7 @@ def test_data_in_a_layer_takes_the_tick_until_it_is_kept_or_given_up(stage):
         assert "AT RISK" in album.owner.asks("status")
 
         album.apply("./settings:/settings", keys='disposable = ["/scratch"]')
-        album.wait_until_ps_says("3.0 MB outside its volumes, in /data/sub", has_tick=False)
+        album.wait_until_ps_says("3.0 MB outside its volumes, in /data/sub mount that folder", has_tick=False)
         assert "/scratch" not in album.owner.asks("ps")
 
         album.apply("./settings:/settings", "./data:/data", keys='disposable = ["/scratch"]')
