@@ -65,7 +65,8 @@ class LayerWatch:
                     layers.forget_container()
                 values = self._measure_layer(container, layers) if container else ()
                 is_updating = self._node.state_path(f"updates/{container_unit_name(service)}.open").exists()
-                set_aside = layers.list_open_data(_list_mount_points(container), is_final=not is_updating)
+                mounted = None if is_updating else _list_mount_points(container)  # an update replaces the container
+                set_aside = layers.list_open_data(mounted, is_final=not is_updating)
                 write_note(self._node, service, values, set_aside)
                 layers.delete_if_empty()
         except (Failure, OSError, PiclusterError, ValueError) as error:
