@@ -32,7 +32,7 @@ from picluster.sites.haproxy import (
 )
 from picluster.sites.pihole_page import add_pihole_page_rules
 from picluster.sites.settings import DROP_IN, FRONT_DOOR, HTTP_PORTS, UNIT, Site, Sites
-from picluster.sites.vpn.service import add_vpn_drop_ins, find_vpn_service
+from picluster.sites.vpn.service import add_vpn_rules, find_vpn_service
 
 EXAMPLE = "photos.home"
 DNS_PORT = 53
@@ -41,7 +41,7 @@ HIGHEST_PORT = 65_535
 
 def complete_inventory(root: Table, inventory: Inventory) -> Inventory:
     """Return the inventory with its sites, their services, and the network rules for Pi-hole's page and the VPN."""
-    return add_vpn_drop_ins(root, add_pihole_page_rules(_add_sites(root, inventory)))
+    return add_vpn_rules(root, add_pihole_page_rules(_add_sites(root, inventory)))
 
 
 def _add_sites(root: Table, inventory: Inventory) -> Inventory:

@@ -1,25 +1,73 @@
-"""Completes the service of the recipe `wireguard` with what follows from the rest of the inventory."""
+"""Completes the service of the recipe `wireguard` with what follows from the rest of the inventory.
+
+The tunnel's interface has no address, which would be the same on all nodes. Devices appear in the home's network with the
+floating address, so no machine needs a route back, and none mistakes them for a Pi that it trusts.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.inventory import FloatingAddress, Inventory
 from picluster.core.model.services import Service
 from picluster.core.unit_steps import UnitStep, format_step
 from picluster.inventory.value_reader import Table
+from picluster.sites.settings import HTTP_PORTS, Sites
 
 INTERFACE = "picluster"
 UNIT = f"wg-quick@{INTERFACE}.service"
 CONFIGURATION = f"/etc/wireguard/{INTERFACE}.conf"
+RULES = f"/etc/wireguard/{INTERFACE}.nft"
+"""`picluster check --json` shows this file and its drop-in, so both keep their text. The node's packet rules include it."""
 TEMPLATE = "/etc/wireguard/device.template"
 """The settings for new devices. They are a file of the service, so that backups have them."""
-UNIT_TEXT = """\
+UNIT_TEXT = f"""\
 [Service]
+ExecStartPre=/usr/sbin/nft -f {RULES}
 ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'
+ExecReload=/usr/sbin/nft -f {RULES}
 # wg-quick adds routes to devices only when it starts.
 ExecReload=/bin/sh -c 'wg show %i allowed-ips | grep -o "[0-9.]*/32" | xargs -r -n 1 ip route replace dev %i to'
+ExecStopPost=-/usr/sbin/nft delete table ip picluster_vpn
 """
+RULES_TEXT = """\
+# Made by picluster from the inventory. `picluster up` replaces it.
+table ip picluster_vpn
+delete table ip picluster_vpn
+table ip picluster_vpn {{
+{to_door}    chain to_this_node {{
+        type nat hook input priority 100;
+        iifname "{interface}" tcp dport {{ 80, 443 }} return
+        iifname "{interface}" snat to {address}
+    }}
+    chain to_the_home {{
+        type nat hook postrouting priority 90;
+        iifname "{interface}" snat to {address}
+    }}
+    chain to_devices {{
+        type filter hook forward priority 0;
+        oifname "{interface}" ct state != {{ established, related }} drop
+    }}
+    # wireguard-go may answer from the node's own address, which the router does not expect. And a device follows its
+    # server to any address, so it would stay with a node that has lost the floating one.
+    chain from_the_server {{
+        type filter hook output priority -300;
+        udp sport {port} ip saddr set {address}
+    }}
+}}
+"""
+TO_DOOR = """\
+    chain to_the_door {{
+        type filter hook prerouting priority -300;
+        iifname "{interface}" ip daddr {door} tcp dport {{ {ports} }} ip daddr set {address}
+    }}
+    chain from_the_door {{
+        type filter hook postrouting priority 300;
+        oifname "{interface}" ip saddr {address} tcp sport {{ {ports} }} ip saddr set {door}
+    }}
+"""
+"""HAProxy runs on this node too, and here it sees the device's own address. The packets are rewritten outside of connection
+tracking, since the gate drops translated connections to an address that another node holds (`failover.system.nat_rules`)."""
 LIMIT_TEXT = f"[Service]\nExecStartPre={format_step(UnitStep.PREPARE_FIREWALL)}\n"
 """The tunnel does not open without the rules that limit what devices reach."""
 
@@ -29,8 +77,8 @@ def find_vpn_service(inventory: Inventory) -> Service | None:
     return next((service for service in inventory.services if service.unit == UNIT), None)
 
 
-def add_vpn_drop_ins(root: Table, inventory: Inventory) -> Inventory:
-    """Return the inventory with drop-ins added to its WireGuard service, if it has one.
+def add_vpn_rules(root: Table, inventory: Inventory) -> Inventory:
+    """Return the inventory with nftables rules and drop-ins added to its WireGuard service, if it has one.
 
     A mistake is recorded if that service lacks a floating IPv4 address or a single UDP port.
     """
@@ -43,7 +91,24 @@ def add_vpn_drop_ins(root: Table, inventory: Inventory) -> Inventory:
         fix = 'Write address = "wireguard" for one with IPv4, and ports = ["51820/udp"] as its ListenPort'
         root.findings.add(("services", service.name), "the VPN needs a floating IPv4 address and one UDP port", fix)
         return inventory
-    drop_ins = f"/etc/systemd/system/{UNIT}.d"
-    made_files = (*service.made_files, (f"{drop_ins}/rules.conf", UNIT_TEXT))
-    completed = replace(service, made_files=made_files, firewall_files=((f"{drop_ins}/limit.conf", LIMIT_TEXT),))
+    rules = RULES_TEXT.format(
+        interface=INTERFACE, address=floating.address, port=ports[0], to_door=_render_front_door_chains(inventory, floating)
+    )
+    generated_files = ((RULES, rules), (f"/etc/systemd/system/{UNIT}.d/rules.conf", UNIT_TEXT))
+    firewall_files = ((f"/etc/systemd/system/{UNIT}.d/limit.conf", LIMIT_TEXT),)
+    completed = replace(service, made_files=(*service.made_files, *generated_files), firewall_files=firewall_files)
     return replace(inventory, services=tuple(completed if other is service else other for other in inventory.services))
+
+
+def _render_front_door_chains(inventory: Inventory, vpn_address: FloatingAddress) -> str:
+    """Return the nftables chains that lead VPN devices to the HAProxy of the node with the tunnel.
+
+    The text is empty if a node may have the tunnel but no front door; sites then see the VPN's floating address.
+    """
+    sites = inventory.setting(Sites)
+    door = inventory.configuration.find_address(sites.address) if sites else None
+    if door is None or door.address.version != 4 or not set(vpn_address.candidate_names) <= set(door.candidate_names):
+        return ""
+    return TO_DOOR.format(
+        interface=INTERFACE, door=door.address, ports=", ".join(map(str, HTTP_PORTS)), address=vpn_address.address
+    )

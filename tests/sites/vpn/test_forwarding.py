@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import socket
+import subprocess
 from contextlib import ExitStack, suppress
 
 import pytest
@@ -11,8 +12,9 @@ import pytest
 from picluster.core.system.network.namespaces import NetworkNamespace
 from picluster.inventory import load
 from picluster.provision.node_context import SourceFile
-from picluster.sites.vpn.service import TEMPLATE, find_vpn_service
+from picluster.sites.vpn.service import RULES, TEMPLATE, find_vpn_service
 from tests.sites.outside import run
+from tests.support.rulesets import LIST_RULES, read_rules
 from tests.support.step_script import StepScript
 
 pytestmark = pytest.mark.needs("root", "nft", "ip")
@@ -97,3 +99,17 @@ def test_devices_reach_the_home_and_what_the_template_adds(networks, tmp_path):
     assert not networks.reaches("picluster", "10.88.0.2", most_s=0.5)
     start("AllowedIPs = 0.0.0.0/0, ::/0\n")
     assert networks.reaches("picluster", "192.168.5.2")
+
+
+def test_the_service_loads_the_rules_that_the_node_has_already(networks, tmp_path):
+    def list_rules():
+        with networks.pi.enter():
+            return read_rules(subprocess.check_output(["sh", "-c", LIST_RULES], text=True))
+
+    inventory = load(HOME, "home.toml")
+    run(networks.pi, *StepScript(tmp_path).write_rules(inventory, "pi1"))
+    derived = list_rules()
+    (tmp_path / "own").write_text(dict(find_vpn_service(inventory).made_files)[RULES])
+    run(networks.pi, "nft", "-f", str(tmp_path / "own"))
+    assert "snat to" in str(derived)
+    assert list_rules() == derived

@@ -17,7 +17,7 @@ from picluster.failover.system.gate import Gate
 from picluster.inventory.files import read_inventory
 from picluster.lab.switch import Switch
 from picluster.provision.node_context import SourceFile
-from picluster.services.firewall.install import RULES
+from picluster.services.firewall import install
 from picluster.sites.system.wireguard_keys import generate_device_keys
 from picluster.sites.vpn.devices import (
     Device,
@@ -27,7 +27,7 @@ from picluster.sites.vpn.devices import (
     remove_device_section,
     render_device_configuration,
 )
-from picluster.sites.vpn.service import find_vpn_service
+from picluster.sites.vpn.service import RULES, find_vpn_service
 from tests.patience import until
 from tests.sites.outside import DNS, PUBLIC, ROUTER, ROUTER_MAC, SWITCH, VPN, interface_name, phone_beyond, run, tunnel
 from tests.support.step_script import StepScript
@@ -56,11 +56,14 @@ class Pi:
         self.file = directory / f"{self.name}.conf"
         switch.plug(f"pi{number}", self.network, f"02:00:00:00:01:0{number}", [f"10.77.0.1{number}/24"])
         run(self.network, "ip", "route", "add", "default", "via", ROUTER)
-        unit = "".join(text for _, text in sorted(find_vpn_service(inventory).generated_files))
+        files = dict(find_vpn_service(inventory).generated_files)
+        own_rules = directory / f"{self.name}.nft"
+        own_rules.write_text(files.pop(RULES).replace('"picluster"', f'"{self.name}"'))
+        unit = "".join(text for _, text in sorted(files.items())).replace(RULES, str(own_rules))
         scripts = StepScript(directory / self.name)
         template = SourceFile((directory / "wireguard/device.conf").read_bytes(), 0o644)
         scripts.write_rules(inventory, "pi1", {"wireguard/device.conf": template})
-        rules = scripts.root / RULES[1:]
+        rules = scripts.root / install.RULES[1:]
         rules.write_text(rules.read_text().replace('"picluster"', f'"{self.name}"'))
         self.unit, self.stack = scripts.redirect(unit).replace("%i", self.name), stack
         with self.network.enter():
