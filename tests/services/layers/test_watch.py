@@ -142,6 +142,14 @@ def test_a_layer_goes_only_when_the_update_that_has_brought_it_stays(pi):
     assert (pi.look(), pi.read_kept()) == ([], [])
 
 
+def test_files_that_an_update_has_brought_are_not_missed_before_the_new_container_exists(pi):
+    pi.look()
+    write(pi.state_path("updates/container-notes.service.open"))
+    pi.start()
+    note_brought(pi, "notes", KeptLayers(pi, "notes").find_layer("/www"), "/www")
+    assert (pi.look(), pi.read_kept()) == ([], ["1"])
+
+
 def test_a_mount_that_had_other_files_does_not_count_as_keeping_them(pi):
     pi.look()
     pi.start("/www")
