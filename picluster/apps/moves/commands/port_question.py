@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from picluster.apps.links.old_machine import OldMachine
+from picluster.apps.links.tasks import name_ports
 from picluster.apps.moves.commands.survey import Proposal
 from picluster.apps.moves.forwarded_ports import list_earlier_ports, list_new_ports, write_ports
 from picluster.apps.moves.old_firewall import LIST_RULES, OldFirewall, Target
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.core.console.dialogue import ask_at_terminal, show_message
-from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError
 from picluster.inventory.site_paths import EVERYONE
 from picluster.inventory.toml.editor import format_toml_key
@@ -36,11 +36,11 @@ def list_forwarded_ports(proposal: Proposal, host: DockerHost, machine: OldMachi
             "\n".join((*explanation, f"  That firewall does not apply to what {machine.address} forwards to the Pis."))
         )
         home = str(inventory.subnet) if inventory.subnet and inventory.subnet.version == 4 else ""
-        answer = _ask_for_senders(machine.address, _name_ports(guarded), home) if asks else []
+        answer = _ask_for_senders(machine.address, name_ports(guarded), home) if asks else []
         senders |= dict.fromkeys(guarded, answer)
         if answer == []:
             section = format_toml_key((KEY, machine.address, "ports"))
-            show_message(f"  So no device can use {_name_ports(guarded)} there, until you name senders in [{section}].")
+            show_message(f"  So no device can use {name_ports(guarded)} there, until you name senders in [{section}].")
     return write_ports(proposal.text, machine.address, senders)
 
 
@@ -54,7 +54,7 @@ def _find_guarded_ports(host: DockerHost, targets: Mapping[str, Target]) -> tupl
     rules = list(dict.fromkeys(line for lines in limits.values() for line in lines))
     if len(rules) > MOST_RULES:
         rules[MOST_RULES - 1 :] = [f"and {len(rules) - MOST_RULES + 1} more. See there: sudo nft list ruleset"]
-    heading = f"! The firewall of {host.name} limits who reaches {_name_ports(list(limits))}:" if limits else ""
+    heading = f"! The firewall of {host.name} limits who reaches {name_ports(list(limits))}:" if limits else ""
     return list(limits), [heading, *(f"    {rule}" for rule in rules)]
 
 
@@ -67,7 +67,3 @@ def _ask_for_senders(address: str, ports: str, home: str) -> list[str] | None:
         if (answer or default) in answers:
             return answers[answer or default]
         show_message(f"type one of {', '.join(answers)}. You can list single senders in the inventory afterwards")
-
-
-def _name_ports(keys: Sequence[str]) -> str:
-    return f"port{'s' * (len(keys) > 1)} {join_with_and(keys)}"
