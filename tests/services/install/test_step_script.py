@@ -1,6 +1,9 @@
 """Units call one script for all of their steps, and a new version of it disturbs no service."""
 
+import os
 import re
+import signal
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -103,3 +106,17 @@ def test_a_fix_of_the_script_changes_nothing_else():
     assert plan_node(facts).changes == ()
     fixed = f"{TEXT}# a fix\n"
     assert list(plan_node(facts, fixed).steps) == [Write(SCRIPT, fixed.encode(), mode=0o755)]
+
+
+def test_the_first_process_of_a_container_is_found_on_any_kernel():
+    def find_child(pid):
+        function = re.search(r"^find_child\(\) \{.*?^\}", TEXT, re.MULTILINE | re.DOTALL)[0]
+        return int(subprocess.check_output(["sh", "-uc", f"say() {{ echo $1; }}\n{function}\nfind_child {pid}"]))
+
+    assert not re.search(r"^[^#\n]*/children", TEXT, re.MULTILINE)
+    with subprocess.Popen(["sh", "-c", "sleep 60 & echo $!; wait"], stdout=subprocess.PIPE) as parent:
+        child = int(parent.stdout.readline())
+        try:
+            assert (find_child(parent.pid), find_child(child)) == (child, 0)
+        finally:
+            os.kill(child, signal.SIGTERM)
