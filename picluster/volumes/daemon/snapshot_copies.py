@@ -406,7 +406,7 @@ class SnapshotCopies:
         """Keep this node's newest data for a week, if it is a received snapshot from which the sender has not continued."""
         files = self._node.files
         newest = files.position(volume)
-        is_continued = newest == request.parent or request.lineage.includes(newest, request.name)
+        is_continued = request.lineage.continues(newest, request.name, request.parent)
         if newest in files.snapshots(volume) and not is_continued:
             self._report_kept(volume, files.keep_snapshot(volume, newest))
 
@@ -429,8 +429,7 @@ class SnapshotCopies:
         wrote here.
         """
         files = self._node.files
-        # The parent may have reached that node only after it had begun with an older snapshot.
-        is_continued = not request.lineage.ancestors or request.lineage.includes(request.parent, request.name)
+        is_continued = request.lineage.continues(request.parent, request.name, request.parent)
         parent = request.parent if is_continued else ""
         if files.has_changes_since(volume, parent):
             own_snapshots = files.snapshots(volume)[:-1]  # the newest has just arrived

@@ -45,6 +45,14 @@ class Lineage:
         """Return whether the snapshot `newest`, which has this lineage, is known to descend from the snapshot `name`."""
         return any(turn_of(end) == turn_of(name) and not is_before(end, name) for end in (*self.ancestors, newest))
 
+    def continues(self, name: str, newest: str, parent: str) -> bool:
+        """Return whether the snapshot `newest`, which arrives as a difference to `parent`, continues the snapshot `name`.
+
+        A parent is merely a snapshot that both nodes have: it may be abandoned, or have reached the sender after its turn
+        began. It counts only if there are no ancestors, as from 0.3.0.
+        """
+        return self.includes(name, newest) or (name == parent and not self.ancestors)
+
 
 @frozen_dataclass
 class Holding:

@@ -1,6 +1,7 @@
 """No seed of the simulation breaks a promise; and for each rule, a world in which just that one is broken is found out."""
 
 from dataclasses import replace
+from itertools import count
 
 import pytest
 
@@ -18,6 +19,40 @@ WITHOUT_ROT = tuple(fault for fault in FAULTS if fault != "rot")
 @pytest.mark.parametrize("first_seed", [0, 110])
 def test_no_walk_breaks_a_promise(first_seed, faults):
     assert sum(World(seed, faults).run().openings for seed in range(first_seed, first_seed + 10)) > 20
+
+
+def three_copies():
+    world = next(world for seed in count() if len((world := World(seed)).volume.nodes) == 3)
+    world.start("pi1")
+    world.work(is_calm=True)
+    return world
+
+
+def test_a_copy_is_set_aside_although_the_sender_still_has_that_abandoned_snapshot():
+    world = three_copies()
+    world.cut("pi2")
+    world.work(is_calm=True)
+    abandoned = world.data_of("pi3")
+    world.end_lease()
+    world.boot("pi2")
+    world.accept("pi2")
+    world.cut("pi3")
+    world.work(is_calm=True)
+    world.end_lease()
+    world.boot("pi3")
+    world.start("pi1")
+    world.work(is_calm=True)
+    assert world.disks["pi3"].kept == [abandoned]
+
+
+def test_takeovers_without_a_loss_set_nothing_aside():
+    world = three_copies()
+    for name in ("pi2", "pi3", "pi1") * 15:
+        world.end_lease()
+        world.start(name)
+        world.work(is_calm=True)
+    assert world.openings == 46
+    assert [disk.kept for disk in world.disks.values() if disk.kept] == []
 
 
 class WritesWithoutLease(SteppedRecord):
