@@ -140,12 +140,8 @@ def find_copy_refusal(
         other: holding for other, holding in current_holdings.items() if holding and _has_recorded_data(holding, record)
     }
     if node in record.current and _has_recorded_data(local_holding, record):
-        # A writer has everything that it has sent, and keeps the snapshot that a current copy has confirmed last.
-        proof = slice(-1, None) if record.writer == node else slice(1)
         nodes_ahead = tuple(
-            other
-            for other, holding in up_to_date.items()
-            if is_before(local_holding.reached_position, "".join(holding.snapshots_without_bases[proof]))
+            other for other, holding in up_to_date.items() if _is_behind(local_holding, holding, record.writer == node)
         )
         return Refusal(Obstacle.ELSEWHERE, nodes_ahead) if nodes_ahead else None
     holdings = sorted({node: local_holding, **others}.items())
@@ -170,6 +166,19 @@ def find_copy_refusal(
             else Refusal(Obstacle.OLD, (node_by_position[sort_snapshot_names(node_by_position)[-1]],))
         )
     return Refusal(Obstacle.SILENT, silent_nodes) if silent_nodes else Refusal(Obstacle.LOST, former_nodes)
+
+
+def _is_behind(local: Holding, other: Holding, is_last_writer: bool) -> bool:
+    """Return whether the other node's snapshots prove that this node has lost data, as with the image of an old card.
+
+    A writer has everything that it has sent, and keeps the snapshot that a current copy has confirmed last. The record may
+    name a node whose start has failed, so the data tells too: only its writer has a position that is no snapshot yet.
+    """
+    position = local.reached_position
+    snapshots = other.snapshots_without_bases
+    written_turn = 0 if position in local.have else turn_of(position)
+    sent_from_here = (name for name in snapshots if is_last_writer or turn_of(name) == written_turn)
+    return any(is_before(position, name) for name in (*snapshots[:1], *sent_from_here))
 
 
 def _has_recorded_data(holding: Holding, record: Record) -> bool:

@@ -1,5 +1,6 @@
 """No seed of the simulation breaks a promise; and for each rule, a world in which just that one is broken is found out."""
 
+from copy import deepcopy
 from dataclasses import replace
 from itertools import count
 
@@ -7,6 +8,7 @@ import pytest
 
 from picluster.volumes.daemon.copy_checks import CopyChecks
 from picluster.volumes.rules.lineage import Holding
+from picluster.volumes.rules.record import Record
 from tests.volumes.daemon.simulation import FAULTS, Breach, SteppedCopies, SteppedRecord, SteppedSender, World
 
 WITHOUT_ROT = tuple(fault for fault in FAULTS if fault != "rot")
@@ -53,6 +55,27 @@ def test_takeovers_without_a_loss_set_nothing_aside():
         world.work(is_calm=True)
     assert world.openings == 46
     assert [disk.kept for disk in world.disks.values() if disk.kept] == []
+
+
+@pytest.mark.parametrize("rounds_before", range(8))  # the copy's oldest snapshot changes every seventh round
+def test_a_writers_old_card_is_found_out_although_the_record_names_another_writer(rounds_before):
+    world = three_copies()
+    for _ in range(rounds_before):
+        world.work(is_calm=True)
+    image = deepcopy(world.disks["pi1"])
+    for _ in range(3):
+        world.work(is_calm=True)
+    for voter in world.voters:
+        world.cut(voter)
+    for voter in world.voters:
+        world.records[voter].write("diary", Record(2, 1, "pi2", world.volume.nodes))  # a failed start of 0.3.0
+    world.disks["pi1"] = image
+    for voter in world.voters:
+        world.boot(voter)
+    world.start("pi1")
+    assert not world.sender
+    world.start("pi2")
+    assert world.sender
 
 
 class WritesWithoutLease(SteppedRecord):

@@ -26,6 +26,7 @@ def only_older(node):
 
 BOTH, WRITTEN_HERE = listing("pi1", "pi2"), listing("pi1", "pi2", writer="pi1")
 GOOD, OLD, BLANK, OFF = copy("3-7"), copy("3-4"), Holding(), None
+USED = replace(copy("3-6"), position="3-7")
 FOREIGN, EMPTIED = copy("3-9", identity="other"), copy("1-1", identity="new", replaces_turn=3)
 
 # The record, the copy of pi1, those of pi2 and pi3, and what pi1 is told.
@@ -49,6 +50,9 @@ COPIES = {
     "a card image has less than it had confirmed": (BOTH, GOOD, [copy("3-8", "3-9")], elsewhere("pi2")),
     "a writer has less than it had sent": (WRITTEN_HERE, GOOD, [copy("3-7", "3-8")], elsewhere("pi2")),
     "a writer has all that it had sent": (WRITTEN_HERE, GOOD, [copy("3-6", "3-7")], None),
+    "a writer has less, and a failed start wrote the record": (BOTH, USED, [copy("3-7", "3-8")], elsewhere("pi2")),
+    "a writer has all, and a failed start wrote the record": (BOTH, USED, [copy("3-5", "3-6")], None),
+    "the first snapshot of a writer's successor was under way": (BOTH, USED, [copy("3-6", "4-1")], None),
     "a copy that was struck out is not ahead": (listing("pi1"), GOOD, [copy("3-9")], None),
     "a new volume on its first node": (Record(current=("pi1",)), BLANK, [OFF], None),
     "a new volume on its second node": (Record(current=("pi2",)), BLANK, [BLANK], elsewhere("pi2")),
