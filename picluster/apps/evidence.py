@@ -69,7 +69,11 @@ def look_at_old_side(inventory: Inventory, examined: ExaminedNode, shell: Shell)
     moved = [app for name, app in apps_of(inventory).items() if name in marks and marks[name].place.admits_start]
     if not moved:
         return None
-    from picluster.apps.moves.leftover_lines import Harm, find_leftover_lines  # noqa: PLC0415  most runs end above
+    from picluster.apps.moves.leftover_lines import (  # noqa: PLC0415  most runs end above
+        Harm,
+        find_leftover_lines,
+        list_silent_stops,
+    )
     from picluster.apps.moves.system.node_host import NodeHost  # noqa: PLC0415  as above
     from picluster.apps.moves.system.old_scripts import read_host_files  # noqa: PLC0415  as above
 
@@ -83,16 +87,23 @@ def look_at_old_side(inventory: Inventory, examined: ExaminedNode, shell: Shell)
         apps = {
             app.name: one.select_parts(app.parts) for app in moved for one in projects if one.name in (app.name, app.project)
         }
-        lines = find_leftover_lines(read_host_files(host), apps, projects) if apps else []
+        files = read_host_files(host)
     except PiclusterError as error:
         return OldSide(failure=str(error))
     containers = [container for project in apps.values() for container in project.containers]
+    lines = [
+        (one.describe(), one.advise())
+        for one in find_leftover_lines(files, apps, projects)
+        if one.is_certain and one.harm in (Harm.STARTS, Harm.OVERWRITES)
+    ]
+    lines += [
+        (f"{place} ends the script without a message, so the rest of it never runs", "Delete that line")
+        for place in list_silent_stops(files)
+    ]
     return OldSide(
         tuple(container.name for container in containers if container.is_running),
         tuple(container.name for container in containers if container.can_be_blocked and not container.is_running),
-        tuple(
-            (one.describe(), one.advise()) for one in lines if one.is_certain and one.harm in (Harm.STARTS, Harm.OVERWRITES)
-        ),
+        tuple(lines),
         clients=clients,
         bypassed=bypassed,
     )

@@ -12,12 +12,14 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from picluster.apps.moves.crontabs import LOG_REDIRECTION, OWN_SCRIPT, HostFile
 from picluster.apps.moves.projects import MOVED_NETWORK, OldContainer, OldProject
-from picluster.apps.moves.shell_lines import UNKNOWN, ShellCommand, ShellLine, list_shell_lines
+from picluster.apps.moves.shell_lines import CRONTAB_KINDS, UNKNOWN, ShellCommand, ShellLine, list_shell_lines
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.core.texts.amounts import join_with_and
 
 COMMENTED = re.compile(rf"(?m)^(?P<indent>[ \t]*)(?P<stand_in>: |false |)# {MOVED_NETWORK} (?P<apps>[\w.,-]+): ")
+"""Only 0.7.0 has commented out lines of scripts, with a command in their place."""
+STOPS_AT_ERRORS = re.compile(r"(?m)^(?:#!\S+|\s*set)(?: +[-\w]+)* +(?:-[a-zA-Z]*e[a-zA-Z]*|errexit)\b")
 OPTIONS_WITH_VALUES = (
     *("-f", "--file", "-p", "--project-name", "--project-directory", "--env-file", "--profile", "--progress", "--ansi"),
     *("-e", "--env", "-u", "--user", "-w", "--workdir", "--name", "--entrypoint"),
@@ -47,6 +49,7 @@ class LeftoverLine:
     is_certain: bool
     """Otherwise a shell fills in which containers are meant."""
     can_be_commented: bool
+    """Whether it is a line of a crontab that does nothing else. The rest of a script may depend on any of its lines."""
 
     @property
     def place(self) -> str:
@@ -61,6 +64,10 @@ class LeftoverLine:
             return f"Disable {posixpath.basename(self.line.file.name)}, or its timer"
         if self.harm is Harm.USES_OLD_FILES:
             return "For a backup, see picluster docs backup"
+        if self.line.file.kind == "script" and self.harm is Harm.OVERWRITES:
+            return "Take the dump out of that script before it runs again. For a new one, see picluster docs backup"
+        if self.line.file.kind == "script":
+            return "Take the app out of that script"
         return "Comment it out" if self.can_be_commented else "Take the app out of that line"
 
 
@@ -102,25 +109,29 @@ def find_leftover_lines(
         named = {owners[one] for call in certain for one in call.containers or () if one in owners}
         quotes = (f"{command.operator} {call.quote}" for command, call in zip(line.commands, calls, strict=True))
         quote = " ".join(" ".join([line.schedule, *quotes]).split())
-        can_be_commented = line.stands_alone and _does_nothing_else(line.commands, calls, owners.keys())
+        can_be_commented = line.file.kind in CRONTAB_KINDS and _does_nothing_else(line.commands, calls, owners.keys())
         found.append(LeftoverLine(line, harm, tuple(sorted(named or apps)), quote, bool(certain), can_be_commented))
     return found
 
 
 def comment_out(file: HostFile, leftovers: Iterable[LeftoverLine]) -> str:
-    """Return the file's text with these lines commented out.
-
-    In a script, a command takes the line's place, since a block cannot be empty. That of a dump fails where the dump
-    would, so that a script which stops at errors does not go on to delete older dumps.
-    """
+    """Return the text of a crontab with these lines commented out."""
     lines = file.text.split("\n")
     for leftover in (leftover for leftover in leftovers if leftover.line.file == file):
         text = lines[leftover.line.number - 1]
         indent = text[: len(text) - len(text.lstrip(" \t"))]
-        is_hidden = any(command.operator == "|" for command in leftover.line.commands) and "pipefail" not in file.text
-        stand_in = ("false " if leftover.harm is Harm.OVERWRITES and not is_hidden else ": ") * (file.kind == "script")
-        lines[leftover.line.number - 1] = _format_comment(indent, stand_in, leftover.apps) + text.removeprefix(indent)
+        lines[leftover.line.number - 1] = _format_comment(indent, "", leftover.apps) + text.removeprefix(indent)
     return "\n".join(lines)
+
+
+def list_silent_stops(files: Iterable[HostFile]) -> Iterator[str]:
+    """Yield the places at which a script ends without a message, since 0.7.0 has put `false` in place of a dump."""
+    for file in files:
+        for comment in COMMENTED.finditer(file.text):
+            before = file.text[: comment.start()]
+            if comment["stand_in"] == "false " and STOPS_AT_ERRORS.search(before):
+                number = before.count("\n") + 1
+                yield f"{file.name}, line {number},"
 
 
 def uncomment(text: str, apps: Collection[str]) -> str:

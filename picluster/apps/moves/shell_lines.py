@@ -23,8 +23,7 @@ LOGICAL_LINE = re.compile(
     r"""[^#\n]*(?<!<)<<-? *['"]?(\w+)\b.*\n(?:.*\n)*?\t*\1(?:\n|$)"""  # a here-document
     r"|(?:.*(?:\\|&&|\|)[ \t]*\n)*.*\n?"
 )
-COMPOUND = re.compile(r"(?<![\w/.-])(?:cd|pushd|if|then|el\w\w|fi|do|done)\b|[{}]\s|;;|^[^(]*\)|(?:^|[;&|(])\s*\w+=|export")
-"""What other lines of a script may depend on."""
+CRONTAB_KINDS = ("system", "user")
 KEYWORDS = ("if", "then", "elif", "else", "while", "until", "do", "!", "{", "export")
 UNKNOWN = "\0"
 """This stands for a word that only a shell can fill in."""
@@ -59,13 +58,11 @@ class ShellLine:
     number: int
     schedule: str
     commands: Sequence[ShellCommand]
-    stands_alone: bool
-    """Whether the rest of the file keeps its meaning without it."""
 
 
 def list_shell_lines(file: HostFile) -> Iterator[ShellLine]:
     """Yield the lines that run commands. A line that is continued is joined with the next ones."""
-    if file.kind in ("system", "user"):
+    if file.kind in CRONTAB_KINDS:
         yield from _list_cron_lines(file)
     elif file.kind in ("script", "unit"):
         yield from _list_script_lines(file)
@@ -80,8 +77,7 @@ def _list_script_lines(file: HostFile) -> Iterator[ShellLine]:
         if file.kind == "unit":
             joined = "".join(UNIT_COMMAND.findall(joined)[:1])
         if commands := shell.split(joined):
-            is_simple = "\n" not in text[:-1] and not COMPOUND.search(joined) and joined.count("(") == joined.count(")")
-            yield ShellLine(file, number, "", commands, file.kind == "script" and is_simple)
+            yield ShellLine(file, number, "", commands)
         if "popd" in joined or re.search(r"^\s*[)}]|(?<!\$)[({]\s*cd ", joined):
             shell.forget_folder()
         number += text.count("\n")
@@ -90,7 +86,7 @@ def _list_script_lines(file: HostFile) -> Iterator[ShellLine]:
 def _list_cron_lines(file: HostFile) -> Iterator[ShellLine]:
     for line in parse_crontab(file):
         before_input = re.split(r"(?<!\\)%", line.command)[0].replace("\\%", "%")
-        yield ShellLine(file, line.number, line.schedule, _Shell(file, file.home or UNKNOWN).split(before_input), True)
+        yield ShellLine(file, line.number, line.schedule, _Shell(file, file.home or UNKNOWN).split(before_input))
 
 
 class _Shell:
@@ -107,10 +103,11 @@ class _Shell:
 
     def split(self, text: str) -> list[ShellCommand]:
         commands = []
-        for command in _group_tokens(text):
+        for index, command in enumerate(_group_tokens(text)):
+            is_conditional = index > 0 or text[:1].isspace()
             while command.texts and (command.texts[0] in KEYWORDS or ASSIGNMENT.fullmatch(command.texts[0])):
                 if assignment := ASSIGNMENT.fullmatch(command.texts.pop(0)):
-                    self._variables[assignment[1]] = " ".join(self._expand(assignment[2]))
+                    self._assign(assignment[1], " ".join(self._expand(assignment[2])), is_conditional=is_conditional)
             for written in list(command.texts):
                 words = self._expand(written)
                 command.texts[len(command.words) : len(command.words) + 1] = words if len(words) != 1 else [written]
@@ -129,6 +126,11 @@ class _Shell:
             elif command.words:
                 commands.append(command)
         return commands
+
+    def _assign(self, name: str, value: str, *, is_conditional: bool) -> None:
+        """After an assignment that may not run, as in a branch of `case`, a variable may still have its earlier value."""
+        is_in_doubt = is_conditional and self._variables.get(name, value) != value
+        self._variables[name] = UNKNOWN if is_in_doubt else value
 
     def _expand(self, text: str) -> list[str]:
         """Return the words that a shell makes of one. There are several if a variable without quotes has spaces."""

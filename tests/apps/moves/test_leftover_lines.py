@@ -7,7 +7,7 @@ import pytest
 
 from picluster.apps.moves.commands import leftovers
 from picluster.apps.moves.crontabs import HostFile
-from picluster.apps.moves.leftover_lines import comment_out, find_leftover_lines, list_called_scripts, uncomment
+from picluster.apps.moves.leftover_lines import find_leftover_lines, list_called_scripts, list_silent_stops, uncomment
 from picluster.apps.moves.projects import OldMount
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_scripts import replace_text
@@ -101,46 +101,94 @@ echo done
 """
 
 
-def test_a_script_with_comments_still_runs_and_comes_back_whole(tmp_path):
-    file, found = find("script", SCRIPT)
-    assert [(one.line.number, one.apps, one.can_be_commented) for one in found] == [
-        (6, ("cloud",), True),
-        (8, ("cloud",), True),
-        (9, ("mail",), False),
-        (11, ("cloud", "mail"), True),
-        (12, ("mail",), False),
-        (13, ("mail",), False),
+def test_the_lines_of_a_script_are_quoted_and_never_changed(tmp_path, monkeypatch):
+    (path := tmp_path / "job.sh").write_text(text := SCRIPT.replace('"$(dirname "$0")"', "/home/pi/cloud"))
+    (crontab := tmp_path / "crontab").write_text(jobs := f"@daily {path}\n @reboot docker start cloud-app-1 mail-app-1\n")
+    host = DockerHost("old", ())
+    monkeypatch.setattr(host, "read_projects", lambda: PROJECTS)
+    files = (("user", crontab), ("script", path))
+    monkeypatch.setattr(
+        leftovers, "read_host_files", lambda _: [HostFile(kind, str(one), "", one.read_text()) for kind, one in files]
+    )
+    job, *lines = leftovers.offer_to_comment_out(host, {name: (name, ["app"]) for name in APPS}, yes=True)
+    assert "crontab, line 2, is commented out" in job
+    assert [line.split(",")[2] for line in lines] == [f" line {number}" for number in (6, 8, 9, 11, 12, 13)]
+    assert all("out of that script" in line for line in lines)
+    assert path.read_text() == text
+    assert crontab.read_text().splitlines()[1].startswith(" # ")
+    assert len(list(leftovers.restore_commented_lines(host, APPS))) == 1
+    assert crontab.read_text() == jobs
+
+
+COMMENTED_BY_0_7_0 = """#!/bin/sh
+if [ -e /run/a ]; then
+\t: # moved-to-picluster cloud: docker start cloud-app-1
+fi
+false # moved-to-picluster cloud: docker exec cloud-app-1 dump >"$1"
+: # moved-to-picluster cloud,mail: docker start mail-app-1 cloud-app-1
+echo the rest
+"""
+
+
+def test_an_export_restores_the_scripts_that_0_7_0_has_changed():
+    text = uncomment(COMMENTED_BY_0_7_0, ["cloud"])
+    assert [one.line.number for one in find("script", text)[1]] == [3, 5]
+    assert uncomment(text, ["mail"]).splitlines()[2:6] == [
+        "\tdocker start cloud-app-1",
+        "fi",
+        'docker exec cloud-app-1 dump >"$1"',
+        "docker start mail-app-1 cloud-app-1",
     ]
-    text = comment_out(file, [one for one in found if one.can_be_commented])
-    assert [one.line.number for one in find("script", text)[1]] == [9, 12, 13]
-    (dump := tmp_path / "dump").write_text("good")
-    beginning = text[: text.index("docker restart")]
-    assert subprocess.run(["sh", "-ec", beginning, "job.sh", dump], check=False).returncode == 1, "it stops at the dump"
-    assert dump.read_text() == "good"
-    assert [one.line.number for one in find("script", uncomment(text, ["cloud"]))[1]] == [6, 8, 9, 12, 13]
-    assert uncomment(uncomment(text, ["cloud"]), ["mail"]) == SCRIPT
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        "",
+        " -e",
+        " -eu",
+        " -x",
+        "\nset -e",
+        "\nset -u -e",
+        "\nset -Eeuo pipefail",
+        "\nset -o errexit",
+        "\nset -o pipefail",
+        "\n# set -e",
+    ],
+)
+def test_a_script_that_0_7_0_has_silenced_is_named(tmp_path, options):
+    (path := tmp_path / "job").write_text(text := COMMENTED_BY_0_7_0.replace("/bin/sh", f"/bin/bash{options}"))
+    path.chmod(0o700)
+    goes_on = subprocess.run([path], capture_output=True, check=False).stdout == b"the rest\n"
+    number = 5 + options.count("\n")
+    assert list(list_silent_stops([HostFile("script", "job", "", text)])) == ([] if goes_on else [f"job, line {number},"])
+
+
+@pytest.mark.parametrize("names", [("stays", "cloud"), ("cloud", "stays")])
+@pytest.mark.parametrize(
+    "choice",
+    [
+        "case $1 in\na) DB={}-app-1 ;;\nb) DB={}-app-1 ;;\nesac",
+        "if [ $1 ]; then\n  DB={}-app-1\nelse\n  DB={}-app-1\nfi",
+        "DB={}-app-1\n[ $1 ] && DB={}-app-1",
+    ],
+)
+def test_a_container_that_the_script_chooses_is_in_doubt(choice, names):
+    _, [found] = find("script", choice.format(*names) + '\ndocker exec "$DB" dump >a.sql')
+    assert not found.is_certain
 
 
 @pytest.mark.parametrize(
     "script",
     [
-        "DIR=/x; docker restart cloud-app-1\nrm -rf $DIR/*",
-        "STAMP=$(date) && docker exec cloud-app-1 dump >$STAMP",
-        "(docker restart cloud-app-1\necho a)",
         "cat <<'END' >a\ndocker restart cloud-app-1\nEND\n",
         "cd /home/pi/stays\n(cd /home/pi/cloud && ls)\ndocker compose up -d",
         "pushd /home/pi/cloud\npopd\ndocker compose up -d",
         "f() {\ncd /home/pi/cloud\n}\ndocker compose up -d",
     ],
 )
-def test_a_line_stays_if_others_depend_on_it_or_its_project_is_in_doubt(script):
-    assert not any(one.can_be_commented for one in find("script", script)[1])
-
-
-@pytest.mark.parametrize(("options", "goes_on"), [("-e", True), ("-eo pipefail", False)])
-def test_a_script_ends_at_a_commented_dump_only_if_it_would_at_the_failed_one(options, goes_on):
-    file, found = find("script", f"set {options}\ndocker exec cloud-app-1 dump | gzip >a.gz\nexit 7")
-    assert (subprocess.run(["bash", "-c", comment_out(file, found)], check=False).returncode == 7) is goes_on
+def test_a_line_is_not_certain_if_it_is_text_or_its_project_is_in_doubt(script):
+    assert not any(one.is_certain for one in find("script", script)[1])
 
 
 def test_a_unit_is_only_named():

@@ -46,22 +46,22 @@ def machine():
 
 
 def test_the_lines_are_commented_out_and_come_back(machine):
-    docker, host = machine
+    _, host = machine
     for path, text in FILES.items():
         host.run_script('mkdir -p "${1%/*}"; cat >"$1"; chmod 700 "$1"', path, fed=text.encode())
     parts = {name: (name, names) for name, names in PARTS.items()}
     assert sorted(line.strip().partition(":")[0] for line in offer_to_comment_out(host, parts, yes=True)) == [
-        "! Make sure that this script does not go on to delete the older dumps",
+        "! On old, /etc/rc.local, line 2, would start alone under Docker",
         "! On old, /etc/systemd/system/shop.service, line 3, would start shop under Docker",
+        "! On old, /home/backup, line 3, would write an empty file in place of a dump or other output of home",
         "/etc/cron.d/nightly, line 1, is commented out on old",
-        "/etc/rc.local, line 2, is commented out on old",
-        "/home/backup, line 3, is commented out on old",
         "/var/spool/cron/crontabs/root, line 2, is commented out on old",
     ]
-    assert docker.run("cd /home; echo good | tee older.sql >dump.sql; ./backup; /etc/rc.local; cat *.sql").split() == [
-        *("booted", "good", "good")
+    assert [path for path in FILES if host.run_script('cat "$1"', path) != FILES[path]] == [
+        "/etc/cron.d/nightly",
+        "/var/spool/cron/crontabs/root",
     ]
-    assert len(list(restore_commented_lines(host, PARTS))) == 4
+    assert len(list(restore_commented_lines(host, PARTS))) == 2
     assert {path: host.run_script('cat "$1"', path) for path in FILES} == FILES
 
 

@@ -1,10 +1,10 @@
-"""Offers to comment out the old machine's lines that concern moved apps, and brings them back after an export."""
+"""Offers to comment out the old machine's cron jobs for moved apps, names its other lines, and restores after an export."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from picluster.apps.moves.leftover_lines import Harm, LeftoverLine, comment_out, find_leftover_lines, uncomment
+from picluster.apps.moves.leftover_lines import LeftoverLine, comment_out, find_leftover_lines, uncomment
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_scripts import read_host_files, replace_text
 from picluster.core.console.dialogue import ask_yes_or_no, show_lines
@@ -45,8 +45,6 @@ def offer_to_comment_out(host: DockerHost, parts: Mapping[str, tuple[str, Collec
     for leftover in leftovers:
         if leftover in chosen:
             yield f"  {leftover.place} is commented out on {host.name}: {leftover.quote}"
-            if leftover.harm is Harm.OVERWRITES and leftover.line.file.kind == "script":
-                yield "! Make sure that this script does not go on to delete the older dumps"
         else:
             yield f"! On {host.name}, {leftover.describe()}. {leftover.advise()}"
 
