@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address, ip_network
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import ServiceDraft, Stack
@@ -18,11 +18,13 @@ from picluster.inventory.toml.positions import KeyPath
 from picluster.services.containers.name_server import GATEWAY
 from picluster.services.containers.option_reader import parse_port_numbers
 
-LOOPBACK = {"127.0.0.1": "127.0.0.1", "localhost": "127.0.0.1", "[::1]": "::1", "::1": "::1"}
-"""The addresses, by their spellings in Compose files."""
 WILDCARD_ADDRESSES = ("", "0.0.0.0", "[::]", "::", "*")  # noqa: S104  addresses to read, not to listen on
-PRIVATE_NETWORKS = tuple(map(IPv4Network, ("10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16")))
-"""Beside the home's own network, these have Docker's bridges and VPNs."""
+DOCKER_NETWORKS = IPv4Network("172.16.0.0/12")
+PRIVATE_NETWORKS = (
+    DOCKER_NETWORKS,
+    *map(ip_network, ("10.0.0.0/8", "100.64.0.0/10", "169.254.0.0/16", "192.168.0.0/16", "fd7a:115c:a1e0::/48")),
+)
+"""Beside the home's own network, these have Docker's bridges and VPNs. The last is Tailscale's."""
 DISCOVERY_PORTS = {
     137: "Samba",
     1900: "SSDP",
@@ -101,20 +103,22 @@ def _add_port(stack: Stack, draft: ServiceDraft, path: KeyPath, fields: tuple[st
 def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports: PortRange) -> None:
     """Add the ports to the draft, no more open than the host's address has made them under Docker."""
     target = stack.target
-    is_private = _is_beside_the_home(host, target.home)
+    address = _parse_host_address(host)
+    loopback = str(address) if address and address.is_loopback else ""
+    is_private = address is not None and _is_beside_the_home(address, target.home)
     has_site = (target.name, ports.number) in target.site_ports or ports.number in stack.list_site_ports(draft.name)
-    if (host in LOOPBACK or is_private) and (ports.count, ports.protocol) == (1, "tcp") and has_site:
+    if (loopback or is_private) and (ports.count, ports.protocol) == (1, "tcp") and has_site:
         draft.ports.append(Port(ports.number, ports.inside))
         draft.private_ports.add(ports.number)
         return
-    if host in LOOPBACK or is_private:
+    if loopback or is_private:
         site = f'{ADD_A_SITE} with service = "{target.name}" and port = {ports.number}, or remove {host} from it'
         fix = site if target.is_app else f"For a site, or for other machines, remove {host} from it"
         if ports.protocol != "tcp" or ports.inside == DNS:
             fix = f"For other machines, remove {host} from it"
         callers = "containers on the same Pi" if is_private else "programs on the Pi itself"
         stack.notes.add_difference(path, f"it is open only to {callers}, and not at the floating address", fix)
-        ports = replace(ports, at=LOOPBACK.get(host, GATEWAY))
+        ports = replace(ports, at=loopback or GATEWAY)
     elif ports.protocol == "udp" and ports.number in DISCOVERY_PORTS and target.is_app:
         stack.notes.add_documented_difference(path, Difference.NO_BROADCASTS)
     elif ":" in host and target.is_app:
@@ -128,12 +132,16 @@ def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports:
     draft.ports += [Port(ports.number + offset, ports.inside + offset, ports.protocol) for offset in range(ports.count)]
 
 
-def _is_beside_the_home(host: str, home: IPv4Network | None) -> bool:
-    """Tell whether the address is a private one at which the home's devices did not reach the machine."""
+def _parse_host_address(host: str) -> IPv4Address | IPv6Address | None:
     with suppress(ValueError):
-        address = IPv4Address(host)
-        return home is not None and address not in home and any(address in network for network in PRIVATE_NETWORKS)
-    return False
+        address = ip_address("127.0.0.1" if host == "localhost" else host.strip("[]"))
+        return (address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address
+    return None
+
+
+def _is_beside_the_home(address: IPv4Address | IPv6Address, home: IPv4Network | None) -> bool:
+    """Tell whether the address is a private one at which the home's devices did not reach the machine."""
+    return home is not None and address not in home and any(address in network for network in PRIVATE_NETWORKS)
 
 
 def describe_port_clashes(services: Iterable[ServiceDraft]) -> Iterator[str]:

@@ -24,7 +24,11 @@ def publish(tmp_path, port, more=""):
 @pytest.mark.parametrize("site", ["", SITE])
 @pytest.mark.parametrize(
     ("host", "is_open"),
-    [("0.0.0.0", True), ("192.168.1.11", True), ("127.0.0.1", False), ("172.17.0.1", False), ("100.64.0.7", False)],
+    [
+        *((host, True) for host in ("0.0.0.0", "192.168.1.11", "[::]", "[fd00::11]", "[::ffff:192.168.1.11]")),
+        *((host, False) for host in ("127.0.0.1", "127.0.0.2", "127.255.0.1", "[0:0:0:0:0:0:0:1]", "[::ffff:127.0.0.1]")),
+        *((host, False) for host in ("172.17.0.1", "100.64.0.7", "169.254.0.7", "[fd7a:115c:a1e0::7]")),
+    ],
 )
 def test_a_port_is_open_to_the_house_only_if_it_was(tmp_path, host, is_open, site):
     service = publish(tmp_path, f"{host}:8080:80", site).services()["news"]
@@ -68,3 +72,9 @@ def test_a_port_for_the_front_door_is_at_the_floating_address_also_beside_host_g
 def test_the_front_door_leaves_a_private_port_80_alone(tmp_path):
     desk = publish(tmp_path, "100.64.0.7:80:80", '[sites."nas.home"]\nto = "192.168.1.9:80"\n')
     assert "127.0.0.1" in list_bound_addresses(read_inventory(desk.path), 80)
+
+
+def test_two_loopback_addresses_keep_one_port_each(tmp_path):
+    services = "{a: {image: a, ports: ['127.0.0.2:80:80']}, b: {image: a, ports: ['127.0.0.3:80:80']}}"
+    parts = Desk(tmp_path).write({"news/compose.yml": f"services: {services}"}).services().values()
+    assert [ports.at for part in parts for ports in part.container.network.unmanaged_ports] == ["127.0.0.2", "127.0.0.3"]
