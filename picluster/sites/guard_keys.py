@@ -80,11 +80,18 @@ def _find_bypasses(site: Site, sites: Mapping[str, Site], inventory: Inventory) 
         if _is_port_open(service, site.port):
             fix = "Delete the port from ports in its Compose file" if service.app else "Use the program's own login as well"
             yield f"visitors get past this guard at port {site.port} of {service.name}, which is open to your network", fix
-    for name in dict.fromkeys(other.name for other in sites.values() if other.name != site.name):
-        candidates = (other for other in sites.values() if other.name == name and covers_path(other.path, site.path))
-        twin = max(candidates, key=lambda other: len(other.path), default=None)
-        if twin and not twin.is_guarded and (twin.service, twin.host, twin.port) == (site.service, site.host, site.port):
+    for twin in sites.values():
+        is_same_target = (twin.service, twin.host, twin.port) == (site.service, site.host, site.port)
+        if twin.name == site.name or twin.is_guarded or not is_same_target:
+            continue
+        path = max(site.path, twin.path, key=len)
+        if all(_find_serving_site(one.name, path, sites) is one for one in (site, twin)):
             yield f"visitors get past this guard by {twin.key}, which leads to the same port", "Guard that site too"
+
+
+def _find_serving_site(name: str, path: str, sites: Mapping[str, Site]) -> Site | None:
+    candidates = (site for site in sites.values() if site.name == name and covers_path(site.path, path))
+    return max(candidates, key=lambda site: len(site.path), default=None)
 
 
 def _is_port_open(service: Service, port: int) -> bool:

@@ -48,6 +48,26 @@ def test_a_way_past_a_guard_is_named():
     assert "past this guard by b.home" in str(list_inventory_warnings(f'{SITE}{LOGIN}[sites."b.home"]\n{TO}', "home.toml"))
 
 
+@pytest.mark.parametrize(
+    ("guarded", "unguarded", "bypasses"),
+    [
+        (["c.home"], ["d.home/admin"], ["d.home/admin"]),
+        (["c.home"], ["d.home/login$"], ["d.home/login$"]),
+        (["c.home/admin"], ["d.home"], ["d.home"]),
+        (["c.home/admin"], ["d.home/admin/users"], ["d.home/admin/users"]),
+        (["c.home/admin"], ["d.home/public"], []),
+        (["c.home/admin", "d.home/admin"], ["d.home"], []),
+        (["c.home"], ["c.home/api", "d.home/api"], []),
+        (["c.home"], ["c.home/api/status", "d.home/api"], ["d.home/api"]),
+    ],
+)
+def test_another_name_for_a_guarded_path_is_a_bypass(guarded, unguarded, bypasses):
+    rules = dict.fromkeys(guarded, "192.168.1.0/28") | dict.fromkeys(unguarded, "everyone")
+    sites = "".join(f'[sites."{key}"]\nto = "192.168.1.77:631"\nallow = ["{rule}"]\n' for key, rule in rules.items())
+    warnings = str(list_inventory_warnings(SITE + sites, "home.toml"))
+    assert [key for key in unguarded if f"past this guard by {key}," in warnings] == bypasses
+
+
 @pytest.fixture
 def path(tmp_path):
     (tmp_path / "home.toml").write_text(SITE + LOGIN)
