@@ -265,6 +265,26 @@ def test_a_change_in_docker_is_refused_until_the_app_is_added_again(old, member,
     assert old.check() == []
 
 
+@pytest.mark.parametrize(
+    ("keys", "stored", "discarded"),
+    [
+        ("mem_limit: 64m", {"Memory": 0, "MemorySwap": -1}, "mem_limit"),
+        ("deploy: {resources: {limits: {memory: 64m}}}", {"Memory": 0, "MemorySwap": -1}, "mem_limit"),
+        ("mem_limit: 64m\n    memswap_limit: 96m", {"Memory": 0, "MemorySwap": -1}, "mem_limit, memswap_limit"),
+        ("mem_limit: 64m\n    memswap_limit: 96m", {"Memory": 64 << 20, "MemorySwap": -1}, "memswap_limit"),
+        ("mem_reservation: 64m", {"MemoryReservation": 0}, "mem_reservation"),
+        ("pids_limit: 50", {"PidsLimit": None}, "pids_limit"),
+        ("cpu_shares: 50", {"CpuShares": 0}, "cpu_shares"),
+    ],
+)
+def test_a_limit_that_the_old_kernel_lacked_stays_in_the_file(old, keys, stored, discarded):
+    old.write("compose.yml", text := f"{FILE}    {keys}\n")
+    old.run(**stored)
+    assert f"Docker did not enforce {discarded} of web" in old.add()
+    assert (old.path.parent / "notes/compose.yml").read_text() == text
+    assert old.check() == []
+
+
 def test_a_new_label_is_a_change_unless_it_is_of_compose(old):
     old.add()
     old.run(labels={"version": "5.0"})

@@ -19,6 +19,7 @@ from picluster.apps.moves.commands.settings_check import (
     create_content_reader,
     create_project_reader,
     describe_differences,
+    describe_unenforced_limits,
     describe_unknown_settings,
     fetch_docker_facts,
     find_differences,
@@ -85,6 +86,7 @@ class FileFetcher:
         notes += [f"{part} is left out, and stays with Docker, since {reason}" for part, reason in tools.items()]
         compose = compose.leave_out([*idle_parts, *(part for part in tools if part in compose.parts)])
         facts = replace(facts, project=moving_project.select_parts(_list_active_parts(compose, facts)))
+        notes += describe_unenforced_limits(compose, facts)
         lines = (*describe_unknown_settings(app_name, facts.project), *(f"{app_name}: {note}." for note in notes))
         return OldFiles(compose, facts, _name_built_images(app_name, compose, facts), lines)
 

@@ -18,7 +18,7 @@ from picluster.apps.compose.document import Document
 from picluster.apps.compose.project import ComposeProject, ProjectFolder, load_project_beside
 from picluster.apps.docker_tools import find_tools
 from picluster.apps.moves.projects import OldProject
-from picluster.apps.moves.settings.comparison import DockerFacts, Setting, Settings, SettingsReader
+from picluster.apps.moves.settings.comparison import DockerFacts, Setting, Settings, SettingsReader, list_unenforced_limits
 from picluster.apps.moves.settings.docker_services import Content, convert_project, list_unknown_settings
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.errors import PiclusterError
@@ -67,6 +67,20 @@ def find_differences(project: ComposeProject, facts: DockerFacts) -> dict[str, l
         if container.part in reader.services
     }
     return {part: settings for part, settings in differences.items() if settings}
+
+
+def describe_unenforced_limits(project: ComposeProject, facts: DockerFacts) -> list[str]:
+    """Return a note on the limits of the Compose file that take effect only on the Pis, if there are any."""
+    reader = create_project_reader(project, facts)
+    docker_settings = read_docker_settings(facts)
+    limits = {
+        container.part: settings
+        for container in facts.project.containers
+        if container.part in reader.services
+        and (settings := list_unenforced_limits(reader.read(container), docker_settings[container.part]))
+    }
+    advice = "The Pis do, so check that the values are high enough"
+    return [f"Docker did not enforce {describe_differences(limits)}. {advice}"] if limits else []
 
 
 def describe_differences(differences: Mapping[str, Iterable[object]]) -> str:

@@ -61,6 +61,9 @@ UNORDERED_FIELDS = {
 """These two tables have fields of `Container`, by their keys in a Compose file."""
 UNSUPPORTED_KEYS = ("pid", "domainname", "cpu_quota", "cpu_period", "cgroup_parent", "runtime")
 """The translator warns of these keys, so it only matters whether the file has them."""
+DISCARDED_LIMITS = ("mem_limit", "memswap_limit", "mem_reservation", "pids_limit", "cpu_shares")
+"""Docker creates a container without these if the kernel lacks their controller, as Raspberry Pi OS does for memory
+(`verifyPlatformContainerResources` in moby's daemon/daemon_unix.go)."""
 ANONYMOUS = "a volume without a name"
 
 
@@ -138,6 +141,7 @@ class SettingsReader:
         section = self.services[container.part]
         settings = self.read(container)
         ignored_settings = {Setting("volumes", target) for target in _list_config_and_secret_paths(section)}
+        ignored_settings.update(list_unenforced_limits(settings, docker_settings))
         if "volumes_from" in section:
             mounts = (setting for setting in docker_settings if setting.key == "volumes")
             ignored_settings.update(mount for mount in mounts if settings.get(mount, ANONYMOUS) == ANONYMOUS)
@@ -277,6 +281,15 @@ class SettingsReader:
             return None
         options = self._declared["volumes"][volume].read_section("driver_opts")
         return options.read_text("device") if (options.read_text("type") or "").startswith(("nfs", "cifs", "smb")) else None
+
+
+def list_unenforced_limits(settings: Settings, docker_settings: Settings) -> list[Setting]:
+    """Return the limits that a Compose file sets, and that Docker's container lacks. -1 means no limit."""
+    return [
+        limit
+        for limit in map(Setting, DISCARDED_LIMITS)
+        if settings.get(limit, -1) != -1 and docker_settings.get(limit, -1) == -1
+    ]
 
 
 def _list_config_and_secret_paths(section: Section) -> Iterator[str]:
