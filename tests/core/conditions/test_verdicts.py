@@ -1,0 +1,55 @@
+"""What `ps`, `status`, the JSON and the dashboard say of an app that runs, for each reason that its node may report."""
+
+from typing import NamedTuple
+
+import pytest
+
+from picluster.core.conditions.cluster import build_status_json
+from picluster.core.conditions.reasons import Code, make_reason
+from picluster.core.texts.app_table import list_calm_apps
+from picluster.core.texts.survival import judge_survival
+from picluster.services.commands.service_lines import describe_service_states, service_to_json
+from tests.core.conditions.snapshots import RUNNING, cluster, once
+
+
+class Answers(NamedTuple):
+    severity: str | None = "warning"
+    sign: str = "✓"
+    well: bool = True
+    is_one_row: bool = False
+    health: str = "healthy"
+    headline: str = "SAFE"
+
+
+UNHEALTHY = Answers(sign="!", well=False)
+ANSWERS = {
+    Code.WORK_DONE: Answers(None, is_one_row=True),
+    Code.USES_DEVICE: Answers(is_one_row=True),
+    Code.OUTDATED: Answers(health="degraded", headline="AT RISK"),
+    Code.ONE_COPY: Answers(headline="AT RISK"),
+    Code.COPY_UNDER_WAY: Answers(headline="AT RISK"),
+    Code.UNREACHABLE: UNHEALTHY,
+    Code.DAMAGE_FOUND: UNHEALTHY,
+    Code.VOLUME_FULL: Answers("bad", "!", well=False),
+    Code.DATA_OUTSIDE: UNHEALTHY._replace(headline="AT RISK"),
+    Code.LAYER_SET_ASIDE: UNHEALTHY,
+    Code.LAYER_UNKNOWN: UNHEALTHY,
+}
+"""Any other reason is a plain warning."""
+
+
+def ask(snapshot):
+    status = build_status_json(snapshot)
+    return Answers(
+        next((condition["severity"] for condition in status["conditions"]), None),
+        next(describe_service_states(snapshot))[0],
+        service_to_json(snapshot, snapshot.services[0])["well"],
+        bool(list_calm_apps(snapshot)),
+        status["health"],
+        judge_survival(snapshot).word,
+    )
+
+
+@pytest.mark.parametrize("code", Code)
+def test_a_reason_of_a_running_app(code):
+    assert ask(cluster(once((RUNNING, make_reason(code, "wiki", 1))))) == ANSWERS.get(code, Answers())
