@@ -14,6 +14,7 @@ from picluster.agent.messenger import MOST_HEARINGS, Messenger
 from picluster.agent.observation.service_data import build_data_view
 from picluster.agent.observation.service_urls import build_service_url
 from picluster.core.app_marks import AppMark, find_absence, find_latest_marks
+from picluster.core.conditions.judgements import Effect, judge_reasons
 from picluster.core.conditions.notes import split_wifi_note
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.frozen import frozen_dataclass, replace
@@ -210,7 +211,7 @@ class _SnapshotBuilder:
             identifying=heartbeat.identifying and is_live,
             maintenance_s=Maintenance(peer_report.services.maintenance).get_duration_s(0, node.name) if is_live else None,
             unwell_services=tuple(
-                report.service for report in peer_report.services.reports if is_live and report.state.is_trouble
+                report.service for report in peer_report.services.reports if is_live and _is_unhealthy(report)
             ),
             card_mb_a_day=peer_report.data.card_mb_a_day if is_live else None,
             free_memory_mb=peer_report.data.free_memory_mb if is_live else None,
@@ -478,6 +479,11 @@ def _build_service_node_view(node: str, report: ServiceReport, newest: ServiceRe
     if newest is not None and 0 < report.version < newest.version and report.digest != newest.digest:
         report = report.with_state(report.state, Reason(Code.OUTDATED), *report.reasons)
     return ServiceNodeView(node, report.state, report.for_s, report.note, report.passed_s, report.reasons)
+
+
+def _is_unhealthy(report: ServiceReport) -> bool:
+    is_running = report.state is ServiceState.RUNNING
+    return report.state.is_trouble or (is_running and Effect.UNHEALTHY in judge_reasons(report.reasons).effects)
 
 
 def _build_peer_view(heartbeat: Heartbeat, services: Services) -> PeerView:

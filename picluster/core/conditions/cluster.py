@@ -7,12 +7,13 @@ from collections.abc import Iterator
 from functools import lru_cache, partial
 
 from picluster.core.conditions.condition import Condition, ConditionKind
+from picluster.core.conditions.judgements import Effect, judge_condition, make_condition
 from picluster.core.conditions.reasons import Code, describe_reasons, make_reason
 from picluster.core.conditions.services import RECOVER_COMMAND, UP_COMMAND, list_service_conditions
 from picluster.core.frozen import replace
 from picluster.core.model.events import Severity
 from picluster.core.model.serialization import Plain, to_plain
-from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
+from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.core.texts.link_faults import describe_link_faults
 from picluster.core.texts.maintenance import FORGOTTEN_S, describe_maintenance_duration
@@ -21,23 +22,6 @@ from picluster.core.vitals import Verdict, judge, troubles
 INFO, WARNING, BAD = Severity
 MAX_LINK_FAULTS = 3
 """The most broken links between nodes that are listed singly. One bad switch causes many."""
-UNSETTLED_KINDS = (
-    *(
-        ConditionKind.NO_MAJORITY,
-        ConditionKind.NODE_SILENT,
-        ConditionKind.NODE_CUT_OFF,
-        ConditionKind.NODE_LEFT,
-        ConditionKind.NODE_STARTING,
-        ConditionKind.NODE_UNFIT,
-    ),
-    *(
-        ConditionKind.ADDRESS_VACANT,
-        ConditionKind.SERVICE_DOWN,
-        ConditionKind.SERVICE_CHANGING,
-        ConditionKind.NODE_NOT_READY,
-        ConditionKind.ONE_COPY,
-    ),
-)
 _latest_result: deque[tuple[ClusterSnapshot, tuple[Condition, ...]]] = deque(maxlen=1)
 """Callers ask many times about one snapshot, and `lru_cache` would hash all of it each time."""
 
@@ -88,12 +72,16 @@ def list_conditions_of_kind(snapshot: ClusterSnapshot, *kinds: ConditionKind) ->
     return tuple(condition for condition in list_conditions(snapshot) if condition.kind in kinds)
 
 
+def list_conditions_with(snapshot: ClusterSnapshot, effect: Effect) -> tuple[Condition, ...]:
+    return tuple(condition for condition in list_conditions(snapshot) if effect in judge_condition(condition).effects)
+
+
 def list_unsettled_conditions(snapshot: ClusterSnapshot) -> tuple[Condition, ...]:
     """Return the conditions that planned work waits for: nodes, addresses, services and copies that are not back yet.
 
     Some never end, such as a node that lacks a device, so compare their keys with those from before the work.
     """
-    return list_conditions_of_kind(snapshot, *UNSETTLED_KINDS)
+    return list_conditions_with(snapshot, Effect.UNSETTLED)
 
 
 def find_failure_by_name(snapshot: ClusterSnapshot, name: str) -> Condition | None:
@@ -121,14 +109,13 @@ def _check_majority(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     text = f"No majority without {join_with_and(missing_voters)}"
     advice = f"If {'it is' if len(missing_voters) == 1 else 'they are'} gone for good"
     # Without any voter, it is more likely that this machine is cut off, or that nothing is set up yet.
-    yield Condition(
+    yield make_condition(
         ConditionKind.NO_MAJORITY,
-        BAD,
         "",
         text,
         advice,
         RECOVER_COMMAND,
-        since_s,
+        since_s=since_s,
         nodes=missing_voters,
         explained=not quorum.alive,
     )
@@ -139,31 +126,26 @@ def _check_node(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition
     name = node.name
     reasons = tuple(cause for cause in node.reasons if cause.code is not Code.ADDRESS_OUTSIDE)
     note = f": {describe_reasons(reasons)}" if reasons else ""
-    make_condition = partial(Condition, subject=name, reasons=reasons, nodes=(name,))
-    match node.state:
-        case NodeState.SILENT:
+    kind = node.condition_kind or (ConditionKind.NODE_WARNING if reasons else None)
+    if kind is None:
+        return
+    build = partial(make_condition, kind, name, reasons=reasons, nodes=(name,))
+    match kind:
+        case ConditionKind.NODE_SILENT:
             silence = "does not answer" if node.heard_s is None else f"has been silent for {format_duration(node.heard_s)}"
-            advice = "Check its power and its cable"
-            yield make_condition(
-                ConditionKind.NODE_SILENT, BAD, text=f"{name} {silence}{note}", advice=advice, since_s=node.heard_s
-            )
-        case NodeState.NO_QUORUM:
-            text = f"{name} reaches no majority of the voters{note}"
-            yield make_condition(ConditionKind.NODE_CUT_OFF, BAD, text=text, explained=not snapshot.quorum.is_held)
-        case NodeState.LEFT:
-            text = f"{name} has left: it was shut down, or its agent was stopped"
-            yield make_condition(ConditionKind.NODE_LEFT, WARNING, text=text, since_s=node.heard_s)
-        case NodeState.STARTING:
-            yield make_condition(ConditionKind.NODE_STARTING, INFO, text=f"{name} is starting", since_s=node.uptime_s)
-        case NodeState.STANDBY:
-            text = f"{name} is on standby{note}"
-            command = f"picluster active {name}"
-            yield make_condition(ConditionKind.NODE_STANDBY, WARNING, text=text, advice="To end it", command=command)
-        case NodeState.DEGRADED:
-            yield make_condition(ConditionKind.NODE_UNFIT, WARNING, text=f"{name} is degraded{note}")
-        case _ if reasons:
-            advice = "Check its cable" if node.has_reason(Code.LINK_LOSSY) else ""
-            yield make_condition(ConditionKind.NODE_WARNING, WARNING, text=f"{name}{note}", advice=advice)
+            yield build(f"{name} {silence}{note}", "Check its power and its cable", since_s=node.heard_s)
+        case ConditionKind.NODE_CUT_OFF:
+            yield build(f"{name} reaches no majority of the voters{note}", explained=not snapshot.quorum.is_held)
+        case ConditionKind.NODE_LEFT:
+            yield build(f"{name} has left: it was shut down, or its agent was stopped", since_s=node.heard_s)
+        case ConditionKind.NODE_STARTING:
+            yield build(f"{name} is starting", since_s=node.uptime_s)
+        case ConditionKind.NODE_STANDBY:
+            yield build(f"{name} is on standby{note}", "To end it", f"picluster active {name}")
+        case ConditionKind.NODE_UNFIT:
+            yield build(f"{name} is degraded{note}")
+        case _:
+            yield build(f"{name}{note}", "Check its cable" if node.has_reason(Code.LINK_LOSSY) else "")
 
 
 def _check_maintenance(snapshot: ClusterSnapshot) -> Iterator[Condition]:
@@ -171,10 +153,10 @@ def _check_maintenance(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     if durations_s := {node.name: node.maintenance_s for node in snapshot.nodes if node.maintenance_s is not None}:
         since_s = max(durations_s.values())
         text = describe_maintenance_duration(snapshot.nodes)
-        severity = WARNING if since_s > FORGOTTEN_S else INFO
-        command = "picluster maintenance off"
-        yield Condition(
-            ConditionKind.MAINTENANCE, severity, "", text, "To end it", command, since_s, nodes=tuple(durations_s)
+        cure = ("To end it", "picluster maintenance off")
+        is_forgotten = since_s > FORGOTTEN_S
+        yield make_condition(
+            ConditionKind.MAINTENANCE, "", text, *cure, is_severe=is_forgotten, since_s=since_s, nodes=tuple(durations_s)
         )
 
 
@@ -185,12 +167,12 @@ def _check_board(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Conditio
         reading: make_reason(Code.READING, reading.name, reading.value)
         for reading in troubles(judge(node.vitals, snapshot.slack_ms))
     }
-    make_condition = partial(Condition, ConditionKind.BOARD, subject=node.name, nodes=(node.name,))
+    build = partial(make_condition, ConditionKind.BOARD, node.name, nodes=(node.name,))
     for reading, cause in causes_by_reading.items():
         if reading.verdict is Verdict.BAD:
-            yield make_condition(BAD, text=f"{node.name} {cause} ({reading.reason})", reasons=(cause,))
+            yield build(f"{node.name} {cause} ({reading.reason})", reasons=(cause,), is_severe=True)
     if warnings := tuple(cause for reading, cause in causes_by_reading.items() if reading.verdict is not Verdict.BAD):
-        yield make_condition(WARNING, text=f"{node.name} {describe_reasons(warnings)}", reasons=warnings)
+        yield build(f"{node.name} {describe_reasons(warnings)}", reasons=warnings)
 
 
 def _check_addresses(snapshot: ClusterSnapshot) -> Iterator[Condition]:
@@ -205,7 +187,7 @@ def _check_addresses(snapshot: ClusterSnapshot) -> Iterator[Condition]:
         if floating.holder is None:
             text = f"{name} is down: nobody answers for {address}"
             explained = name in idle_addresses or not snapshot.quorum.is_held
-            yield Condition(ConditionKind.ADDRESS_VACANT, BAD, name, text, explained=explained)
+            yield make_condition(ConditionKind.ADDRESS_VACANT, name, text, explained=explained)
         causes = {
             node.name: cause
             for node in snapshot.nodes
@@ -217,8 +199,8 @@ def _check_addresses(snapshot: ClusterSnapshot) -> Iterator[Condition]:
             text = f"{name} ({address}) lies outside the network of {join_with_and(causes)}, {network}"
             advice = f"Write an address of that network in [addresses.{name}] and run"
             reasons = tuple(dict.fromkeys(causes.values()))
-            yield Condition(
-                ConditionKind.ADDRESS_OUTSIDE, BAD, name, text, advice, UP_COMMAND, reasons=reasons, nodes=tuple(causes)
+            yield make_condition(
+                ConditionKind.ADDRESS_OUTSIDE, name, text, advice, UP_COMMAND, reasons=reasons, nodes=tuple(causes)
             )
 
 
@@ -227,4 +209,4 @@ def _check_links(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     texts = describe_link_faults(snapshot)
     if omitted_texts := texts[MAX_LINK_FAULTS:]:
         texts = (*texts[:MAX_LINK_FAULTS], f"{len(omitted_texts)} more links between nodes do not work")
-    yield from (Condition(ConditionKind.LINK_BROKEN, WARNING, "", text) for text in texts)
+    yield from (make_condition(ConditionKind.LINK_BROKEN, "", text) for text in texts)

@@ -11,7 +11,10 @@ from picluster.core.frozen import frozen_dataclass
 
 
 class Code(enum.Enum):
-    """The codes of reasons. `SENTENCES` shows what each means. The values are public: they are in JSON and on the wire."""
+    """The codes of reasons. `SENTENCES` shows what each means. The values are public: they are in JSON and on the wire.
+
+    Each code needs a row in `picluster.core.conditions.judgements`.
+    """
 
     OTHER = "other"
     # why a service cannot run on a node
@@ -173,12 +176,6 @@ NEW_VOLUME = "new"
 """The second value of `DATA_WAITS` for a volume that has never been used."""
 BY_WALL_CLOCK = "wall-clock"
 """Marks an age that relies on a node's time of day (`picluster.core.conditions.older_copies`)."""
-LASTING_CODES = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON, Code.PORTS_LEFT, Code.CARD_DAMAGED)
-"""The reasons that waiting does not change."""
-LAYER_CODES = (Code.DATA_OUTSIDE, Code.LAYER_SET_ASIDE, Code.LAYER_UNKNOWN)
-"""The reasons that say that a container has, or may have, data that is in no volume."""
-OWNER_ACTION_CODES = (Code.DATA_MISSING, Code.DATA_FOREIGN, Code.RESTORE_AWAITED, Code.UNTRIED)
-"""The reasons that only the owner can remove, although a start is tried again and again."""
 
 
 @frozen_dataclass

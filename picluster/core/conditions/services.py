@@ -7,6 +7,7 @@ from functools import partial
 
 from picluster.core.app_marks import advise_on_absence, describe_absence
 from picluster.core.conditions.condition import Condition, ConditionKind
+from picluster.core.conditions.judgements import REASONS, judge_reasons, make_condition, pick_worst
 from picluster.core.conditions.older_copies import ACCEPT_COMMAND, find_older_copy
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, judge_takeover_rehearsal
@@ -64,15 +65,10 @@ CURES = {
 }
 """The advice and command for each reason why a service is unwell. All other reasons point to the service's log."""
 SEE_LOG_CURE = ("See its log", "picluster services logs {part}")
-SEPARATELY_REPORTED_CODES = (
-    Code.ONE_COPY,
-    Code.COPY_UNDER_WAY,
-    Code.VOLUME_LOW,
-    Code.VOLUME_FULL,
-    Code.OUTDATED,
-    Code.WORK_DONE,
-)
-"""Reasons of a running service that have a condition of their own, or need none."""
+COPY_CODES = (Code.ONE_COPY, Code.COPY_UNDER_WAY)
+SPACE_CODES = (Code.VOLUME_LOW, Code.VOLUME_FULL)
+SEPARATELY_REPORTED_CODES = (*COPY_CODES, *SPACE_CODES, Code.OUTDATED)
+"""Reasons of a running service that have a condition of their own."""
 ABSENT_STATES = (NodeState.SILENT, NodeState.LEFT)
 
 
@@ -100,9 +96,7 @@ def list_service_conditions(snapshot: ClusterSnapshot) -> Iterator[Condition]:
         names = shortage.names
         services = tuple(view.name for view in shortage.services)
         nodes = (shortage.successor,)
-        yield Condition(
-            ConditionKind.SUCCESSOR_MEMORY, WARNING, names[0], str(shortage), advice, services=services, nodes=nodes
-        )
+        yield make_condition(ConditionKind.SUCCESSOR_MEMORY, names[0], str(shortage), advice, services=services, nodes=nodes)
 
 
 def find_service_failure(service: ServiceView, snapshot: ClusterSnapshot) -> Condition | None:
@@ -114,12 +108,11 @@ def find_service_failure(service: ServiceView, snapshot: ClusterSnapshot) -> Con
             return None
         case Availability.STOPPED if service.absence:
             text = f"{subject} {describe_absence(service.absence)}"
-            return Condition(ConditionKind.SERVICE_STOPPED, WARNING, subject, text, *advise_on_absence(service.absence))
+            return make_condition(ConditionKind.SERVICE_STOPPED, subject, text, *advise_on_absence(service.absence))
         case Availability.STOPPED:
             command = f"picluster services start {service.name}"
-            return Condition(
+            return make_condition(
                 ConditionKind.SERVICE_STOPPED,
-                WARNING,
                 subject,
                 f"{service.name} was stopped by hand",
                 "To start it",
@@ -128,14 +121,14 @@ def find_service_failure(service: ServiceView, snapshot: ClusterSnapshot) -> Con
         case Availability.SIDE_PART_DOWN:
             idle_reports = [report for report in service.nodes if report.state.is_trouble or report.state in CHANGING_STATES]
             return _build_condition(
-                ConditionKind.SERVICE_DEGRADED, WARNING, service, f"{text}. {subject} runs without it", idle_reports
+                ConditionKind.SERVICE_DEGRADED, service, f"{text}. {subject} runs without it", idle_reports
             )
         case Availability.DOWN:
             return _explain_outage(service, snapshot, text)
         case Availability.UNWELL_ON_HOLDER:
-            return _build_condition(ConditionKind.SERVICE_DEGRADED, BAD, service, text, service.unwell_reports)
+            return _build_condition(ConditionKind.SERVICE_DEGRADED, service, text, service.unwell_reports, is_severe=True)
         case Availability.UNWELL_ELSEWHERE:
-            return _build_condition(ConditionKind.SERVICE_DEGRADED, WARNING, service, text, service.unwell_reports)
+            return _build_condition(ConditionKind.SERVICE_DEGRADED, service, text, service.unwell_reports)
 
 
 def judge_service_severity(service: ServiceView, snapshot: ClusterSnapshot) -> Severity:
@@ -143,7 +136,7 @@ def judge_service_severity(service: ServiceView, snapshot: ClusterSnapshot) -> S
     if is_well(service):
         return INFO
     condition = find_service_failure(service, snapshot)
-    return condition.severity if condition else WARNING
+    return pick_worst(condition.severity if condition else WARNING, judge_reasons(service.running_reasons).severity)
 
 
 def _check_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
@@ -159,15 +152,13 @@ def _check_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
     for name in floating.candidates if floating else [node.name for node in snapshot.nodes]:
         report = reports.get(name)
         if report is None:
-            yield Condition(
-                ConditionKind.NODE_NOT_READY, INFO, subject, f"{name} does not report {service.name}", nodes=(name,)
+            yield make_condition(
+                ConditionKind.NODE_NOT_READY, subject, f"{name} does not report {service.name}", nodes=(name,)
             )
         elif (not report.state.can_run or report in absent_reports) and not report.find_reason(Code.DATA_ONLY_ON):
-            yield _build_condition(ConditionKind.NODE_NOT_READY, INFO, service, f"{service.name}: {report}", [report])
+            yield _build_condition(ConditionKind.NODE_NOT_READY, service, f"{service.name}: {report}", [report])
     if outdated := service.outdated_reports:
-        yield _build_condition(
-            ConditionKind.OUTDATED, WARNING, service, f"{subject}: {'; '.join(map(str, outdated))}", outdated
-        )
+        yield _build_condition(ConditionKind.OUTDATED, service, f"{subject}: {'; '.join(map(str, outdated))}", outdated)
 
 
 def _explain_outage(service: ServiceView, snapshot: ClusterSnapshot, text: str) -> Condition:
@@ -178,8 +169,8 @@ def _explain_outage(service: ServiceView, snapshot: ClusterSnapshot, text: str) 
     changing_reports = [report for report in reports if report.state in CHANGING_STATES]
     troubled_reports = [report for report in reports if report.state.is_trouble]
     if changing_reports and not any(floating and report.node == floating.holder for report in troubled_reports):
-        return _build_condition(ConditionKind.SERVICE_CHANGING, WARNING, service, text, changing_reports, cure=("", ""))
-    condition = _build_condition(ConditionKind.SERVICE_DOWN, BAD, service, text, troubled_reports or reports)
+        return _build_condition(ConditionKind.SERVICE_CHANGING, service, text, changing_reports, cure=("", ""))
+    condition = _build_condition(ConditionKind.SERVICE_DOWN, service, text, troubled_reports or reports)
     absent_nodes = [
         node.name
         for node in snapshot.nodes
@@ -204,11 +195,12 @@ def _explain_outage(service: ServiceView, snapshot: ClusterSnapshot, text: str) 
 
 def _build_condition(
     kind: ConditionKind,
-    severity: Severity,
     service: ServiceView,
     text: str,
     reports: Sequence[ServiceNodeView],
     cure: tuple[str, str] | None = None,
+    *,
+    is_severe: bool = False,
 ) -> Condition:
     """Build a condition of the service from these nodes' reports. Without `cure`, their reasons choose advice and
     command."""
@@ -216,7 +208,9 @@ def _build_condition(
     since_s = min((report.for_s for report in reports), default=None)
     nodes = tuple(report.node for report in reports)
     advice, command = cure or _choose_cure(reasons, service)
-    return Condition(kind, severity, service.app_name, text, advice, command, since_s, reasons, nodes=nodes)
+    return make_condition(
+        kind, service.app_name, text, advice, command, reasons=reasons, is_severe=is_severe, since_s=since_s, nodes=nodes
+    )
 
 
 def _choose_cure(reasons: Iterable[Reason], service: ServiceView) -> tuple[str, str]:
@@ -228,34 +222,29 @@ def _choose_cure(reasons: Iterable[Reason], service: ServiceView) -> tuple[str, 
 def _check_running_service(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
     """Yield the conditions of a service that runs: only one copy of its data, low space in a volume, and other warnings."""
     subject = service.app_name
-    reasons = service.running_reasons
-    make_condition = partial(Condition, nodes=service.runs_on)
-    if copy_reasons := tuple(cause for cause in reasons if cause.code in (Code.ONE_COPY, Code.COPY_UNDER_WAY)):
+    reasons = [reason for reason in service.running_reasons if REASONS[reason.code].severity is not INFO]
+    build = partial(make_condition, nodes=service.runs_on)
+    if copy_reasons := tuple(cause for cause in reasons if cause.code in COPY_CODES):
         explained = copy_reasons[0] in predict_service_succession(snapshot, service).reasons
-        yield make_condition(
+        yield build(
             ConditionKind.ONE_COPY,
-            WARNING,
             subject,
             f"{subject}: {describe_reasons(copy_reasons)}",
             reasons=copy_reasons,
             explained=explained,
         )
     for cause in reasons:
-        if cause.code in (Code.VOLUME_LOW, Code.VOLUME_FULL):
+        if cause.code in SPACE_CODES:
             volume = cause.value()
-            severity = BAD if cause.code is Code.VOLUME_FULL else WARNING
             section = "apps" if volume == service.app else "volumes"
             advice, command = advise_on_space(cause, f"{section}.{volume}")
-            yield make_condition(
-                ConditionKind.VOLUME_SPACE, severity, volume, f"{subject}: {cause}", advice, command, reasons=(cause,)
-            )
+            yield build(ConditionKind.VOLUME_SPACE, volume, f"{subject}: {cause}", advice, command, reasons=(cause,))
     if other_reasons := tuple(cause for cause in reasons if cause.code not in SEPARATELY_REPORTED_CODES):
         cure = (
             ("", "") if all(cause.code is Code.HANDOVER for cause in other_reasons) else _choose_cure(other_reasons, service)
         )
-        yield make_condition(
+        yield build(
             ConditionKind.SERVICE_WARNING,
-            WARNING,
             subject,
             f"{subject}: {describe_reasons(other_reasons)}",
             *cure,
@@ -286,8 +275,8 @@ def _check_rehearsals(service: ServiceView) -> Iterator[Condition]:
         ):
             text = f"{subject}: {verdict.text}"
             cure = advise_on_failed_rehearsal(service, rehearsal)
-            yield Condition(
-                ConditionKind.REHEARSAL_FAILED, WARNING, subject, text, *cure, rehearsal.since_s, nodes=(rehearsal.node,)
+            yield make_condition(
+                ConditionKind.REHEARSAL_FAILED, subject, text, *cure, since_s=rehearsal.since_s, nodes=(rehearsal.node,)
             )
 
 
@@ -297,23 +286,22 @@ def _check_backup(service: ServiceView) -> Iterator[Condition]:
     data = service.data
     if data is None:
         return
-    make_condition = partial(Condition, subject=name, command=f"picluster backup {name}")
+    build = partial(make_condition, subject=name, command=f"picluster backup {name}")
     if data.absent_repository:
         text = f"The backups are out of reach, since they are on {data.absent_repository}"
-        yield Condition(
+        yield make_condition(
             ConditionKind.BACKUP_UNREACHABLE,
-            WARNING,
             data.absent_repository,
             text,
             "Name a second place as also in [backup]",
         )
     if data.backup is BackupState.FAILED:
-        yield make_condition(ConditionKind.BACKUP_FAILED, BAD, text=f"{name}: its last backup failed", advice="To see why")
+        yield build(ConditionKind.BACKUP_FAILED, text=f"{name}: its last backup failed", advice="To see why")
     elif data.backup is BackupState.OLD:
         text = f"{name}: its last backup is {format_duration(data.backup_age_s or 0)} old"
-        yield make_condition(ConditionKind.BACKUP_OLD, WARNING, text=text, advice="To make one", since_s=data.backup_age_s)
+        yield build(ConditionKind.BACKUP_OLD, text=text, advice="To make one", since_s=data.backup_age_s)
     elif data.backup is BackupState.NEVER:
-        yield make_condition(ConditionKind.BACKUP_MISSING, INFO, text=f"{name} has no backup yet", advice="To make one")
+        yield build(ConditionKind.BACKUP_MISSING, text=f"{name} has no backup yet", advice="To make one")
 
 
 def _check_successors(snapshot: ClusterSnapshot) -> Iterator[Condition]:
@@ -337,8 +325,8 @@ def _check_successors(snapshot: ClusterSnapshot) -> Iterator[Condition]:
             text = f"{name} has no successor: {takeover.hindrance}"
             explained = LAST_MAJORITY in takeover.reasons or bool(takeover.verdict)
             advice = CURES[Code.NO_SHARE][0] if any(cause.code is Code.NO_SHARE for cause in takeover.reasons) else ""
-            condition = Condition(
-                ConditionKind.NO_SUCCESSOR, WARNING, name, text, advice, reasons=takeover.reasons, explained=explained
+            condition = make_condition(
+                ConditionKind.NO_SUCCESSOR, name, text, advice, reasons=takeover.reasons, explained=explained
             )
             conditions_by_name.setdefault(name, []).append(replace(condition, services=services))
     yield from map(_merge_conditions, conditions_by_name.values())

@@ -6,9 +6,11 @@ Ages count back from the time of the snapshot, so that drawing needs no clock. N
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from picluster.core.app_marks import AppMark
+from picluster.core.conditions.condition import ConditionKind
+from picluster.core.conditions.judgements import KINDS, Effect, Judgement, judge_kind, judge_reasons
 from picluster.core.conditions.notes import ReportWithNote, parse_reasons
 from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.frozen import frozen_dataclass
@@ -51,6 +53,16 @@ class NodeState(enum.Enum):
     """The node's heartbeats have stopped."""
 
 
+NODE_CONDITIONS = {
+    NodeState.SILENT: ConditionKind.NODE_SILENT,
+    NodeState.NO_QUORUM: ConditionKind.NODE_CUT_OFF,
+    NodeState.LEFT: ConditionKind.NODE_LEFT,
+    NodeState.STARTING: ConditionKind.NODE_STARTING,
+    NodeState.STANDBY: ConditionKind.NODE_STANDBY,
+    NodeState.DEGRADED: ConditionKind.NODE_UNFIT,
+}
+
+
 class Health(enum.Enum):
     HEALTHY = "healthy"
     """Every address is held, every node is alive, a voter may fail."""
@@ -73,10 +85,15 @@ class Availability(enum.Enum):
     DOWN = enum.auto()
     STOPPED = enum.auto()
 
-    @property
-    def serves_clients(self) -> bool:
-        """Whether clients get answers from the service or its app, even if something else is wrong."""
-        return self in (Availability.FULL, Availability.UNWELL_ELSEWHERE, Availability.SIDE_PART_DOWN)
+
+AVAILABILITIES = {
+    Availability.FULL: Judgement(Severity.INFO),
+    Availability.UNWELL_ELSEWHERE: KINDS[ConditionKind.SERVICE_DEGRADED],
+    Availability.SIDE_PART_DOWN: KINDS[ConditionKind.SERVICE_DEGRADED],
+    Availability.UNWELL_ON_HOLDER: judge_kind(ConditionKind.SERVICE_DEGRADED, is_severe=True),
+    Availability.DOWN: KINDS[ConditionKind.SERVICE_DOWN],
+    Availability.STOPPED: KINDS[ConditionKind.SERVICE_STOPPED],
+}
 
 
 @frozen_dataclass
@@ -114,12 +131,17 @@ class NodeView:
     maintenance_s: int | None = None
     """How long it has been in maintenance, as it reports itself; None: it is not."""
     unwell_services: tuple[str, ...] = ()
-    """The services that should run there, and have failed or do not pass their check."""
+    """The services that should run there, and have failed or are unhealthy."""
     free_memory_mb: int | None = None
     order_storage: OrderStorage | None = None
     """Which orders the node has stored, or None if it does not report that."""
     card_mb_a_day: int | None = None
     """All that is written to its card, by the last day at most. None: not measured yet, or it has no card."""
+
+    @property
+    def condition_kind(self) -> ConditionKind | None:
+        """The kind of condition that its state is, or None for a holder, a ready node and a witness."""
+        return NODE_CONDITIONS.get(self.state)
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
@@ -195,6 +217,13 @@ class BackupState(enum.Enum):
     FRESH = "fresh"
     OLD = "old"
     FAILED = "failed"
+
+
+BACKUP_CONDITIONS = {
+    BackupState.NEVER: ConditionKind.BACKUP_MISSING,
+    BackupState.OLD: ConditionKind.BACKUP_OLD,
+    BackupState.FAILED: ConditionKind.BACKUP_FAILED,
+}
 
 
 @frozen_dataclass
@@ -391,22 +420,27 @@ class ClusterSnapshot:
     def health(self) -> Health:
         """The cluster's overall state, which decides exit codes.
 
-        It is down without a majority or with a vacant address. It is degraded if a node is unwell, or a service is outdated
-        or serves no clients. Unless it is healthy, `picluster.core.conditions.cluster` lists a reason.
+        It is down without a majority or with a vacant address. Otherwise `picluster.core.conditions.judgements` decides.
         """
         if not self.quorum.is_held or any(floating.holder is None for floating in self.addresses):
             return Health.DOWN
-        services_are_well = all(
-            self.availability_of(service).serves_clients and not service.outdated_reports for service in self.services
-        )
-        return Health.HEALTHY if services_are_well and all(map(self._is_node_well, self.nodes)) else Health.DEGRADED
+        is_degraded = any(Effect.DEGRADED in judgement.effects for judgement in self._judge_nodes_and_services())
+        return Health.DEGRADED if is_degraded else Health.HEALTHY
 
-    def _is_node_well(self, node: NodeView) -> bool:
-        """Tell whether the node is a holder, ready or a witness, and reports no fault.
-
-        A complaint about an address that this snapshot does not have is no fault.
-        """
-        has_fault = any(
-            reason.code is not Code.ADDRESS_OUTSIDE or self.find_address(reason.value()) for reason in node.reasons
-        )
-        return node.state in (NodeState.HOLDER, NodeState.READY, NodeState.WITNESS) and not has_fault
+    def _judge_nodes_and_services(self) -> Iterator[Judgement]:
+        """Judge the conditions that can affect the health, without building their texts: the agent asks in its loop."""
+        for node in self.nodes:
+            if node.condition_kind:
+                yield KINDS[node.condition_kind]
+            for reason in node.reasons:
+                if reason.code is not Code.ADDRESS_OUTSIDE:
+                    yield KINDS[ConditionKind.NODE_WARNING]
+                elif self.find_address(reason.value()):
+                    yield KINDS[ConditionKind.ADDRESS_OUTSIDE]
+        for service in self.services:
+            yield AVAILABILITIES[self.availability_of(service)]
+            yield judge_reasons(service.running_reasons)
+            if service.outdated_reports:
+                yield KINDS[ConditionKind.OUTDATED]
+            if service.data and service.data.backup in BACKUP_CONDITIONS:
+                yield KINDS[BACKUP_CONDITIONS[service.data.backup]]

@@ -7,16 +7,17 @@ from typing import NamedTuple
 
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
+from picluster.core.conditions.judgements import judge_reasons
 from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import Succession, predict_service_succession
+from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.app_rows import list_app_rows
 from picluster.core.texts.layout import format_table
 from picluster.core.texts.services import is_well
 
-PLAIN_REMARKS = (Code.WORK_DONE, Code.USES_DEVICE)
 NO_SUCCESSOR = "no failover"
 PROOFS = {Proof.TRIED: "tried", Proof.PENDING: "not tried yet", Proof.NOT_TRIED: "not tried"}
 
@@ -49,7 +50,7 @@ def list_exposed_apps(snapshot: ClusterSnapshot) -> Iterator[tuple[str, ServiceV
     """Yield the apps that would be calm, but have no successor, as while a Pi is off."""
     for name, view in list_app_rows(snapshot.services):
         parts = [part for part in snapshot.services if part.app_name == name]
-        is_calm = parts and all(_is_calm(part, (*PLAIN_REMARKS, Code.ONE_COPY)) for part in parts)
+        is_calm = parts and all(_is_calm(part, ignored=(Code.ONE_COPY,)) for part in parts)
         if is_calm and not predict_service_succession(snapshot, view).successor:
             yield name, view
 
@@ -70,9 +71,10 @@ def format_app_table(rows: Sequence[AppRow]) -> list[str]:
     return [f"  {heading}", *(f"{sign} {line}" for sign, line in zip(signs, lines, strict=True))] if rows else []
 
 
-def _is_calm(part: ServiceView, remarks: Collection[Code] = PLAIN_REMARKS) -> bool:
+def _is_calm(part: ServiceView, ignored: Collection[Code] = ()) -> bool:
     has_trouble = any(report.state.is_trouble for report in part.nodes)
-    return is_well(part) and not has_trouble and all(reason.code in remarks for reason in part.running_reasons)
+    severity = judge_reasons(reason for reason in part.running_reasons if reason.code not in ignored).severity
+    return is_well(part) and not has_trouble and severity is Severity.INFO
 
 
 def _describe_copy(view: ServiceView) -> str:

@@ -6,7 +6,8 @@ from collections.abc import Iterable
 
 from picluster.core.app_marks import describe_absence
 from picluster.core.conditions.fitness import judge_fitness
-from picluster.core.conditions.reasons import LAYER_CODES, Code
+from picluster.core.conditions.judgements import Effect, judge_reasons
+from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.successors import Succession, predict_service_succession
 from picluster.core.model.messages import Cause
 from picluster.core.model.serialization import Plain
@@ -27,12 +28,8 @@ STATES_BY_RELEVANCE = (
 
 
 def is_well(service: ServiceView) -> bool:
-    """Tell whether the service runs on all nodes on which it should, clients reach it, its volumes are neither full nor
-    damaged, and it has no data outside them."""
-    needs_care = any(
-        reason.code in (Code.VOLUME_FULL, Code.DAMAGE_FOUND, Code.UNREACHABLE, *LAYER_CODES)
-        for reason in service.running_reasons
-    )
+    """Tell whether the service runs on all nodes on which it should, and has no reason that makes it unhealthy."""
+    needs_care = Effect.UNHEALTHY in judge_reasons(service.running_reasons).effects
     return bool(service.runs_on) and not (service.stopped or needs_care or _list_missing_instances(service))
 
 

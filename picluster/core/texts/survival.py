@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
-from picluster.core.conditions.cluster import list_conditions_of_kind
-from picluster.core.conditions.condition import ConditionKind
-from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.cluster import list_conditions_with
+from picluster.core.conditions.judgements import Effect
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.conditions.successors import keeps_majority
 from picluster.core.frozen import frozen_dataclass
@@ -32,9 +31,8 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
     """Judge whether everything would keep running if any one node died. Stopped workloads do not count.
 
     The word is UNKNOWN for an outdated snapshot, and WAIT before the first heartbeats or while a workload changes. It is
-    DOWN without a quorum or with a workload down. It is AT RISK if a death would stop something, an address lies outside the
-    network, or a service is outdated or has data outside its volumes. Otherwise it is SAFE, or READY if the takeover of
-    an app was not tried.
+    DOWN without a quorum or with a workload down. It is AT RISK if a death would stop something, or a condition has that
+    effect. Otherwise it is SAFE, or READY if the takeover of an app was not tried.
     """
     if snapshot.outdated:
         return Outlook(Severity.BAD, "UNKNOWN", "The agent does not answer. This is the last known state.")
@@ -54,11 +52,8 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
         return Outlook(Severity.BAD, "DOWN", f"{text} {risk.text}" if risk else text)
     if risk:
         return risk
-    if faults := list_conditions_of_kind(snapshot, ConditionKind.ADDRESS_OUTSIDE, ConditionKind.OUTDATED):
+    if faults := list_conditions_with(snapshot, Effect.AT_RISK):
         return Outlook(faults[0].severity, "AT RISK", f"{faults[0].text}.")
-    for view in snapshot.services:
-        if unkept := next((reason for reason in view.running_reasons if reason.code is Code.DATA_OUTSIDE), None):
-            return Outlook(Severity.WARNING, "AT RISK", f"{view.app_name}: {unkept}.")
     if changing := [f"{workload.name} is {workload.state}" for workload in enabled_workloads if not workload.is_running]:
         return Outlook(Severity.WARNING, "WAIT", f"{join_with_and(changing)}.")
     if not enabled_workloads:

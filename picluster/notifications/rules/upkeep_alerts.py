@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
+from picluster.core.conditions.judgements import pick_worst
 from picluster.core.conditions.reasons import Code, describe_reasons
 from picluster.core.frozen import replace
 from picluster.core.model.backup import LATE_S
@@ -132,7 +133,8 @@ def judge_backups(snapshot: ClusterSnapshot) -> Iterator[Alert]:
                 text += ". The last attempt failed, or the repository is damaged or gone"
             verb, delay_s = BAD_BACKUPS[condition.kind]
             advice = "Try again, and see why: picluster backup"
-            yield Alert(key, f"The backup of {name} {verb}", delay_s, Severity.WARNING, text, advice)
+            severity = pick_worst(condition.severity, Severity.WARNING)  # by then, a first backup is overdue too
+            yield Alert(key, f"The backup of {name} {verb}", delay_s, severity, text, advice)
         elif any(view.backup is BackupState.FRESH for view in views):
             yield Alert(key, f"{name} is backed up again", FREED_S)
 
@@ -148,7 +150,7 @@ def judge_rehearsals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
         outcomes = {rehearsal.outcome for rehearsal in successor_rehearsals}
         if condition := failed.get(name):
             title = f"{join_with_and(condition.nodes)} could not take over {name}"
-            yield Alert(key, title, FULL_S, Severity.WARNING, condition.text, condition.cure)
+            yield Alert(key, title, FULL_S, condition.severity, condition.text, condition.cure)
         elif outcomes == {RehearsalOutcome.PASSED}:
             yield Alert(key, f"The takeover of {name} was tried, and works", FULL_S)
         elif parts[0].is_rehearsed is False:

@@ -10,7 +10,6 @@ from picluster.core.app_marks import advise_on_absence
 from picluster.core.balance import describe_balance_hint
 from picluster.core.conditions.cluster import find_failure_by_name, list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
-from picluster.core.conditions.reasons import LAYER_CODES
 from picluster.core.conditions.rehearsals import find_node_rehearsal
 from picluster.core.conditions.services import judge_service_severity
 from picluster.core.conditions.successors import predict_service_succession
@@ -148,8 +147,8 @@ def _describe_next_steps(snapshot: ClusterSnapshot, name: str, service: ServiceV
     failure = find_failure_by_name(snapshot, service.name if is_part else name)
     if failure and failure.cure and (not is_part or failure.services[0] == service.name):
         yield f"{failure.cure[0].lower()}{failure.cure[1:]}"
-    elif not failure and any(reason.code in LAYER_CODES for reason in service.running_reasons):
-        warnings = list_conditions_of_kind(snapshot, ConditionKind.SERVICE_WARNING)
+    elif not failure and not is_well(service):
+        warnings = list_conditions_of_kind(snapshot, ConditionKind.VOLUME_SPACE, ConditionKind.SERVICE_WARNING)
         yield from (f"{one.cure[0].lower()}{one.cure[1:]}" for one in warnings if service.name in one.services and one.cure)
     if service.sites:
         yield f"open it: {', '.join(service.sites)}"

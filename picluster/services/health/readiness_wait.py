@@ -10,7 +10,8 @@ from picluster.agent.clients.agents import CONFIRM_FAILURE_S
 from picluster.agent.clients.waiting import Wait
 from picluster.core.conditions.cluster import find_failure_by_name
 from picluster.core.conditions.condition import Condition
-from picluster.core.conditions.reasons import LASTING_CODES, OWNER_ACTION_CODES, Code
+from picluster.core.conditions.judgements import Effect, judge_reasons
+from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.services import SEE_LOG_CURE
 from picluster.core.console.log_lines import clean_log_line
 from picluster.core.frozen import frozen_dataclass
@@ -95,17 +96,14 @@ def wait_until_services_answer(
                 continue
             is_blocked = not given_up.isdisjoint(service.after)
             is_blocked |= bool(view.nodes) and all(
-                node_view.find_reason(*LASTING_CODES, *OWNER_ACTION_CODES) for node_view in view.nodes
+                Effect.NEEDS_OWNER in judge_reasons(node_view.reasons).effects for node_view in view.nodes
             )
             is_busy = bool(states & {ServiceState.STARTING, ServiceState.STOPPING})
             if service.app:
                 is_busy = late_starts.is_worth_waiting_for(service, view, views, wait.waited_s)
             if is_busy and not is_blocked:
                 last_busy_s[service.name] = wait.waited_s
-            is_hopeless = bool(view.nodes) and all(node_view.find_reason(*LASTING_CODES) for node_view in view.nodes)
-            patience_s = (
-                CONFIRM_FAILURE_S if is_blocked or is_hopeless or any(state.is_trouble for state in states) else ABSENT_S
-            )
+            patience_s = CONFIRM_FAILURE_S if is_blocked or any(state.is_trouble for state in states) else ABSENT_S
             if service.app and not is_blocked:
                 patience_s = max(patience_s, late_starts.allow_crashes_for_s(view, wait.waited_s))
             stays_down = service.name in untouched and _has_failed(states)

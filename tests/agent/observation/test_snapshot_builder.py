@@ -8,9 +8,11 @@ import pytest
 
 from picluster.agent.observation.snapshot_builder import PeerReport, take_snapshot
 from picluster.agent.observation.snapshot_diff import SnapshotDiff
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
-from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held
+from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held, Services
+from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, Health, MoveView, NodeState, NodeView
 from picluster.core.texts.moves import describe_cause, describe_move
 from picluster.dashboard.summary_sentence import describe_cluster_state
@@ -214,6 +216,16 @@ def test_a_node_that_reports_another_one_is_well_itself() -> None:
     assert node(snapshot, "pi2").state is NodeState.READY
     assert snapshot.health is Health.DEGRADED
     assert describe_cluster_state(snapshot) == "pi2: web at pi1 does not answer broadcasts"
+
+
+def test_a_node_shows_an_app_that_runs_but_is_unhealthy() -> None:
+    reports = tuple(
+        ServiceReport(code.value, ServiceState.RUNNING, reasons=(Reason(code),))
+        for code in (Code.VOLUME_LOW, Code.VOLUME_FULL)
+    )
+    testimonies = well()
+    testimonies["pi1"] = replace(testimonies["pi1"], services=Services(reports))
+    assert node(seen(testimonies), "pi1").unwell_services == ("volume-full",)
 
 
 # ── the story ───────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -140,7 +140,7 @@ KINDS = {
     ConditionKind.BACKUP_UNREACHABLE: [
         (backup(BackupState.FRESH, absent_repository="nas"), WARNING, HEALTHY, "also in [backup].")
     ],
-    ConditionKind.BACKUP_FAILED: [(backup(BackupState.FAILED), BAD, HEALTHY, "To see why: picluster backup wiki")],
+    ConditionKind.BACKUP_FAILED: [(backup(BackupState.FAILED), BAD, DEGRADED, "To see why: picluster backup wiki")],
     ConditionKind.BACKUP_OLD: [
         (backup(BackupState.OLD, backup_age_s=259_200), WARNING, HEALTHY, "3 d old. To make one: picluster backup wiki")
     ],
@@ -149,7 +149,7 @@ KINDS = {
     ],
     ConditionKind.VOLUME_SPACE: [
         (running(Code.VOLUME_LOW, "pages", 85), WARNING, HEALTHY, "size in [volumes.pages] and run: picluster up"),
-        (running(Code.VOLUME_FULL, "pages", app="pages"), BAD, HEALTHY, "size in [apps.pages] and run: picluster up"),
+        (running(Code.VOLUME_FULL, "pages", app="pages"), BAD, DEGRADED, "size in [apps.pages] and run: picluster up"),
     ],
 }
 AFTER_A_REBOOT = {

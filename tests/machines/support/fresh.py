@@ -33,7 +33,7 @@ import pytest
 from picluster.agent.system.control import fetch_local_status
 from picluster.core.conditions.cluster import list_unsettled_conditions
 from picluster.core.conditions.condition import Condition, ConditionKind
-from picluster.core.conditions.reasons import LASTING_CODES
+from picluster.core.conditions.judgements import Effect, judge_reasons
 from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import ControlError
@@ -322,7 +322,7 @@ class FreshStage:
 def _unsettled(cluster: ClusterSnapshot, movable: Sequence[str]) -> Iterator[str]:
     for found in list_unsettled_conditions(cluster):
         is_by_design = found.kind is ConditionKind.NODE_NOT_READY and (
-            found.find_reason(*LASTING_CODES) or _is_no_candidate(found, cluster)
+            Effect.NEEDS_OWNER in judge_reasons(found.reasons).effects or _is_no_candidate(found, cluster)
         )
         if not is_by_design:
             yield found.text

@@ -97,7 +97,7 @@ def backup(state, age_s=None, **changes):
         (board(temperature_c=85), "heat:pi1", BAD, MINUTE_S),
         (board(temperature_c=80), "heat:pi1", WARNING, 5 * MINUTE_S),
         (node_noting(Code.LINK_LOSSY, 20), "link:pi1", WARNING, MINUTE_S),
-        (backup(BackupState.FAILED), "backup:wiki", WARNING, 20 * MINUTE_S),
+        (backup(BackupState.FAILED), "backup:wiki", BAD, 20 * MINUTE_S),
         (backup(BackupState.OLD, 3 * DAY_S), "backup:wiki", WARNING, 20 * MINUTE_S),
         (backup(BackupState.NEVER), "backup:wiki", WARNING, 2 * DAY_S),
         (noting(Code.CERTIFICATE_MISSING, name="certificates"), "certificate", BAD, 20 * MINUTE_S),
