@@ -21,6 +21,7 @@ from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.services import Service, ServiceReport, ServiceState
+from picluster.core.slow_starts import may_continue_start
 from picluster.inventory.app_parts import App
 
 ANSWERED_S = 10
@@ -34,7 +35,6 @@ CHECKED_GRACE_S = 30
 UNCHECKED_GRACE_S = 120
 """How long such crashes are not reported if the database has neither a check nor a port."""
 LEAST_START_S = 300
-LONGEST_START_S = 3_600
 REMEMBER_NS = 600 * NS_PER_S
 """How long a node on which the app has failed is no successor, while the app works elsewhere."""
 STRANDED_NS = 10 * NS_PER_S
@@ -170,7 +170,7 @@ class AppMoves:
             return True
         is_late = report.state is ServiceState.STARTING or (report.state is ServiceState.UNWELL and part.name not in passed)
         if is_late or not report.state.is_trouble:
-            return is_late and report.for_s > max(LONGEST_START_S, part.start_s)
+            return is_late and not may_continue_start(report.for_s, part.start_s)
         if self._cannot_start(report):
             return True
         dependencies = self.app.list_dependencies(part)

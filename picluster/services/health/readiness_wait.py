@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from picluster.agent.clients.agents import CONFIRM_FAILURE_S
 from picluster.agent.clients.waiting import Wait
@@ -17,6 +18,7 @@ from picluster.core.console.log_lines import clean_log_line
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import CHANGING_STATES, ClusterSnapshot, ServiceView
+from picluster.core.slow_starts import may_continue_start
 from picluster.core.texts.services import describe_place
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
@@ -33,8 +35,6 @@ JOINING_S = 10.0
 MARGIN_S = 30.0
 CRASHING_S = 45.0
 """How long an app's container may go on crashing."""
-LONGEST_S = 3_600.0
-"""How long an app's container may go on with its start."""
 SIDE_CHECK_S = 60.0
 """How long the check of a side container is waited for, if that runs and nothing waits for it."""
 JOURNAL_S = 30.0
@@ -158,20 +158,19 @@ class _LateStarts:
 
         When its deadline passes, the deadline is extended if the service makes progress. Otherwise the service is given up.
         That is remembered for all later calls. One that was unhealthy from the start gets no extension. `waited_s` is how
-        long the wait has lasted. `views` has all services by name: while a dependency does not run yet, only `LONGEST_S`
-        limits the wait.
+        long the wait has lasted. `views` has all services by name: while a dependency does not run yet, the lack of
+        progress does not count.
         """
         nodes = [node_view.node for node_view in view.nodes if node_view.state in (*CHANGING_STATES, ServiceState.UNWELL)]
         if not nodes or service.name in self._given_up:
             return False
         if any(name in views and not views[name].runs_on and not views[name].stopped for name in service.after):
-            return waited_s < LONGEST_S  # its own time has not begun
+            return may_continue_start(waited_s, service.start_s)  # its own time has not begun
         is_unwell = any(node_view.state is ServiceState.UNWELL for node_view in view.nodes)
         if waited_s >= self._deadlines_s.setdefault(service.name, waited_s + (ABSENT_S if is_unwell else service.start_s)):
-            if (
-                waited_s < LONGEST_S
-                and service.name not in self._unhealthy_from_start
-                and self.is_at_work(service, nodes[0], service.start_s)
+            has_progressed = partial(self.is_at_work, service, nodes[0])
+            if service.name not in self._unhealthy_from_start and may_continue_start(
+                waited_s, service.start_s, has_progressed
             ):
                 self._deadlines_s[service.name] += service.start_s
             else:

@@ -13,6 +13,7 @@ from picluster.core.console.log_lines import clean_log_line
 from picluster.core.model.containers import service_of_unit
 from picluster.core.model.service_notes import end_note_name, note_path
 from picluster.core.model.services import Check, Service
+from picluster.core.slow_starts import LONGEST_START_S, may_continue_start
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
 from picluster.services.health.known_checks import apply_known_times, find_port_check, find_starting_page
@@ -32,10 +33,6 @@ QUICK_START_S = 3.0
 SYSTEMD_S = 120.0
 MARGIN_S = 60.0
 LOG_S = 5.0
-MOST_PERIODS = 10
-"""A service whose start makes progress gets up to this many times its `start_s`."""
-LONGEST_S = 3_600
-"""The seconds after which no start is extended. A service whose data could not be saved always gets this long."""
 
 
 def systemctl(*arguments: str) -> str:
@@ -103,14 +100,17 @@ class StartProgress:
         """Return whether a late start gets more time: it still writes data or new log lines, or its data could not be saved.
 
         A program whose port is open (`listens`) has started and answers wrongly, so its activity does not count. `waited_s`
-        is the wait so far, and `limit_s` its usual limit. Activity counts if it is within the last half of a limit, and for
-        `MOST_PERIODS` limits at most. After `LONGEST_S`, no start gets more time.
+        is the wait so far, and `limit_s` its usual limit.
         """
-        if waited_s > LONGEST_S or not self._is_saved:
-            return waited_s <= LONGEST_S
-        since_s = time.time() - limit_s / 2
-        is_busy = self._last_new_line_s > since_s or any(list_files_written_since(path, since_s) for path in self._paths)
-        return is_busy and waited_s < MOST_PERIODS * limit_s and not listens()
+
+        def has_progressed(within_s: float) -> bool:
+            since_s = time.time() - within_s
+            has_logged = self._last_new_line_s > since_s
+            return (has_logged or any(list_files_written_since(path, since_s) for path in self._paths)) and not listens()
+
+        return may_continue_start(
+            waited_s, limit_s, has_progressed if self._is_saved else None, can_roll_back=self._is_saved
+        )
 
 
 def create_trials(
@@ -198,7 +198,9 @@ def is_making_progress(unit: str, paths: Sequence[str], within_s: float) -> bool
     """Return whether the unit has written data below the paths, or logged a new kind of line, in the last `within_s`
     seconds."""
     since_s = time.time() - within_s
-    earlier = {re.sub(r"\d+", "", line) for line in read_last_log_lines(unit, since_s - LONGEST_S, since_s, is_final=False)}
+    earlier = {
+        re.sub(r"\d+", "", line) for line in read_last_log_lines(unit, since_s - LONGEST_START_S, since_s, is_final=False)
+    }
     recent = {re.sub(r"\d+", "", line) for line in read_last_log_lines(unit, since_s, is_final=False)}
     return bool(recent - earlier) or any(list_files_written_since(path, since_s) for path in paths)
 
