@@ -80,6 +80,10 @@ class AccessError(PiclusterError, ConnectionError):
     """SSH to a node failed: no route, no answer in time, or the node refused the login or sudo."""
 
 
+class OfflineError(AccessError):
+    """A node cannot be reached because this machine has no network."""
+
+
 class TrustError(AccessError):
     """A node's host key differs from the known one, or is not known yet. Nothing was sent to the node."""
 

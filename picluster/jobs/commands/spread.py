@@ -266,7 +266,7 @@ def make_connector(
     def connect(name: str, on_state: Callable[[Mapping[str, Any]], None]) -> Connection:
         """Start the job runner on the named node over SSH. `on_state` receives what the node reports about itself."""
         ssh, *ssh_arguments = build_openssh_command(
-            locate_ssh_target(inventory, by_name[name], asks_by_name=False),
+            locate_ssh_target(inventory, by_name[name], configuration, asks_by_name=False),
             secrets.controller_key_path,
             trust,
             configuration,

@@ -7,19 +7,18 @@ it loads anything else.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.console.options import Completion, Options, option
 from picluster.core.model.inventory import DEFAULT_SSH_PORT, DEFAULT_USER, Inventory, Node
-from picluster.core.system.network.tcp_check import is_in_local_subnet, probe_host_by_tcp
+from picluster.core.system.network.tcp_check import find_listening_hosts, is_in_local_subnet, probe_host_by_tcp
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import find_inventory, list_inventories
 from picluster.inventory.files import read_inventory
 from picluster.inventory.value_reader import suggest_option
 from picluster.provision.secrets import Secrets
 from picluster.provision.ssh.host_keys import Confirm, HostKeyVerifier
-from picluster.provision.ssh.user_config import SshTarget
+from picluster.provision.ssh.user_config import Route, SshTarget, UserSshConfig
 
 PROBE_S = 0.5
 
@@ -69,7 +68,7 @@ def build_ssh_target(node: Node) -> SshTarget:
 
 
 def find_other_addresses(inventory: Inventory, node: Node) -> tuple[str, ...]:
-    """Search for a node whose address in this machine's network does not answer, or of which only the MAC is known."""
+    """Search for a node whose name, or whose address in this machine's network, does not lead to it."""
     if not _may_have_moved(node):
         return ()
     from picluster.provision.ssh.search import search_for_node  # noqa: PLC0415  it loads zeroconf, which is slow
@@ -77,31 +76,51 @@ def find_other_addresses(inventory: Inventory, node: Node) -> tuple[str, ...]:
     return search_for_node(inventory, node)
 
 
-def locate_ssh_target(inventory: Inventory, node: Node, *, asks_by_name: bool = True) -> SshTarget:
-    """Return the target for OpenSSH's client, which tries only one address. Without `asks_by_name` that is quicker, but
-    misses that another machine has the node's address by now."""
+def locate_ssh_target(
+    inventory: Inventory, node: Node, configuration: UserSshConfig, *, asks_by_name: bool = True
+) -> SshTarget:
+    """Return the target for OpenSSH's client, which tries only one address and may not resolve names in `.local`. Without
+    `asks_by_name` that is quicker, but misses that another machine has the node's address by now."""
     target = build_ssh_target(node)
-    if not _may_have_moved(node):
+    route = configuration.find_routes(target)[0]
+    is_routed_by_user = route.jumps or route.command or route.host not in (f"{node.name}.local", str(node.address))
+    if is_routed_by_user or not _may_have_moved(node):
         return target
-    named = _resolve_name(node) if asks_by_name or node.address is None else ()
+    named = _resolve_name(inventory, node) if asks_by_name or node.address is None else ()
     if node.address is None:
-        is_in_place = bool(named)
+        hosts = named or find_other_addresses(inventory, node)
+    elif str(node.address) in named if named else probe_host_by_tcp(node.address, node.port, PROBE_S):
+        return target
     else:
-        is_in_place = str(node.address) in named if named else bool(probe_host_by_tcp(node.address, node.port, PROBE_S))
-    return target if is_in_place else replace(target, hosts=find_other_addresses(inventory, node) or target.hosts)
+        hosts = find_other_addresses(inventory, node)
+    if len(hosts) > 1:  # mDNS may still have the address of a cable that is unplugged
+        listening = find_listening_hosts(hosts, route.port, PROBE_S)
+        hosts = tuple(sorted(hosts, key=lambda host: host not in listening))
+    return SshTarget(node.name, hosts, route.port, route.user) if hosts else target
+
+
+def lacks_network_for(route: Route) -> bool:
+    """Tell whether the route leads to another machine, while this one has no network."""
+    from picluster.core.system.network.own_addresses import list_own_subnets  # noqa: PLC0415  only needed after a failure
+
+    if route.command or route.jumps or route.host.startswith(("127.", "::1", "localhost")):
+        return False
+    try:
+        return not list_own_subnets()
+    except OSError:
+        return False
 
 
 def _may_have_moved(node: Node) -> bool:
-    return (
-        node.mac is not None if node.address is None else not node.address.is_loopback and is_in_local_subnet(node.address)
-    )
+    return node.address is None or (not node.address.is_loopback and is_in_local_subnet(node.address))
 
 
-def _resolve_name(node: Node) -> tuple[str, ...]:
-    """Return the IPv4 addresses that mDNS has for the node's name."""
+def _resolve_name(inventory: Inventory, node: Node) -> tuple[str, ...]:
+    """Return the IPv4 addresses that mDNS has for the node's name, without floating ones."""
     from picluster.discovery.system.browser import addresses_of  # noqa: PLC0415  it loads zeroconf, which is slow
 
-    return tuple(address for address in addresses_of(f"{node.name}.local", PROBE_S) if ":" not in address)
+    floating = {str(floating.address) for floating in inventory.configuration.addresses}
+    return tuple(host for host in addresses_of(f"{node.name}.local", PROBE_S) if ":" not in host and host not in floating)
 
 
 def load_host_key_verifier(inventory: Inventory, secrets: Secrets, confirm: Confirm) -> HostKeyVerifier:

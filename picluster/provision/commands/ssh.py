@@ -32,9 +32,8 @@ def run(options: SshOptions) -> int:
     path, inventory = open_inventory(options.inventory)
     [node] = select_nodes(inventory, (options.node,))
     connector = NodeConnector(inventory, open_secrets(path), Prompts(QuietWatcher([node])))
-    arguments = build_openssh_command(
-        locate_ssh_target(inventory, node), connector.credentials.key_file, connector.trust, connector.configuration
-    )
+    target = locate_ssh_target(inventory, node, connector.configuration)
+    arguments = build_openssh_command(target, connector.credentials.key_file, connector.trust, connector.configuration)
     command = options.command
     if command:
         arguments.append(command[0] if len(command) == 1 else shlex.join(command))

@@ -15,8 +15,13 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory, Node
 from picluster.core.portable.processes import current_user_id
 from picluster.core.texts.layout import format_table
-from picluster.errors import AccessError
-from picluster.provision.commands.chosen_nodes import build_ssh_target, find_other_addresses, load_host_key_verifier
+from picluster.errors import AccessError, OfflineError
+from picluster.provision.commands.chosen_nodes import (
+    build_ssh_target,
+    find_other_addresses,
+    lacks_network_for,
+    load_host_key_verifier,
+)
 from picluster.provision.commands.console import QuietWatcher
 from picluster.provision.lock import hold_cluster_lock
 from picluster.provision.nodes.calls import send_quietly
@@ -134,10 +139,14 @@ class NodeConnector:
         """Log in to a node over SSH, and return its shell. Raises AccessError."""
         from picluster.provision.ssh.shell import connect  # noqa: PLC0415  loads paramiko, which is slow
 
-        with self.trust.track_connection(node.name):
-            return connect(
-                build_ssh_target(node), self.credentials, self.trust, self.configuration, search=partial(self._search, node)
-            )
+        target = build_ssh_target(node)
+        try:
+            with self.trust.track_connection(node.name):
+                return connect(target, self.credentials, self.trust, self.configuration, search=partial(self._search, node))
+        except AccessError as error:
+            if lacks_network_for(self.configuration.find_routes(target)[0]):
+                raise OfflineError("this computer has no network") from error
+            raise
 
     def _search(self, node: Node) -> tuple[str, ...]:
         """A node with an address in the inventory is looked for only if its host key is known."""

@@ -1,4 +1,4 @@
-"""Looks for a node that is not at its address in the inventory. Anyone can answer, so only its host key says who it is."""
+"""Looks for a node that is not at its address or its name. Anyone can answer, so only its host key says who it is."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ LISTEN_S = 1.5
 
 def search_for_node(inventory: Inventory, node: Node) -> tuple[str, ...]:
     """Return other addresses at which mDNS or the neighbour table shows the node, those of IPv4 first."""
-
-    if node.address is None:
+    if node.address is None and node.mac is not None:
         fill_neighbour_table(list_nearby_addresses(), 0)
     try:
         services = browse(KINDS, LISTEN_S, [node.name])

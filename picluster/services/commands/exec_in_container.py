@@ -86,7 +86,7 @@ def _require_local_container(service: Service) -> None:
 def build_node_ssh_command(inventory: Inventory, secrets: Secrets, node: Node) -> list[str]:
     """Return the command line of OpenSSH's client that logs in to the node with the cluster's keys."""
     login = NodeConnector(inventory, secrets, Prompts(QuietWatcher([node])))
-    target = locate_ssh_target(inventory, node)
+    target = locate_ssh_target(inventory, node, login.configuration)
     return build_openssh_command(target, login.credentials.key_file, login.trust, login.configuration)
 
 

@@ -77,6 +77,17 @@ def list_own_interfaces(selectors: Collection[str], leave_out: Collection[IPAddr
     )
 
 
+def list_own_subnets(selectors: Collection[str] = ()) -> set[ipaddress.IPv4Network | ipaddress.IPv6Network]:
+    """Return the subnets of `list_own_interfaces`, without link-local ones: macOS has those even when it is offline."""
+    own = {address for interface in list_own_interfaces(selectors, ()) for address in interface.addresses}
+    assigned = (
+        ipaddress.ip_interface((ip.ip if isinstance(ip.ip, str) else ip.ip[0], ip.network_prefix))
+        for adapter in ifaddr.get_adapters()
+        for ip in adapter.ips
+    )
+    return {address.network for address in assigned if address.ip in own and not address.ip.is_link_local}
+
+
 def _is_selected(name: str, address: IPAddress, selection: frozenset[str]) -> bool:
     """Tell whether the selection names this interface or address. An empty one selects all but the loopback and the bridges
     of containers."""
