@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.model.inventory import Inventory, Node
-from picluster.errors import PiclusterError, ProvisionError, TrustError
+from picluster.errors import OfflineError, PiclusterError, ProvisionError, TrustError
 from picluster.features import load_feature_parts
 from picluster.inventory.files import read_for_nodes
 from picluster.monitoring.doctor.evidence import (
@@ -110,7 +110,8 @@ def examine_nodes(
 
 def explain_unreached(outcome: Outcome[ExaminedNode]) -> Unreached:
     """Return why the examination of a node failed, and whether an untrusted host key was the cause."""
-    return Unreached(str(outcome.failure), distrusted=isinstance(outcome.failure, TrustError))
+    failure = outcome.failure
+    return Unreached(str(failure), distrusted=isinstance(failure, TrustError), is_offline=isinstance(failure, OfflineError))
 
 
 def inspect_secrets(path: Path) -> SecretsState:

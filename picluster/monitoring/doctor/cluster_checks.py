@@ -30,10 +30,27 @@ def check_nodes_reached(evidence: Evidence) -> Iterator[Finding]:
     controller has reached all nodes."""
     for name, absence in evidence.unreached.items():
         if not absence.distrusted:
-            fix = "Check its power, its cable and its address: picluster discover"
-            yield bad(f"could not be checked: {absence.why}", fix, about=name)
+            yield bad(f"could not be checked: {absence.why}", _advise_on_unreached(evidence, name), about=name)
     if evidence.patients and not evidence.unreached and evidence.place:
         yield good(f"all {len(evidence.patients)} were reached")
+
+
+def _advise_on_unreached(evidence: Evidence, name: str) -> str:
+    """Blame power and cable only if neither the other nodes nor mDNS know better."""
+    if evidence.unreached[name].is_offline:
+        return "Connect this computer to the network of the Pis"
+    snapshot = choose_best_snapshot(evidence)
+    places = [
+        node.endpoint.rpartition(":")[0]
+        for node in (snapshot.nodes if snapshot else ())
+        if node.name == name and node.uptime_s
+    ]
+    cluster = evidence.inventory.cluster if evidence.inventory else ""
+    hosts = evidence.network.hosts if evidence.network else ()
+    places += [host.address for host in hosts if host.agent and (host.agent.cluster, host.agent.node) == (cluster, name)]
+    if place := next(filter(None, places), ""):
+        return f"It has power and a network: its agent answers at {place}. Check its SSH server, and the way to it from here"
+    return "Check its power, its cable and its address: picluster discover"
 
 
 def check_host_keys(evidence: Evidence) -> Iterator[Finding]:

@@ -187,6 +187,8 @@ class Unreached:
     why: str
     distrusted: bool = False
     """Whether something answers there, with another host key than the node's."""
+    is_offline: bool = False
+    """Whether this machine has no network."""
 
 
 @frozen_dataclass

@@ -14,13 +14,15 @@ from itertools import permutations
 
 from picluster.core.conditions.notes import filter_notices
 from picluster.core.conditions.reasons import Code
+from picluster.core.model.inventory import Role
+from picluster.core.model.local_network import is_ethernet
 from picluster.core.model.snapshot import NodeState
 from picluster.discovery.scan.duplicates import describe_contradictions
 from picluster.discovery.scan.matching import classify_hosts
 from picluster.discovery.scan.mdns_diagnosis import diagnose_mdns
 from picluster.monitoring.doctor.evidence import FIREWALLS, UFW, Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, bad, choose_best_snapshot, for_each_node, good, unknown, warning
-from picluster.provision.node_context import file_text_of
+from picluster.provision.node_context import file_text_of, is_raspberry_pi
 
 OPEN_PORT_COMMANDS = {"ufw": "ufw allow {port}/udp", "firewalld": "firewall-cmd --add-port={port}/udp"}
 """The command that allows a port, by firewall."""
@@ -103,9 +105,19 @@ def check_own_address(examined: ExaminedNode, evidence: Evidence) -> Iterator[Fi
     present = [address for address in own if inventory.locate(node, address) == address and not address.startswith("127.")]
     if str(node.address) in own:
         yield good("it has its address of the inventory")
+    elif present and (port := _find_unplugged_port(examined, present[0])):
+        yield warning(f"it is on Wi-Fi, at {present[0]} instead of {node.address}: {port} has no link", "Check its cable")
     elif present:
         fix = f'Reserve that in your router, and write address = "{present[0]}" in [nodes.{node.name}]. Or delete that key'
         yield warning(f"it has {present[0]} now, and no longer {node.address}", fix)
+
+
+def _find_unplugged_port(examined: ExaminedNode, address: str) -> str:
+    """Return the node's Ethernet port if none has a link and this address is on Wi-Fi; else an empty string."""
+    interfaces = examined.facts.interfaces
+    ports = [interface for interface in interfaces if is_ethernet(interface.name)]
+    on_wifi = any(interface.wireless and interface.mac == examined.addresses[address] for interface in interfaces)
+    return ports[0].name if on_wifi and ports and not any(port.up for port in ports) else ""
 
 
 def check_dhcp_range(evidence: Evidence) -> Iterator[Finding]:
@@ -177,10 +189,21 @@ def check_mdns(evidence: Evidence) -> Iterator[Finding]:
         yield good("works, and finds every agent that runs")
 
 
+def _report_renamed_nodes(evidence: Evidence) -> Iterator[Finding]:
+    """A guest keeps its own host name."""
+    for examined in evidence.patients:
+        node = evidence.inventory.node(examined.node) if evidence.inventory else None
+        name = examined.facts.host_name
+        if node and name not in ("", node.name) and (node.role is not Role.WITNESS or is_raspberry_pi(examined.facts)):
+            command = evidence.build_up_command("--only", "system", nodes=node.name)
+            observation = f"its host name is {name}, so {node.name}.local does not lead to it"
+            yield warning(observation, "To set it back", command, node.name)
+
+
 def check_duplicate_names(evidence: Evidence) -> Iterator[Finding]:
     """Report nodes whose addresses lead to the same machine as bad, and warn of equal host names and of contradictions
-    in the network scan, which mostly come from copied cards. Otherwise yield a good finding, if there was anything to
-    compare."""
+    in the network scan, which mostly come from copied cards, and of renamed nodes. Otherwise yield a good finding, if there
+    was anything to compare."""
     nodes_by_boot: dict[str, list[str]] = defaultdict(list)
     nodes_by_host_name: dict[str, list[str]] = defaultdict(list)
     for examined in evidence.patients:
@@ -205,7 +228,9 @@ def check_duplicate_names(evidence: Evidence) -> Iterator[Finding]:
             classify_hosts(evidence.network.hosts, evidence.inventory)[0], evidence.inventory
         )
     yield from (warning(sentence, "Compare them: picluster discover") for sentence in discovery_warnings)
-    if not (same_machines or same_names or discovery_warnings) and (
+    renamed = [] if same_machines or same_names else list(_report_renamed_nodes(evidence))
+    yield from renamed
+    if not (same_machines or same_names or discovery_warnings or renamed) and (
         len(evidence.patients) > 1 or evidence.network is not None
     ):
         yield good("every machine has its own name and identity")
