@@ -15,6 +15,7 @@ from picluster.agent.configuration import AgentConfiguration, Mode, read_configu
 from picluster.agent.control import ControlServer
 from picluster.agent.daemon import Agent, Ports
 from picluster.agent.hosting.no_clients import NoClients
+from picluster.agent.interface_choice import find_own_floating_addresses
 from picluster.agent.journal import Journal
 from picluster.agent.log_handler import EventLogHandler
 from picluster.agent.loop import run_agent_loop
@@ -99,7 +100,9 @@ def clean_up(path: Path) -> None:
         cleanup.callback(callers.close)
         keeper, _ = open_keeper(settings, BootClock())
         cleanup.callback(keeper.close)
-        keeper.clear_addresses(settings.inventory.configuration.addresses)
+        addresses = settings.inventory.configuration.addresses
+        own = find_own_floating_addresses(addresses, keeper.interfaces() or ())
+        keeper.clear_addresses([floating for floating in addresses if floating.name not in own])
         open_tcp_clients(settings).close()
         if settings.mode is Mode.KERNEL and not ServiceProcesses().is_any_running():
             gate = load_service_gate()()

@@ -110,6 +110,19 @@ def find_address_outside_subnet(
     return None
 
 
+def find_own_floating_addresses(
+    addresses: Iterable[FloatingAddress], interfaces: Iterable[NetworkInterface]
+) -> dict[str, str]:
+    """Return a sentence for each floating address, by name, that this machine has as its own, as from a DHCP server that
+    still offers it. An agent adds addresses without a network."""
+    own = {address.ip: link.name for link in interfaces for address in link.addresses if address.network.num_addresses > 1}
+    return {
+        floating.name: f"{own[floating.address]} has the floating {floating.address} as its own, by DHCP or a setting"
+        for floating in addresses
+        if floating.address in own
+    }
+
+
 def _identify(floating: FloatingAddress) -> tuple[str, IPAddress, str]:
     return floating.name, floating.address, floating.interface
 
@@ -138,7 +151,7 @@ class AddressInterfaces:
         self._better_since_ns: dict[tuple[str, str], int] = {}
         """Since when a held address could be on a better interface, by address and that interface."""
         self.note = ""
-        """The heartbeat's note on an address that lies outside the node's network, or is on Wi-Fi."""
+        """The heartbeat's note on an address that lies outside the node's network or is its own, and on Wi-Fi."""
         self.networks: Networks = ()
         """The subnets of this machine at the last check, the best first."""
         self.use_inventory(inventory)
@@ -157,6 +170,8 @@ class AddressInterfaces:
 
         That check becomes due at once.
         """
+        node = inventory.node(self._node)
+        self._prefers_wifi = node is not None and is_wireless(node.interface or "")
         previous_addresses = self._floating_by_name
         self._floating_by_name = {}
         addresses = inventory.configuration.addresses
@@ -178,10 +193,15 @@ class AddressInterfaces:
         self.due_ns = 0
 
     def clear_addresses(self) -> None:
-        """Remove what an earlier run has left of the addresses, and guard them. Raises KernelError if one is this machine's
-        own."""
-        self._keeper.clear_addresses(self.floating_addresses)
-        self._cleared = set(map(_identify, self.floating_addresses))
+        """Remove what an earlier run has left of the addresses, and guard them. Raises KernelError."""
+        guarded = self._list_guarded(self._read_interfaces() or ())
+        self._keeper.clear_addresses(guarded)
+        self._cleared = set(map(_identify, guarded))
+
+    def _list_guarded(self, interfaces: Iterable[NetworkInterface]) -> list[FloatingAddress]:
+        """One that this machine has as its own is left alone: the gate would disconnect the machine."""
+        own = find_own_floating_addresses(self.floating_addresses, interfaces)
+        return [floating for floating in self.floating_addresses if floating.name not in own]
 
     def list_notices(self) -> tuple[str, ...]:
         """Return a sentence for each address that goes on another interface than the inventory names."""
@@ -208,12 +228,13 @@ class AddressInterfaces:
         linkless = {link.name for link in interfaces if not link.up}.union(down)
         better_since_ns = self._better_since_ns
         self._better_since_ns = {}
+        misplaced = find_own_floating_addresses(self.floating_addresses, interfaces)
         obstacles: dict[str, str] = {}
         effects: list[Effect] = []
         for floating in self.floating_addresses:
             name = floating.name
             choice = choose_interface(floating, self._configured_interfaces[name], interfaces, self._floating_ips)
-            problem = choice.problem
+            problem = misplaced.get(name) or (choice.problem and next(iter(misplaced.values()), choice.problem))
             if floating.interface in (linkless if name in held else down):
                 problem = f"{floating.interface} has no link"
                 choice = InterfaceChoice(floating.interface)
@@ -241,7 +262,8 @@ class AddressInterfaces:
         self._guard_addresses(interfaces, held)
         self._changed = frozenset()
         self.networks = rank_networks(interfaces)
-        self.note = "; ".join(map(str, self._list_reasons(interfaces)))
+        unsaid = [sentence for sentence in misplaced.values() if sentence not in obstacles.values()]
+        self.note = "; ".join((*unsaid, *map(str, self._list_reasons(interfaces))))
         return [*member.set_obstacles(now_ns, obstacles), *effects, *self._report_new_notices()]
 
     def _can_stay(self, floating: FloatingAddress, interfaces: Iterable[NetworkInterface]) -> bool:
@@ -249,8 +271,8 @@ class AddressInterfaces:
         return choice == InterfaceChoice(floating.interface)
 
     def _list_reasons(self, interfaces: Sequence[NetworkInterface]) -> Iterator[Reason]:
-        """Yield that an address lies outside this node's network, and that one is on Wi-Fi although the inventory does not
-        ask for that and the machine has a port for a cable."""
+        """Yield that an address lies outside this node's network, and that the node is on Wi-Fi although the inventory
+        does not ask for that and the machine has a port for a cable."""
         own = {
             floating.name: floating for floating in self.floating_addresses if floating.priority_of(self._node) is not None
         }
@@ -263,7 +285,9 @@ class AddressInterfaces:
         ]
         used = {floating.interface for floating in own.values()}
         ports = [link.name for link in interfaces if is_ethernet(link.name) and link.name not in used]
-        if wireless and ports:
+        if not own and not self._prefers_wifi and not any(link.up for link in interfaces if link.name in ports):
+            wireless = [link.name for link in interfaces if is_wireless(link.name) and link.up and link.addresses]
+        if wireless and ports and not find_own_floating_addresses(self.floating_addresses, interfaces):
             yield make_reason(Code.ON_WIFI, wireless[0], ports[0])
 
     def handle_link_change(self, now_ns: int, member: Member, interface: str, *, up: bool) -> list[Effect]:
@@ -282,12 +306,8 @@ class AddressInterfaces:
                 yield Emit(Event(EventKind.FITNESS, Severity.WARNING, text))
 
     def _guard_addresses(self, interfaces: Iterable[NetworkInterface], held: Collection[str]) -> None:
-        """Have the keeper guard each address and watch its interface, as after a start, also if the rules were removed.
-
-        One that this machine still has as its own is left alone: the gate would disconnect the machine.
-        """
-        own_ips = {address.ip for link in interfaces for address in link.addresses if address.network.num_addresses > 1}
-        guarded = [floating for floating in self.floating_addresses if floating.address not in own_ips]
+        """Have the keeper guard each address and watch its interface, as after a start, also if the rules were removed."""
+        guarded = self._list_guarded(interfaces)
         new = [floating for floating in guarded if _identify(floating) not in self._cleared and floating.name not in held]
         with suppress(KernelError):  # the next check tries again, and `hold` reports it
             if new:

@@ -218,6 +218,33 @@ def test_wifi_that_the_inventory_names_is_no_fallback():
     assert not on_wifi('[network]\ninterface = "wlan0"\n').agent.build_snapshot("").notices
 
 
+@pytest.mark.parametrize(("interface", "notices"), [(None, (ON_WIFI,)), ("wlan0", ())])
+def test_a_node_that_may_hold_no_address_says_that_it_is_on_wifi(interface, notices):
+    bench = Bench()
+    bench.keeper.links = (link("eth0", OWN, up=False), link("wlan0", "10.77.0.21/24"))
+    home = inventory()
+    nodes = tuple(replace(node, interface=interface) for node in home.nodes)
+    [web] = home.configuration.addresses
+    configuration = replace(home.configuration, addresses=(replace(web, candidates=web.candidates[1:]),))
+    bench.agent.placement.use_inventory(replace(home, nodes=nodes, configuration=configuration))
+    bench.run(1_000)
+    assert bench.agent.build_snapshot("").notices == notices
+
+
+@pytest.mark.parametrize("others", [(), (link("wlan0", "10.77.0.21/24"),)])
+def test_a_node_that_gets_a_floating_address_by_dhcp_says_so_and_goes_on(others):
+    bench = Bench()
+    bench.keeper.links = (link("eth0", "10.77.0.100/24"), *others)
+    bench.agent.placement.clear_addresses()
+    assert bench.actions("clean slate")[-1] == ("clean slate",), "the real keeper would refuse it"
+    bench.ready().run(2_000)
+    assert not bench.keeper.held
+    assert said(bench).note == "eth0 has the floating 10.77.0.100 as its own, by DHCP or a setting"
+    bench.keeper.links = (link("eth0", OWN),)
+    bench.run(3_000)
+    assert bench.keeper.held == {"web"}
+
+
 def test_a_reload_moves_it_to_the_interface_that_is_named_now() -> None:
     bench = Bench()
     bench.keeper.links = (link("eth0", OWN), link("wlan0", "10.77.0.12/24"))
