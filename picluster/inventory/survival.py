@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from picluster.core.measures import MEGABYTE
-from picluster.core.model.containers import COMMON_DEVICES, STICKS, Container, Volume
+from picluster.core.model.containers import COMMON_DEVICES, STICKS, Container, Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import RunMode, Service
+from picluster.core.texts.amounts import join_first_few
 from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 
@@ -60,8 +61,20 @@ def describe_survival(inventory: Inventory, name: str, services: Sequence[Servic
     loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
     needed_paths = [path for service in services for path in _list_needed_paths(service)]
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needed_paths))}" if needed_paths else ""
-    doubt = f", but {app.heaviest[1]}" if app and app.heaviest else ""
+    doubts = [*_warn_of_written_shares(services), *([app.heaviest[1]] if app and app.heaviest else ())]
+    doubt = f", but {', and '.join(doubts)}" if doubts else ""
     return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{doubt}."
+
+
+def _warn_of_written_shares(services: Iterable[Service]) -> Iterator[str]:
+    paths = dict.fromkeys(
+        mount.source
+        for container in (service.container for service in services if service.container)
+        for mount in container.mounts
+        if not mount.read_only and any(is_within(mount.source, share) for share in container.shares)
+    )
+    if paths:
+        yield f"picluster neither copies nor backs up what it writes to {join_first_few(list(paths))}"
 
 
 def _list_needed_paths(service: Service) -> Iterator[str]:

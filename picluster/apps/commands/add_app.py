@@ -8,13 +8,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.apps.commands.app_plan import AppFacts, PlannedApp, check_answers, find_new_warnings, plan_app
+from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
 from picluster.apps.commands.import_services import build_conversion_report, describe_conversion_notes
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.project import ComposeProject, find_compose_file
-from picluster.apps.mounts.decisions import MountOutcome, describe_mounts
+from picluster.apps.mounts.decisions import add_mount_doubts, describe_mounts
 from picluster.apps.recipes.commands.keep_choice import describe_keep, find_ssd_nodes
 from picluster.apps.routes.decisions import describe_route_decisions, qualify_verdict
 from picluster.core.console.dialogue import confirm, show_lines, show_next_steps
+from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import replace_file
@@ -38,9 +40,7 @@ def add_app(
     project = ComposeProject(find_compose_file(compose))
     document = read_document(path)
     check_answers(preset_answers)
-    facts = (
-        AppFacts() if "keep" in preset_answers else AppFacts(ssd_nodes=find_ssd_nodes(load(document.text, str(path)), path))
-    )
+    facts = _collect_facts(project, load(document.text, str(path)), path, preset_answers, asks=asks)
     planned = plan_app(project, document.text, path, preset_answers, facts, asks=asks)
     if asks and has_keyboard() and "address" not in preset_answers and (address := _offer_shared_address(planned)):
         planned = plan_app(project, document.text, path, {**preset_answers, "address": address}, facts, asks=asks)
@@ -74,11 +74,7 @@ def add_app(
             replace(planned.imported, left=find_new_warnings(planned.text, document.text, str(path)))
         ),
         *describe_keep(services if planned.is_keep_chosen else ()),
-        *describe_mounts(
-            decision
-            for decision in planned.folders.decisions
-            if decision.outcome is MountOutcome.SHARED or decision.warnings
-        ),
+        *describe_mounts(decision for decision in planned.folders.decisions if decision.needs_attention),
         *describe_route_decisions(planned.sites.decisions),
         *planned.notes,
         *(
@@ -89,11 +85,26 @@ def add_app(
             if backup_file
             else []
         ),
-        qualify_verdict(describe_survival(after, name, services), planned.sites.decisions),
+        qualify_verdict(
+            add_mount_doubts(describe_survival(after, name, services), planned.folders.decisions), planned.sites.decisions
+        ),
     )
     if backup_file:
         show_next_steps(*_describe_next_steps(path, name, planned.data_bytes, has_volume=bool(apps_of(after)[name].volume)))
     return 0
+
+
+def _collect_facts(
+    project: ComposeProject, inventory: Inventory, path: Path, preset_answers: Mapping[str, str], *, asks: bool
+) -> AppFacts:
+    facts = AppFacts() if "keep" in preset_answers else AppFacts(ssd_nodes=find_ssd_nodes(inventory, path))
+    if "shares" in preset_answers:
+        return facts
+    folders = survey_local_folders([project], path)
+    choice = DiskChoice(inventory, path, preset_answers)
+    if asks and has_keyboard():
+        choice.ask(folders)
+    return replace(facts, folders=choice.apply(folders))
 
 
 def _offer_shared_address(planned: PlannedApp) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import field, replace
@@ -13,19 +12,21 @@ from typing import cast
 
 from picluster.apps.commands.app_sites import AppSites
 from picluster.apps.commands.app_sizes import propose_mirror_size, warn_of_much_data
+from picluster.apps.commands.disk_choice import measure_folder
 from picluster.apps.commands.import_services import append_checked_sections, find_earlier_import
 from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.conversion import ConvertedProject, propose_stack_name
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
 from picluster.apps.compose.file_servers import find_mount_point_clashes
-from picluster.apps.compose.mounts import DOCKER_VOLUMES, USUAL_MOUNT_POINT
+from picluster.apps.compose.mounts import DOCKER_VOLUMES
 from picluster.apps.compose.ports import ADD_A_SITE
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
 from picluster.apps.compose.site_ports import find_home_network
 from picluster.apps.docker_tools import leave_out_tools
-from picluster.apps.mounts.old_folders import OldFolders, is_media_path
-from picluster.apps.mounts.plan import FolderPlan, NewApp, plan_folders
+from picluster.apps.mounts.disks import guess_disk
+from picluster.apps.mounts.old_folders import OldFolders
+from picluster.apps.mounts.plan import FolderPlan, NewApp, locate_local_source, plan_folders
 from picluster.apps.recipes.commands.answers import collect_answers
 from picluster.apps.recipes.commands.keep_choice import choose_keep
 from picluster.apps.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, list_member_names
@@ -148,7 +149,7 @@ def plan_app(
     address = next((service.address for service in replaced.values() if service.address), "")
     answers = _propose_address_and_nodes(inventory, imported, presets, facts, folders)
     keys |= {"address": address} if address else _choose_address_and_nodes(inventory, path, answers, imported, asks=asks)
-    data_bytes = folders.data_bytes if facts.origin else _measure_local_data(project, imported, places)
+    data_bytes = folders.data_bytes if facts.origin else _measure_local_data(project, imported, places, facts.folders)
     has_volume = bool(facts.origin) or any(volume.folder not in places for volume in imported.volumes)
     if has_volume or not replaced:  # `up` may find a volume in an image
         nodes = cast("list[str]", keys.setdefault("nodes", _list_nodes_of_address(inventory, address)))
@@ -166,7 +167,7 @@ def plan_app(
     without_sites = _load_with_usable_address(new_text, path, name)
     sites.add_to_plan(is_reached=is_reached(without_sites, services_named(without_sites, name)))
     notes = [*tool_notes, *sites.list_warnings(is_proxy_known=bool(facts.origin))]
-    notes += () if facts.origin else _describe_local_data(inventory, imported, replaced, shares, places)
+    notes += () if facts.origin else _describe_local_data(inventory, imported, replaced, places)
     notes += (*warn_of_much_data(data_bytes or 0), *_list_image_notes(name, imported))
     notes += warn_of_late_saving(name, project, imported, ProjectFolder(path.parent), facts.read_file)
     after = load(plan.text, str(path))
@@ -460,15 +461,13 @@ def _describe_local_data(
     inventory: Inventory,
     imported: ConvertedProject,
     replaced: Mapping[str, Service],
-    shares: Sequence[str],
     placed_folders: Mapping[str, str],
 ) -> Iterator[str]:
-    """Yield notes for an app from a local folder: which paths are shares, and whether it gets an earlier import's data.
+    """Yield notes for an app from a local folder: which disks are copied, and whether it gets an earlier import's data.
 
     `replaced` are the earlier import's services that the app replaces; if there are none, a similar import is warned of.
-    Folders in `placed_folders` have their place already, and are not suspected of being shares.
     """
-    yield from _describe_shares(shares, imported, placed_folders)
+    yield from _describe_copied_disks(imported, placed_folders)
     if replaced:
         yield from _describe_replaced_services(replaced)
     else:
@@ -494,34 +493,18 @@ def _warn_of_similar_import(inventory: Inventory, imported: ConvertedProject) ->
 
 
 def _measure_local_data(
-    project: ComposeProject, imported: ConvertedProject, placed_folders: Mapping[str, str]
+    project: ComposeProject, imported: ConvertedProject, placed_folders: Mapping[str, str], folders: OldFolders
 ) -> int | None:
     """Return the bytes of the app's data on this machine, without `placed_folders`; None if some of it may not be read."""
-    total_bytes = 0
-    errors = list[OSError]()
-    for volume in imported.volumes:
-        if volume.origin and volume.folder not in placed_folders:
-            for folder, _, names in os.walk(project.files.resolve_path(volume.origin), onerror=errors.append):
-                for name in names:
-                    try:
-                        total_bytes += Path(folder, name).lstat().st_size
-                    except OSError as error:
-                        errors.append(error)
-    return None if any(isinstance(error, PermissionError) for error in errors) else total_bytes
+    sizes = []
+    for origin in (volume.origin for volume in imported.volumes if volume.origin and volume.folder not in placed_folders):
+        measure = folders.measures.get(locate_local_source(str(project.folder), origin))
+        sizes.append(measure.stored_bytes if measure else measure_folder(project.files.resolve_path(origin)))
+    return None if None in sizes else sum(filter(None, sizes))
 
 
-def _describe_shares(shares: Sequence[str], imported: ConvertedProject, placed_folders: Mapping[str, str]) -> Iterator[str]:
-    """Yield lines that say which paths were taken for network shares, and which similar ones for the app's own data.
-
-    Folders in `placed_folders` have their place already, and are left out of the second list.
-    """
-    paths = (
-        volume.origin for volume in imported.volumes if volume.origin.startswith("/") and volume.folder not in placed_folders
-    )
-    doubtful_paths = [path for path in paths if USUAL_MOUNT_POINT.match(path) or is_media_path(path)]
-    if shares:
-        yield f"Taken for shares, which each Pi has to mount, and nothing copies or backs up: {', '.join(shares)}"
-        yield "  Delete a path from shares if its data belongs on the Pis."
-    if doubtful_paths:
-        yield f"Taken for its own data, which goes into its volume: {', '.join(doubtful_paths)}"
-        yield f'  If one is on a NAS, add it to the key shares, as in shares = ["{doubtful_paths[0]}"]'
+def _describe_copied_disks(imported: ConvertedProject, placed_folders: Mapping[str, str]) -> Iterator[str]:
+    """Yield lines on the folders of disks that go into the app's volume. Those in `placed_folders` have another place."""
+    if paths := [one.origin for one in imported.volumes if guess_disk(one.origin) and one.folder not in placed_folders]:
+        yield f"These go into its volume, with copies and backups, and have to fit on its Pis: {', '.join(paths)}"
+        yield f'  To leave one on a NAS, add it to the key shares, as in shares = ["{paths[0]}"]'

@@ -5,14 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
+from picluster.apps.mounts.disks import LARGE_BYTES
 from picluster.core.measures import MEGABYTE
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.inventory.survival import required_free_space_mb
 from picluster.volumes.install import volume_space
 
-MUCH_BYTES = 16_000 * MEGABYTE
-"""The amount of data from which the owner is warned. It is half of a usual card."""
 LEAST_MIRROR_GB = 4
 MIRROR_SIZE_FACTOR = 3
 """A mirror gets so many times its data: for the data from before an update, and for growth."""
@@ -30,7 +29,7 @@ def propose_mirror_size(data_bytes: int, images: Iterable[str]) -> str:
 
 def warn_of_much_data(data_bytes: int) -> list[str]:
     """Return a warning line if this much data may not fit on a Pi's card, or else an empty list."""
-    if data_bytes < MUCH_BYTES:
+    if data_bytes < LARGE_BYTES:
         return []
     fix = "If they do not, name the large folders in shares, or give them a disk: picluster docs compose"
     return [f"! Its {format_size(data_bytes)} of data have to fit on each of its Pis. {fix}"]

@@ -42,7 +42,11 @@ DATA_IN_SYSTEM = re.compile(
 )
 """System paths that count as data if an app may write there. An import would make the node's own folder a volume, so it only
 warns."""
-MAY_HAVE_DATA = re.compile(r"/(?:usr|tmp|run/media|var/(?:log|tmp))(?:/|$)")
+NO_DATA = re.compile(
+    r"/(?:dev|lib|lib64|proc|run(?!/media)|sys|var/run|var/lib/dbus|etc/(?:ssl/certs|ca-certificates))(?:/.*)?"
+    r"|/etc/(?:group|hostname|hosts|localtime|machine-id|os-release|passwd|resolv\.conf)"
+)
+"""System paths that containers only read, or use as an interface, even if they are mounted without `ro`."""
 USUAL_MOUNT_POINT = re.compile(r"/(?:mnt|media|nas|net|nfs|smb|run/media)(?:/|$)")
 """Where people mount shares and disks."""
 VOLUME_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
@@ -261,7 +265,7 @@ def _add_data_mount(draft: ServiceDraft, stack: Stack, path: KeyPath, fields: tu
     if source == ".." or source.endswith("/.."):
         problem = f"{target} gets a private copy of {source}, which lacks the data of other apps on the Pis"
         stack.notes.add_difference(path, problem, "To save that, use picluster backup", Weight.DOUBTFUL)
-    elif source.startswith(("../", "~")):
+    elif source.startswith(("../", "~")) and not stack.target.is_app:  # `add` lets apps share a folder
         stack.notes.add_difference(path, f"{source} becomes a volume of these services alone", SHARING_ADVICE)
     bare_path = re.sub(r"^[./~]+", "", source)
     origin = source if source.startswith((".", "~")) else f"./{source}"
@@ -313,6 +317,9 @@ def _add_absolute_mount(
             path, f"{quote_value(source)} is not a path for Podman", fix, Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
         )
     elif propagation := [option for option in options if option in PROPAGATION]:
+        if not read_only and not NO_DATA.fullmatch(source):
+            problem = f"{source} is not copied or backed up, since it is mounted with {propagation[0]}"
+            notes.add_difference(path, problem, "If it has data, delete that option", Weight.DOUBTFUL)
         mount = UnmanagedMount(source, target, ("ro", *propagation) if read_only else tuple(propagation))
         draft.container = replace(draft.container, unmanaged_mounts=(*draft.container.unmanaged_mounts, mount))
     elif SYSTEM_PATH.fullmatch(source) and not (stack.target.is_app and not read_only and DATA_IN_SYSTEM.fullmatch(source)):
@@ -342,7 +349,8 @@ def _warn_of_node_folder(stack: Stack, path: KeyPath, source: str, *, read_only:
 
     A `read_only` mount gets one only within /home, /root, /opt and /srv, and never counts as losing data.
     """
-    if re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source) or (MAY_HAVE_DATA.match(source) and not read_only):
+    is_for_users = re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source)
+    if is_for_users or not (read_only or NO_DATA.fullmatch(source)):
         problem = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
-        weight = Weight.DOUBTFUL if read_only or MAY_HAVE_DATA.match(source) else Weight.LOSES_DATA
+        weight = Weight.LOSES_DATA if is_for_users and not read_only else Weight.DOUBTFUL
         stack.notes.add_difference(path, problem, "If it has data, mount the folder with the data instead", weight)

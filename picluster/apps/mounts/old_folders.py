@@ -3,35 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from picluster.apps.moves.folder_matching import list_data_mounts
+from picluster.apps.mounts.disks import PathSize, Storage, group_folders, guess_disk
+from picluster.apps.moves.folder_matching import list_data_mounts, paths_overlap
 from picluster.apps.moves.projects import OldProject
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.measures import MEGABYTE
 from picluster.core.model.containers import is_within
 
-MEDIA = re.compile(
-    r"(?<![a-z])(?:nas|nfs|smb|cifs|shares?|media|movies|films|tv|series|shows|videos?|music|(?:audio|e)?books|downloads)(?![a-z])",
-    re.IGNORECASE,
-)
-OWN_DATA = re.compile(r"docker|appdata|config|database|postgres|mysql|mariadb|mongo|redis|/db\b", re.IGNORECASE)
 FILE_SERVER = re.compile(r"nfs\d?|cifs|smb\w*|ceph|(?:fuse\.)?glusterfs|fuse\.(?:sshfs|rclone)")
-MOST_MEDIA_BYTES = 16_000 * MEGABYTE
-MOST_DATA_BYTES = 100_000 * MEGABYTE
-"""A larger folder is copied only if the owner says so."""
-
-
-@frozen_dataclass
-class PathSize:
-    """The size of a mounted folder or file."""
-
-    is_file: bool = False
-    stored_bytes: int = 0
-    full_bytes: int = 0
-    """The size including the holes of sparse files, which a download fills."""
 
 
 @frozen_dataclass
@@ -52,7 +34,8 @@ class FolderUse:
 class OldFolders:
     """The folders that the containers of a machine with Docker mount.
 
-    If `machine` is empty, nothing is known of any folder. Only the keys of `real_paths` may contain symbolic links.
+    If `machine` is empty, the apps come from Compose files on this computer, and there are no `projects`.
+    Only the keys of `real_paths` may contain symbolic links.
     """
 
     machine: str = ""
@@ -65,6 +48,10 @@ class OldFolders:
     measures: Mapping[str, PathSize] = field(default_factory=dict)
     moving: frozenset[str] = frozenset()
     """The projects that leave Docker."""
+    local_paths: Sequence[str] = ()
+    """Without a machine, the paths that the Compose files mount."""
+    staying: Mapping[str, str] = field(default_factory=dict)
+    """The outermost folders that are not copied, each with the reason."""
 
     @cached_property
     def uses(self) -> list[FolderUse]:
@@ -118,20 +105,41 @@ class OldFolders:
         decision."""
         return min((use.path for use in self._relevant_uses if is_within(path, use.path)), key=len, default=path)
 
+    def survey_storage(self, is_placed: Callable[[str], bool]) -> Storage:
+        """Return what the moving apps would bring. `is_placed` tells whether an earlier app has settled a folder."""
+        if self.machine:
+            paths = [use.path for use in self.uses if use.project in self.moving]
+            paths = [path for path in paths if not self.is_on_file_server(path) and not self._explain_other_users(path)]
+        else:
+            paths = list(self.local_paths)
+        measures = {path: self.measures.get(path) for path in map(self._find_unit, paths) if not is_placed(path)}
+        return group_folders(measures, self._find_disk)
+
+    def _find_unit(self, path: str) -> str:
+        """Return the folder whose choice holds for this path too."""
+        local_paths = (other for other in self.local_paths if is_within(path, other))
+        return min(local_paths, key=len, default=self.find_outermost(path))
+
+    def _find_disk(self, path: str) -> str:
+        """Return the disk of a folder, or "" if it is on the system's, or belongs to a project's folder or to Docker."""
+        if not self.machine:
+            return guess_disk(path)
+        is_own = any(project.folder and paths_overlap(path, self.resolve(project.folder)) for project in self.projects)
+        is_volume = path.endswith("/_data")
+        return self.find_mount_point(path) if self.is_folder_on_disk(path) and not is_own and not is_volume else ""
+
     def list_sharing_uses(self, path: str) -> list[FolderUse]:
         """Return the mounts that lie in the same outermost mounted folder as this path."""
         outermost = self.find_outermost(path)
         return [use for use in self._relevant_uses if is_within(use.path, outermost)]
 
     def explain_staying(self, path: str) -> str:
-        """Return why a folder on the machine's own disks is not copied to the Pis, or "" if it is copied. It stays if it is
-        too large, or if it is written to and a container that stays with Docker uses it."""
-        outermost = self.find_outermost(path)
+        """Return why a folder on the machine's own disks is not copied to the Pis, or "" if it is copied."""
+        return self.staying.get(self._find_unit(path)) or self._explain_other_users(path)
+
+    def _explain_other_users(self, path: str) -> str:
+        """Return which container that stays with Docker uses the folder, if anything writes to it; otherwise ""."""
         uses = self.list_sharing_uses(path)
-        measure = self.measures.get(outermost, PathSize())
-        is_media = is_media_path(outermost) or any(is_media_path(use.target) for use in uses)
-        if measure.stored_bytes > MOST_DATA_BYTES or (is_media and measure.full_bytes > MOST_MEDIA_BYTES):
-            return f"{'it' if outermost == path else outermost} is too large to copy to each Pi"
         staying_uses = [use for use in uses if use.project not in self.moving]
         if staying_uses and any(use.is_written for use in uses):
             first_use = staying_uses[0]
@@ -165,8 +173,3 @@ class OldFolders:
         """The mounts that decide what becomes of a folder: those of running or moving containers, unless they span other
         projects."""
         return [use for use in self.uses if (use.is_running or use.project in self.moving) and not use.is_around_projects]
-
-
-def is_media_path(path: str) -> bool:
-    """Return whether the path's name suggests a media library or a network share, and not an app's own data."""
-    return bool(MEDIA.search(path) and not OWN_DATA.search(path))

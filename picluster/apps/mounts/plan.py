@@ -8,14 +8,15 @@ from dataclasses import dataclass, field, replace
 
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import Volume
-from picluster.apps.compose.mounts import DOCKER_SOCKETS, DOCKER_VOLUMES, USUAL_MOUNT_POINT
+from picluster.apps.compose.mounts import DOCKER_SOCKETS, DOCKER_VOLUMES
 from picluster.apps.mounts.decisions import MountDecision, MountOutcome, warn_of_staying_folder
-from picluster.apps.mounts.old_folders import OldFolders, is_media_path
+from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.mounts.placed_folders import PlacedFolder, find_moved_projects, list_placed_folders
 from picluster.apps.moves.folder_matching import paths_overlap
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
+from picluster.core.texts.amounts import join_with_and
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, services_named
 from picluster.inventory.survival import list_possible_hosts
@@ -63,6 +64,11 @@ def plan_folders(app: NewApp, inventory: Inventory, old_folders: OldFolders) -> 
     return _Planner(app, inventory, old_folders).make_plan()
 
 
+def locate_local_source(project_folder: str, origin: str) -> str:
+    """Return the path of a mount on this computer. One that begins with `~` stays as it is, and so does an empty one."""
+    return origin if not origin or origin.startswith("~") else posixpath.normpath(posixpath.join(project_folder, origin))
+
+
 class _Planner:
     """Builds the `FolderPlan` of one new app."""
 
@@ -96,10 +102,7 @@ class _Planner:
         """Return the path at which the volume's data is now, on the Docker machine or on this one; "" if it is unknown."""
         imported = self._app.imported
         if not self._old_folders.machine:
-            needs_no_resolving = not volume.origin or volume.origin.startswith("~")
-            return (
-                volume.origin if needs_no_resolving else posixpath.normpath(posixpath.join(self._app.folder, volume.origin))
-            )
+            return locate_local_source(self._app.folder, volume.origin)
         sources = [
             (mount.path, source.removesuffix(f"/{mount.path}"))
             for part, service in zip(imported.names, imported.services, strict=True)
@@ -133,32 +136,36 @@ class _Planner:
             homes = list_possible_hosts(self._inventory, services_named(self._inventory, earlier.app.name)[0])
             node = homes[0] if len(homes) == 1 else ""
             is_share = earlier.is_share
-        path = self._record_staying_folder(volume, source, is_share=is_share)
+        path = self._record_staying_folder(volume, old_folders.resolve(source), is_share=is_share)
+        lost_files = tuple(self._warn_of_copied_parts(source))
+        measure = old_folders.measures.get(source)
+        size_bytes = measure.full_bytes if measure else None
         self._plan.node = node or self._plan.node
         machine = node or (old_folders.machine.rpartition("@")[2] if is_local else "")
         if not machine:
-            return MountDecision(
-                self._app.name, path, MountOutcome.LEFT, f"is a share, since {reason}. Mount it on each of its Pis"
-            )
-        measure = old_folders.measures.get(source)
+            explanation = f"is a share, since {reason}. Mount it on each of its Pis"
+            return MountDecision(self._app.name, path, MountOutcome.LEFT, explanation, size_bytes, lost_files)
         if is_share and measure and measure.is_file:
             raise PiclusterError(
                 f"{source} has to stay, since {reason}, but a single file cannot be a share. Mount its folder"
             )
-        warnings = warn_of_staying_folder(self._app.name, path, machine, node)
-        if source in around_projects:
+        warnings = warn_of_staying_folder(self._app.name, path, machine, node) + lost_files
+        if source in around_projects and not lost_files:
             warnings += ("Of apps that move in, it keeps only the old files.",)
         explanation = f"stays on {machine}, since {reason}"
-        return MountDecision(
-            self._app.name, path, MountOutcome.LEFT, explanation, measure.full_bytes if measure else None, warnings
-        )
+        return MountDecision(self._app.name, path, MountOutcome.LEFT, explanation, size_bytes, warnings)
+
+    def _warn_of_copied_parts(self, source: str) -> Iterator[str]:
+        """Yield a warning if earlier apps have taken parts of a staying folder into their volumes."""
+        parts = (placed for placed in self._placed_folders if placed.place and placed.source)
+        if apps := sorted({placed.app.name for placed in parts if is_within(placed.source, source)}):
+            yield f"It lacks what {join_with_and(apps)} will write into a volume. Use picluster backup for that."
 
     def _explain_leaving(self, volume: Volume, source: str, earlier: PlacedFolder | None) -> str:
         """Return why the folder stays where it is, or "" if it should be copied.
 
-        If `--set shares` is given, it alone decides. Otherwise a folder stays if it is on a file server, is too large, is
-        shared with a container that stays, or looks like a media share. It also stays with `earlier`, an overlapping folder
-        that an earlier app left in place. `source` is the folder's path on the old machine.
+        If `--set shares` is given, it alone decides. `earlier` is an overlapping folder that an earlier app left in place.
+        `source` is the folder's path on the old machine.
         """
         if self._app.shares is not None:
             is_named = any(is_within(path, share) for path in (source, volume.origin) for share in self._app.shares)
@@ -171,10 +178,7 @@ class _Planner:
             return reason
         if earlier and source.startswith("/"):
             return f"{earlier.app.name} uses {'it' if earlier.source == source else earlier.source} there"
-        looks_shared = (
-            not self._old_folders.machine and USUAL_MOUNT_POINT.match(volume.origin) and is_media_path(volume.origin)
-        )
-        return "its path looks like one" if looks_shared else ""
+        return ""
 
     def _record_staying_folder(self, volume: Volume, source: str, *, is_share: bool) -> str:
         """Enter a folder that is not copied in the plan's `volumes` and `shares`, and return its path on the nodes.
@@ -248,7 +252,8 @@ class _Planner:
                 )
                 decision = replace(decision, warnings=(*warnings, warning))
         if decision.outcome is MountOutcome.OWN and not decision.warnings and self._is_only_read_from_host(volume):
-            decision = replace(decision, warnings=(self._warn_of_private_copy(source),))
+            doubt = "" if old_folders.machine else f"{source} is empty until you fill it with picluster services copy"
+            decision = replace(decision, warnings=(self._warn_of_private_copy(source),), doubt=doubt)
         if self._choose_key(volume) not in self._plan.volumes:
             self._place_in_own_volume(volume, source)
         self._plan.data_bytes += decision.size_bytes or 0
@@ -258,7 +263,9 @@ class _Planner:
         """Return whether the app only reads this path outside its own folder, so that something else has to fill it."""
         mounts = (mount for service in self._app.imported.services for mount in service.mounts)
         is_written = any(mount.volume == volume.name and not mount.read_only for mount in mounts)
-        return not is_written and not volume.origin.startswith(("./", DOCKER_VOLUMES)) and volume.origin != "."
+        # `up` brings the files of relative paths, but only from this computer.
+        filled_paths = ("./" if self._old_folders.machine else ".", DOCKER_VOLUMES)
+        return not is_written and not volume.origin.startswith(filled_paths) and volume.origin != "."
 
     def _warn_of_private_copy(self, source: str) -> str:
         if machine := self._old_folders.machine:
@@ -383,8 +390,6 @@ class _Planner:
         if self._old_folders.is_on_file_server(source):
             yield "It is copied from a file server. To leave it there, name it in --set shares too."
         uses = [use for use in self._old_folders.uses if paths_overlap(use.path, source)]
-        if uses and not any(use.is_written for use in uses) and any(is_media_path(use.target) for use in uses):
-            yield self._warn_of_private_copy(source)
         for use in uses if any(use.is_written for use in uses) else ():
             if use.project != self._app.project and (use.is_around_projects or use.project not in self._old_folders.moving):
                 yield f"{use.container} mounts {use.path}, and will see only the old files."

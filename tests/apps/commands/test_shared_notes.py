@@ -28,11 +28,11 @@ def add_stacks(tmp_path, monkeypatch, capsys):
 
 def test_ten_apps_get_a_line_each_and_only_a_reservation_gets_more(add_stacks):
     apps = {f"app{number}": "volumes: ['./data:/data']" for number in range(9)}
-    output = add_stacks((), **apps, films="volumes: ['./data:/data', '/mnt/nas/media:/media']")
+    output = add_stacks((), **apps, films="volumes: ['./data:/data', '/mnt/nas/media:/media:ro']")
     assert [output.count(app) for app in apps] == [output.count(f"✓ {app} ") for app in apps] == [1] * 9
     assert "\n! films " in output
     assert "For films:" in output
-    assert output.endswith("if each of its Pis has /mnt/nas/media.\n")
+    assert output.endswith("but /mnt/nas/media is empty until you fill it with picluster services copy.\n")
 
 
 def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
@@ -42,7 +42,7 @@ def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
         **{name: f"{keys}, labels: ['traefik.http.routers.{name}.rule=Host(`{name}.home`)']" for name in names}
     )
     shared = output.partition("For notes, photos, wiki:")[2]
-    for phrase in ("no such limit", "are writable", "Not needed here", "Taken for shares", "Delete a path", "were not read"):
+    for phrase in ("no such limit", "are writable", "Not needed here", "have to fit", "To leave one", "were not read"):
         assert output.count(phrase) == shared.count(phrase) == 1, phrase
     assert "notes.home, photos.home, wiki.home will be open to everybody at home" in shared
     assert all(f"compose.yml:2: services.{name}.cpu_count" in shared for name in names)
@@ -58,7 +58,7 @@ def test_the_cost_of_a_failover_appears_once_and_each_app_keeps_its_verdict(add_
     output = add_stacks(notes=DATA, sensor="init: true", wiki="volumes: [./data:/data]")
     assert output.count("a dead Pi costs up to a minute") == 1
     assert output.splitlines()[-3:] == [
-        "✓ notes can fail over, if each of its Pis has /mnt/nas/media.",
+        "✓ notes can fail over.",
         "✓ sensor can fail over.",
         "✓ wiki can fail over.",
     ]

@@ -4,6 +4,7 @@ import json
 import posixpath
 
 from picluster.apps.commands.app_plan import AppFacts, plan_app
+from picluster.apps.commands.disk_choice import DiskChoice
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.mounts.old_folders import OldFolders
@@ -51,6 +52,7 @@ class Home:
     def add(self, *names, from_docker=True, **given):
         machine = self.node or "me@old"
         folders = OldFolders(machine, self.node, self.projects, self.links, MOUNT_POINTS, self.measures, frozenset(names))
+        folders = DiskChoice(self.inventory, self.path, given).apply(folders)
         for name in names:
             docker = {"origin": f"{machine}:{name}", "project": name, "folders": folders} if from_docker else {}
             project = ComposeProject(self.path.parent / name / "compose.yml")

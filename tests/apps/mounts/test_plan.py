@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 
 from picluster.apps.mounts.decisions import MountOutcome
-from picluster.apps.mounts.old_folders import PathSize
+from picluster.apps.mounts.disks import PathSize
 from picluster.apps.moves.folder_matching import choose_copies, choose_export_copies
 from picluster.cli.main import main
 from picluster.core.model.containers import is_within

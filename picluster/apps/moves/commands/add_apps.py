@@ -18,6 +18,7 @@ from picluster.apps.moves.commands.survey_report import (
     describe_proposal,
 )
 from picluster.core.console.dialogue import ask_at_terminal, show_lines, show_message, show_next_steps, show_progress
+from picluster.core.portable.console import has_keyboard
 from picluster.core.system.files import replace_file
 from picluster.inventory import load
 from picluster.inventory.commands.inventory_option import format_up_command
@@ -51,10 +52,11 @@ def add_apps(
         offered_names = [app.name for app in offer.apps]
         chosen_names = _ask_for_apps(offered_names) if asks and offered_names else offered_names
         final_proposal = offer
-        if chosen_names != offered_names or preset_answers:  # the answers of --set count once a single app is left
-            final_proposal = survey.propose(
-                [name for name in survey.project_names if join_name_parts(name, "") in chosen_names]
-            )
+        chosen_projects = [name for name in survey.project_names if join_name_parts(name, "") in chosen_names]
+        has_other_disks = asks and has_keyboard() and survey.ask_about_disks(chosen_projects)
+        # The answers of --set count once a single app is left.
+        if chosen_names != offered_names or preset_answers or has_other_disks:
+            final_proposal = survey.propose(chosen_projects)
         text = survey.settle_old_address(final_proposal, asks=asks and not dry_run) if final_proposal.apps else ""
         if text and not dry_run:
             survey.write_files(final_proposal)

@@ -15,6 +15,7 @@ from picluster.apps.compose.draft import join_name_parts
 from picluster.apps.compose.project import OUTSIDE, ComposeProject
 from picluster.apps.links.plan import plan_links
 from picluster.apps.links.system.machine_search import search_machine
+from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.moves.commands.address_offer import offer_floating
 from picluster.apps.moves.commands.compose_fetching import FileFetcher, OldFiles
 from picluster.apps.moves.commands.folder_sizes import survey_folders
@@ -134,10 +135,13 @@ class DockerSurvey(Survey):
         fix = f"To add one, name it: --from {self._host.name}:{self._skipped_projects[0]}"
         return [f"Stopped and without a Compose file, and so left with Docker: {', '.join(self._skipped_projects)}. {fix}"]
 
-    def _open_project(self, project_name: str, moving: Collection[str]) -> tuple[ComposeProject, AppFacts]:
+    def _survey_folders(self, project_names: Sequence[str]) -> OldFolders:
+        return replace(self._folders, moving=frozenset(project_names))
+
+    def _open_project(self, project_name: str) -> tuple[ComposeProject, AppFacts]:
         """Return a project's Compose files, fetched on first use, and what Docker knows about the project.
 
-        `moving` names all projects that are added together. Raises PiclusterError, as when the app's name is taken.
+        Raises PiclusterError, as when the app's name is taken.
         """
         name = join_name_parts(project_name, "")
         if name in apps_of(self.inventory):
@@ -151,7 +155,6 @@ class DockerSurvey(Survey):
             raise PiclusterError(f"{project_name} would get the same name as {project.name}. Rename one of them in Docker")
         return files.compose, AppFacts(
             origin=f"{self._host.name}:{project.name}",
-            folders=replace(self._folders, moving=frozenset(moving)),
             images=files.built_images,
             exposed={container.part: container.exposed for container in project.containers},
             read_file=partial(_read_container_file, self._host, project),

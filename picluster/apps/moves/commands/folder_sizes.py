@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from picluster.apps.mounts.old_folders import OldFolders, PathSize
+from picluster.apps.mounts.disks import PathSize
+from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.moves.commands.transfer import resolve_paths
 from picluster.apps.moves.projects import OldProject
 from picluster.apps.moves.system.docker_host import DockerHost

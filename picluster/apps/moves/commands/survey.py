@@ -9,10 +9,12 @@ from functools import cached_property
 from pathlib import Path
 
 from picluster.apps.commands.app_plan import AppFacts, PlannedApp, check_answers, plan_app
+from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
 from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
 from picluster.apps.compose.project import ComposeProject, find_compose_file, list_stack_folders
 from picluster.apps.links.plan import LinkPlan
+from picluster.apps.mounts.old_folders import OldFolders
 from picluster.apps.recipes.commands.keep_choice import find_ssd_nodes
 from picluster.apps.routes.decisions import RouteOutcome
 from picluster.apps.routes.reading import read_routes
@@ -83,6 +85,7 @@ class Survey:
         self._routes: Sequence[Route] = ()
         self._machine_address = ""
         self._memory_mb: dict[str, int] = {}
+        self._disk_choice = DiskChoice(self.inventory, path, answers)
 
     def propose(self, project_names: Sequence[str]) -> Proposal:
         """Return what the inventory would become with these projects as apps, and why any of them is refused.
@@ -101,6 +104,11 @@ class Survey:
         sites = self._plan_sites([candidate.added.sites for candidate in candidates.values() if candidate.added])
         return Proposal(list(candidates.values()), sites, sites.text)
 
+    def ask_about_disks(self, project_names: Sequence[str]) -> bool:
+        """Let the owner choose which disks of these projects are copied, and tell whether that changes the proposal."""
+        is_answered = "shares" in self._answers and len(project_names) == 1
+        return not is_answered and self._disk_choice.ask(self._survey_folders(project_names))
+
     def settle_old_address(self, proposal: Proposal, *, asks: bool) -> str:  # noqa: ARG002  a subclass asks
         """Return the inventory's text with the ports that the old machine's address forwards, and whether it is to float."""
         return proposal.text
@@ -109,11 +117,12 @@ class Survey:
         """Write all that the proposal needs besides the inventory. Raises PiclusterError."""
         proposal.sites.write_secrets()
 
-    def _open_project(self, project_name: str, moving: Collection[str]) -> tuple[ComposeProject, AppFacts]:
-        """Return a project's Compose files, and what else is known about the project. Raises PiclusterError.
+    def _open_project(self, project_name: str) -> tuple[ComposeProject, AppFacts]:
+        """Return a project's Compose files, and what else is known about the project. Raises PiclusterError."""
+        raise NotImplementedError
 
-        `moving` names all projects that are added together.
-        """
+    def _survey_folders(self, project_names: Sequence[str]) -> OldFolders:
+        """Return what is known of the folders, if these projects are added together."""
         raise NotImplementedError
 
     def _convert_projects(self, project_names: Sequence[str], answers: Mapping[str, str]) -> Iterator[Candidate]:
@@ -125,10 +134,11 @@ class Survey:
         text = self.text
         inventory = self.inventory
         secrets: Mapping[Path, str] = {}
+        folders = self._disk_choice.apply(self._survey_folders(project_names))
         for project_name in project_names:
             name = join_name_parts(project_name, "")
             try:
-                project, known_facts = self._open_project(project_name, project_names)
+                project, known_facts = self._open_project(project_name)
                 known_facts = replace(
                     known_facts,
                     nodes=rank_nodes(estimate_loads(inventory, self._memory_mb))[:2],
@@ -137,6 +147,7 @@ class Survey:
                     routes=self._routes,
                     machine_address=self._machine_address,
                     site_secrets=secrets,
+                    folders=folders,
                 )
                 check_answers(answers)
                 added = plan_app(project, text, self.path, {**answers, "name": name}, known_facts, asks=False)
@@ -180,18 +191,20 @@ class FolderSurvey(Survey):
         names = [stack.name for stack in list_stack_folders(folder)]
         proxies = ("proxy", "npm", *(name for name, known in read_known_images().items() if known.may_be_proxy))
         self.project_names = sorted(names, key=lambda name: not any(word in name for word in proxies))
+        self._projects: dict[str, ComposeProject] = {}
         containers = []
         for name in names:  # the labels of all stacks are read together, since one can define the login of another
             with suppress(PiclusterError):  # the table names the mistake
-                imported = self._open_project(name, ())[0].convert_to_services(
+                self._projects[name] = self._open_project(name)[0]
+                imported = self._projects[name].convert_to_services(
                     ConversionTarget(join_name_parts(name, ""), "", is_app=True), path
                 )
                 containers += [replace(container, project=name) for container in imported.labelled]
         self._routes = read_routes(containers)
 
-    def _open_project(self, project_name: str, moving: Collection[str]) -> tuple[ComposeProject, AppFacts]:  # noqa: ARG002
-        """Return the Compose files in the project's subfolder, and empty facts, since no Docker is asked.
-
-        `project_name` is the subfolder's name, and `moving` is ignored.
-        """
+    def _open_project(self, project_name: str) -> tuple[ComposeProject, AppFacts]:
+        """Return the Compose files in the subfolder of this name, and empty facts, since no Docker is asked."""
         return ComposeProject(find_compose_file(self._folder / project_name)), AppFacts()
+
+    def _survey_folders(self, project_names: Sequence[str]) -> OldFolders:
+        return survey_local_folders((self._projects[name] for name in project_names if name in self._projects), self.path)

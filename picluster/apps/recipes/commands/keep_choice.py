@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
+from typing import TypeVar
 
 from picluster.apps.recipes.question import list_member_names
 from picluster.apps.recipes.recipe import CARD_KEEP_S, SSD_KEEP_S
@@ -19,9 +20,11 @@ from picluster.provision.secrets import open_secrets
 from picluster.provision.trust.known_hosts import KnownHosts
 from picluster.volumes.install.volume_space import COPIES
 
+Answer = TypeVar("Answer")
 WHAT_KEEP_COVERS = "what a program has written to its files"
 ANSWER_S = 4.0
-LIST_DEVICES = f"""place={COPIES}; [ -d "$place" ] || place=/var/lib
+FIND_PLACE = f'place={COPIES}; [ -d "$place" ] || place=/var/lib'
+LIST_DEVICES = f"""{FIND_PLACE}
 lsblk --inverse --raw --noheadings --output TYPE,KNAME,RM "$(findmnt -nv --output SOURCE --target "$place" | tail -n 1)" """
 FIXED_DISK = re.compile(r"disk (?:nvme|sd|vd|xvd)\w+ 0")
 """A line of lsblk for a disk that counts as an SSD. USB sticks and card readers call themselves removable. Many USB adapters
@@ -59,23 +62,41 @@ class IsOnSsd(CommandRequest[bool]):
         return reply.code == 0 and is_on_ssd(reply.lines)
 
 
+class FreeBytes(CommandRequest[int | None]):
+    """Ask for the free space where a node's volumes would lie."""
+
+    timeout_s = ANSWER_S
+
+    def command(self) -> str:
+        return f'{FIND_PLACE}\ndf --output=avail --block-size=1 "$place"'
+
+    def read(self, reply: Reply) -> int | None:
+        number = "".join(reply.lines[-1:]).strip()
+        return int(number) if reply.code == 0 and number.isdecimal() else None
+
+
 def find_ssd_nodes(inventory: Inventory, path: Path) -> frozenset[str]:
-    """Ask the nodes over SSH, and return the names of those whose volumes would lie on an SSD. `path` is that of the
-    inventory.
+    """Return the nodes whose volumes would lie on an SSD. Those that do not answer are taken for cards."""
+    return frozenset(name for name, is_ssd in _ask_members(inventory, path, IsOnSsd()).items() if is_ssd)
 
-    Only nodes on which this controller has logged in before are asked. All others, and silent ones, are taken for cards.
-    """
 
+def measure_free_bytes(inventory: Inventory, path: Path) -> dict[str, int]:
+    """Return the free space for volumes on each node that answers."""
+    return {name: size for name, size in _ask_members(inventory, path, FreeBytes()).items() if size is not None}
+
+
+def _ask_members(inventory: Inventory, path: Path, request: CommandRequest[Answer]) -> dict[str, Answer | None]:
+    """Ask over SSH those members on which this controller has logged in before. `path` is that of the inventory."""
     try:
         known_hosts = KnownHosts.parse(open_secrets(path).known_hosts_path.read_text("utf-8-sig", errors="replace"))
         nodes = [
             node for node in inventory.nodes if node.name in list_member_names(inventory) and known_hosts.keys_of(node.name)
         ]
         with open_session(path, inventory, _NoQuestions(nodes)) as session:
-            outcomes = send_quietly(session.pool, nodes, IsOnSsd(), ANSWER_S)
+            outcomes = send_quietly(session.pool, nodes, request, ANSWER_S)
     except (PiclusterError, OSError):
-        return frozenset()  # `add` works before there is any Pi
-    return frozenset(name for name, outcome in outcomes.items() if outcome.value)
+        return {}  # `add` works before there is any Pi
+    return {name: outcome.value for name, outcome in outcomes.items()}
 
 
 def choose_keep(nodes: Collection[str], ssd_nodes: Collection[str]) -> str:
