@@ -49,7 +49,7 @@ class ControlServer:
         agent = self._agent
         match request:
             case requests.GetStatus():
-                return {"status": build_agent_status(agent)}
+                return {"status": build_agent_status(agent, self.reloads.last_refusal)}
             case requests.GetOwnNode():
                 return {"node": to_plain(agent.build_node_view())}
             case requests.GetOwnServices():
@@ -180,7 +180,7 @@ def _serialize_event(logged: LoggedEvent) -> Answer:
     return {"clock": logged.clock, "uptime_us": logged.uptime_us, "event": to_plain(logged.event)}
 
 
-def build_agent_status(agent: Agent) -> Plain:
+def build_agent_status(agent: Agent, refusal: str = "") -> Plain:
     """Return the answer to the request `status`: the agent's own state, and the cluster as it sees it."""
     snapshot = agent.build_snapshot(time.strftime("%H:%M:%S"))
     identity = agent.messenger.identity
@@ -188,6 +188,7 @@ def build_agent_status(agent: Agent) -> Plain:
         "node": identity.node,
         "version": __version__,
         "configuration": agent.settings.digest,
+        "refusal": refusal,
         "incarnation": f"{identity.incarnation:016x}",
         "epoch": agent.inventory.configuration.epoch,
         "standby": agent.member.standby,

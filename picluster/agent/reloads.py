@@ -26,6 +26,8 @@ class Reloads:
         self._current_callbacks: list[ReloadCallback] = []
         self._results: SimpleQueue[AgentConfiguration | Exception] = SimpleQueue()
         self._began_s = 0.0
+        self.last_refusal = ""
+        """Why the last reload was refused; empty if it was not."""
 
     def request_reload(self, callback: ReloadCallback) -> None:
         """Queue a reload. The callback later gets the reason for a refusal, or an empty string after a success."""
@@ -43,9 +45,9 @@ class Reloads:
         then share one reading.
         """
         if not self._results.empty():
-            refusal = self._apply_result(self._results.get())
+            self.last_refusal = self._apply_result(self._results.get())
             while self._current_callbacks:
-                self._current_callbacks.pop(0)(refusal)
+                self._current_callbacks.pop(0)(self.last_refusal)
         if self._next_callbacks and not self._current_callbacks:
             self._current_callbacks = self._next_callbacks
             self._next_callbacks = []

@@ -132,6 +132,8 @@ class AgentFact:
     voters: tuple[str, ...] = ()
     tie_breaker: bool = False
     """Whether the gateway breaks ties."""
+    refusal: str = ""
+    """Why it has refused its last reload; empty if it has not."""
 
 
 @frozen_dataclass
@@ -317,6 +319,5 @@ def _read_agent_fact(reader: AnswerReader) -> AgentFact:
     """Read what a node has reported about its running agent."""
     texts = (reader.read_text("version"), reader.read_text("node"), reader.read_text("cluster"))
     quorum = (reader.read_texts("voters"), reader.read_boolean("tie_breaker"))
-    return AgentFact(
-        *texts, reader.read_integer("epoch"), reader.read_text("configuration"), reader.read_texts("holds"), *quorum
-    )
+    state = (reader.read_integer("epoch"), reader.read_text("configuration"), reader.read_texts("holds"))
+    return AgentFact(*texts, *state, *quorum, reader.read_text("refusal"))

@@ -151,10 +151,11 @@ def _explain_needed_reload(context: NodeContext) -> str:
     epoch = context.inventory.configuration.epoch
     if running is None:
         return ""
+    refusal = f"; it has refused a reload: {running.refusal}" if running.refusal else ""
     if running.epoch != epoch:
-        return f"runs with epoch {running.epoch} of the inventory, not {epoch}"
+        return f"runs with epoch {running.epoch} of the inventory, not {epoch}{refusal}"
     differs = running.configuration not in {"", compute_configuration_digest(context)}
-    return "runs with different configuration files" if differs else ""
+    return f"runs with different configuration files{refusal}" if differs else ""
 
 
 def _has_missed_epoch(context: NodeContext) -> bool:

@@ -245,6 +245,7 @@ def _extract_agent_fact(status: Fact) -> Fact:
         "cluster": str(status["cluster"]["cluster"]),
         "epoch": int(status["epoch"]),
         "configuration": str(status.get("configuration", "")),
+        "refusal": str(status.get("refusal", "")),
         "holds": [str(address["name"]) for address in addresses if address["holder"] == status["node"]],
         "voters": [str(voter) for voter in quorum["voters"]],
         "tie_breaker": bool(quorum["tie_breaker"]),

@@ -430,6 +430,10 @@ def test_an_upgrade_that_is_cut_off_arrives_and_leaves_one_environment() -> None
     [
         (AgentFact("1", "pi1", "home", 2, ""), "runs with epoch 2 of the inventory, not 3"),
         (AgentFact("1", "pi1", "home", 3, "ab"), "runs with different configuration files"),
+        (
+            AgentFact("1", "pi1", "home", 3, "ab", refusal="its port changed"),
+            "runs with different configuration files; it has refused a reload: its port changed",
+        ),
         (AgentFact("1", "pi1", "home", 3, ""), ""),
     ],
 )

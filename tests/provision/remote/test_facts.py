@@ -211,7 +211,7 @@ STATUS = {
 def test_the_agent_says_who_it_is() -> None:
     with answering(json.dumps({"ok": True, "status": STATUS}).encode() + b"\n") as node:
         told = facts(node)["agent"]
-    own = {"version": "0.1.0", "node": "pi1", "cluster": "home", "epoch": 3, "configuration": ""}
+    own = {"version": "0.1.0", "node": "pi1", "cluster": "home", "epoch": 3, "configuration": "", "refusal": ""}
     assert told == {**own, "holds": ["web"], "voters": ["pi1", "pi2"], "tie_breaker": True}
 
 
