@@ -86,6 +86,8 @@ class AgentConfiguration(NodeSettings):
     """The cluster's secret."""
     digest: str = ""
     """The digest of the three files. Other programs compare it to see whether the agent runs with the present files."""
+    public_digest: str = ""
+    """The same without the key, which the companion cannot read."""
 
     @property
     def fixed_at_start(self) -> dict[str, object]:
@@ -124,13 +126,14 @@ def read_configuration(path: Path) -> AgentConfiguration:
     # Before the files are read: if one changes meanwhile, the digest is out of date, and a comparison shows that they have
     # to be read again.
     digest = compute_files_digest(path, inventory_file, key_file)
+    public_digest = compute_files_digest(path, inventory_file)
     inventory = _read_collecting_mistakes(other_mistakes, read_inventory, inventory_file)
     keyring = _read_collecting_mistakes(other_mistakes, read_keyring, key_file)
     settings = _build_node_settings(root, path, inventory, inventory_file)
     if root.findings.mistakes or other_mistakes or settings is None or keyring is None:
         raise InventoryError([*root.findings.mistakes, *other_mistakes])
     shared_fields = {attribute.name: getattr(settings, attribute.name) for attribute in fields(NodeSettings)}
-    return AgentConfiguration(**shared_fields, keyring=keyring, digest=digest)
+    return AgentConfiguration(**shared_fields, keyring=keyring, digest=digest, public_digest=public_digest)
 
 
 def read_node_settings(path: Path) -> NodeSettings:

@@ -68,6 +68,7 @@ class ControlServer:
                 agent.await_paused_holder(node)
             case requests.Identify(seconds):
                 agent.identify(seconds)
+                return {"companion": _describe_companion(agent)}
             case requests.Reload():
                 self.reloads.request_reload(partial(self._answer_reload, caller))
                 self._is_answered_later = True
@@ -110,6 +111,8 @@ class ControlServer:
         match request:
             case requests.CardWrites(mb_a_day):
                 agent.data.receive_card_writes(now_ns, mb_a_day)
+            case requests.CompanionParts(status):
+                agent.data.receive_companion_status(now_ns, status)
             case requests.VolumeUse():
                 agent.data.receive_volume(now_ns, request)
             case requests.MemoryUse(free_mb, used_mb):
@@ -180,6 +183,12 @@ def _serialize_event(logged: LoggedEvent) -> Answer:
     return {"clock": logged.clock, "uptime_us": logged.uptime_us, "event": to_plain(logged.event)}
 
 
+def _describe_companion(agent: Agent) -> Plain:
+    """Return the companion's status; None unless it reports, and runs with the same files as the agent."""
+    status = agent.data.get_companion_status(agent.ports.clock.now_ns())
+    return to_plain(status) if status and status.digest == agent.settings.public_digest else None
+
+
 def build_agent_status(agent: Agent, refusal: str = "") -> Plain:
     """Return the answer to the request `status`: the agent's own state, and the cluster as it sees it."""
     snapshot = agent.build_snapshot(time.strftime("%H:%M:%S"))
@@ -189,6 +198,7 @@ def build_agent_status(agent: Agent, refusal: str = "") -> Plain:
         "version": __version__,
         "configuration": agent.settings.digest,
         "refusal": refusal,
+        "companion": _describe_companion(agent),
         "incarnation": f"{identity.incarnation:016x}",
         "epoch": agent.inventory.configuration.epoch,
         "standby": agent.member.standby,

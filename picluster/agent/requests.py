@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Literal
 
 from picluster.core.model.services import Rehearsal
-from picluster.core.model.vitals import Vitals
+from picluster.core.model.vitals import CompanionStatus, Vitals
 from picluster.core.requests import Request
 
 # ── for users ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -121,6 +121,12 @@ class SensorReadings(Request, do="feel"):
     """Report the readings of the board's sensors."""
 
     vitals: Vitals
+
+
+class CompanionParts(Request, do="companion-parts"):
+    """Report which parts of the companion work."""
+
+    status: CompanionStatus
 
 
 class CheckResult(Request, do="checked"):

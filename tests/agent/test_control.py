@@ -63,7 +63,7 @@ def test_data_that_was_set_aside_is_named_in_the_events(served):
 
 
 def test_a_board_is_asked_to_show_itself(served: ServedAgent) -> None:
-    assert served.asked({"do": "identify", "seconds": 30}) == {"ok": True}
+    assert served.asked({"do": "identify", "seconds": 30}) == {"ok": True, "companion": None}
     assert served.asked({"do": "self"})["node"]["identifying"] is True
     assert "seconds must be a number" in served.asked({"do": "identify", "seconds": "long"})["error"]
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
+from picluster.agent.companion.part_states import PartStates
 from picluster.agent.requests import FollowEvents, GetOwnNode, GetOwnServices, GetStatus
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.services import ServiceReport
@@ -48,6 +49,9 @@ class AgentClient:
         self._per_thread = threading.local()
         self._ended = threading.Event()
         self._end_s = 0.0
+        self._end_lock = threading.Lock()
+        self._end_callbacks: list[Callable[[], None]] = []
+        self.parts = PartStates(self.notify)
         self.listeners: list[Callable[[Mapping[str, Any]], None]] = []
         """Functions that are called with every message of the agent's event stream, in the thread of `listen`."""
 
@@ -112,8 +116,24 @@ class AgentClient:
     def end(self) -> None:
         """Mark the companion as stopping, and wake up all threads that wait or sleep on this client."""
         self._end_s = time.monotonic()
-        self._ended.set()
+        with self._end_lock:
+            self._ended.set()
+            for callback in self._end_callbacks:
+                callback()
         self.notify()
+
+    @contextmanager
+    def call_at_end(self, callback: Callable[[], None]) -> Iterator[None]:
+        """Call `callback` if the companion stops before the block ends: for a part that waits for something else."""
+        with self._end_lock:
+            self._end_callbacks.append(callback)
+            if self.ended:
+                callback()
+        try:
+            yield
+        finally:
+            with self._end_lock:
+                self._end_callbacks.remove(callback)
 
     def listen(self) -> None:
         """Pass the agent's events to the listeners until the companion stops, and reconnect whenever the agent restarts."""

@@ -11,7 +11,7 @@ from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.event_history import EventHistory
 from picluster.agent.companion.workers import CompanionPart, Worker, start_parts, stop_parts
 from picluster.agent.configuration import NodeSettings
-from picluster.agent.requests import SensorReadings
+from picluster.agent.requests import CompanionParts, SensorReadings
 from picluster.agent.system.agent_followers import make_agent_client, read_settings_with_digest, reload_on_change
 from picluster.agent.system.history_file import HistoryFile
 from picluster.agent.system.sensors import Sensors
@@ -26,6 +26,9 @@ from picluster.features import load_feature_parts
 ReadSensors = Callable[[], Vitals]
 PERIOD_S = 5.0
 """Interval between reports. The agent drops readings that are older than half a minute."""
+STATUS_PERIOD_S = 20.0
+"""The longest time between two reports on the companion's parts, which the agent drops after half a minute too."""
+STATUS_PAUSE_S = 0.25
 
 
 def report_sensors(sensors: Callable[[], Vitals], client: AgentClient, period_s: float = PERIOD_S) -> None:
@@ -38,6 +41,16 @@ def report_sensors(sensors: Callable[[], Vitals], client: AgentClient, period_s:
         with suppress(ControlError):
             client.ask(SensorReadings(vitals))
         client.rest(period_s)
+
+
+def report_parts(client: AgentClient, digest: str) -> None:
+    """Tell the agent which parts work, until the companion stops: after each event, which may be a change of a part or the
+    start of an agent, and at intervals."""
+    while not client.ended:
+        client.rest(STATUS_PAUSE_S)  # events come in bursts, and the built-in LEDs open meanwhile
+        with suppress(ControlError):
+            client.ask(CompanionParts(client.parts.build_status(digest)))
+        client.wait(STATUS_PERIOD_S)
 
 
 def run_companion(path: Path, history: Path | None = None) -> None:
@@ -64,6 +77,7 @@ def run_parts(path: Path, daemon: Daemon, history: Path | None = None) -> Order:
     parts_to_run = [
         *list_companion_parts(settings, client, event_history.wrap_sensors if event_history else lambda sensors: sensors)
     ]
+    parts_to_run.append(CompanionPart("status", partial(report_parts, client, digest)))
     if event_history is not None:
         client.listeners.append(event_history.receive_message)
         parts_to_run.append(CompanionPart("history", partial(event_history.keep_writing, client)))
@@ -89,7 +103,8 @@ def list_companion_parts(
     """
     addresses = settings.inventory.configuration.addresses
     interfaces = sorted({settings.inventory.interface(settings.node.name, floating) for floating in addresses})
-    yield CompanionPart("sensors", partial(report_sensors, wrap_sensors(Sensors(interfaces).read), client))
+    sensors = Sensors(interfaces, states=client.parts)
+    yield CompanionPart("sensors", partial(report_sensors, wrap_sensors(sensors.read), client))
     for worker in load_feature_parts("worker", Worker):
         yield from worker.threads(settings, client)
 

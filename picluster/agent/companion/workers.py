@@ -1,7 +1,7 @@
 """Runs the parts of the companion, each in a thread of its own; a failure of one does not affect the others.
 
-A part is a function that runs until `AgentClient.ended`, and then cleans up. If it fails, the error is logged and the part
-starts again after `RESTART_DELAY_S`, without a limit: an LED's chip may be missing at one start, or a port be in use.
+A part is a function that runs until `AgentClient.ended`, and then cleans up. If it fails, the error is logged and reported
+to the agent. The part starts again after `RESTART_DELAY_S`, without a limit: a pin or a port may be in use for a while.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.configuration import NodeSettings
 from picluster.core.frozen import frozen_dataclass
-from picluster.errors import PiclusterError
+from picluster.errors import ControlError, PiclusterError
 
 RESTART_DELAY_S = 30.0
 """Time between a part's failure and its next start."""
@@ -30,8 +30,10 @@ class CompanionPart:
     """A function that the companion runs in a thread of its own."""
 
     name: str
-    """The name in the journal, such as `sensors`."""
+    """The name in the journal and in warnings, such as `sensors`."""
     work: Callable[[], None]
+    fallback: Callable[[float], None] = lambda _time_s: None
+    """Runs after a failure, for at most the given seconds until the restart."""
 
 
 @frozen_dataclass
@@ -66,15 +68,25 @@ def supervise_part(part: CompanionPart, client: AgentClient, rest_s: float = RES
     """
     logged_reason = ""
     while not client.ended:
+        client.parts.record_restart(part.name)
         try:
             part.work()
+        except ControlError as error:  # the agent does not answer, which is reported as such
+            reason = str(error)
         except PiclusterError as error:
             reason = str(error)
-        except Exception:
+            client.parts.record_failure(part.name, reason)
+        except Exception as error:
             reason = traceback.format_exc()
+            client.parts.record_failure(part.name, f"{type(error).__name__}: {error}")
         else:
             continue
         if reason != logged_reason:
             print(f"{part.name}: {reason.rstrip()}; retried every {rest_s:g} s", file=sys.stderr, flush=True)
             logged_reason = reason
-        client.rest(rest_s)
+        restart_s = time.monotonic() + rest_s
+        try:
+            part.fallback(rest_s)
+        except Exception:
+            traceback.print_exc()
+        client.rest(max(0.0, restart_s - time.monotonic()))

@@ -10,17 +10,19 @@ from picluster.core.frozen import replace
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.messages import DataReport, DataReports
 from picluster.core.model.services import Service
+from picluster.core.model.vitals import CompanionStatus
 
 VOLUME_KEPT_NS = 15 * NS_PER_S
 """The replicator reports every few seconds while a volume is in use."""
 BACKUP_KEPT_NS = 120 * NS_PER_S
 MEMORY_KEPT_NS = 90 * NS_PER_S
 CARD_KEPT_NS = 180 * NS_PER_S
+COMPANION_KEPT_NS = 30 * NS_PER_S
 LARGEST_NUMBER = 1 << 31
 
 
 class LocalData:
-    """The latest reports on this node's volumes, backups, memory and card, each of which expires."""
+    """The latest reports on this node's volumes, backups, memory, card and companion, each of which expires."""
 
     def __init__(self) -> None:
         self._volumes: dict[str, tuple[int, int | None, int | None]] = {}
@@ -33,6 +35,15 @@ class LocalData:
         """The time of the report, the free MB, and those that each service uses."""
         self._card_mb_a_day = 0
         self._card_until_ns = 0
+        self._companion = CompanionStatus()
+        self._companion_until_ns = 0
+
+    def receive_companion_status(self, now_ns: int, status: CompanionStatus) -> None:
+        self._companion = status
+        self._companion_until_ns = now_ns + COMPANION_KEPT_NS
+
+    def get_companion_status(self, now_ns: int) -> CompanionStatus | None:
+        return self._companion if now_ns < self._companion_until_ns else None
 
     def receive_card_writes(self, now_ns: int, mb_a_day: int) -> None:
         """Store a report of how many megabytes a day are written to this node's card.
@@ -91,7 +102,8 @@ class LocalData:
         )
         nonempty_reports = tuple(report for report in reports if report != DataReport(report.service))
         card_mb_a_day = self._card_mb_a_day if now_ns < self._card_until_ns else None
-        return DataReports(nonempty_reports, free_memory_mb=free_mb, card_mb_a_day=card_mb_a_day)
+        failed_parts = companion.failures if (companion := self.get_companion_status(now_ns)) else ()
+        return DataReports(nonempty_reports, free_memory_mb=free_mb, card_mb_a_day=card_mb_a_day, failed_parts=failed_parts)
 
     def _sum_daily_writes_mb(self, service: Service) -> int:
         """Return how many megabytes a day are written to the service's volumes together."""

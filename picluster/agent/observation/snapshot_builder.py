@@ -214,6 +214,7 @@ class _SnapshotBuilder:
                 report.service for report in peer_report.services.reports if is_live and _is_unhealthy(report)
             ),
             card_mb_a_day=peer_report.data.card_mb_a_day if is_live else None,
+            failed_parts=peer_report.data.failed_parts if is_live else (),
             free_memory_mb=peer_report.data.free_memory_mb if is_live else None,
             order_storage=peer_report.services.order_storage if is_live else None,
         )

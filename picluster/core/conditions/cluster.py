@@ -161,8 +161,8 @@ def _check_maintenance(snapshot: ClusterSnapshot) -> Iterator[Condition]:
 
 
 def _check_board(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition]:
-    """Yield a condition for each bad sensor reading of the node, and one for all warnings, since a busy board has
-    several."""
+    """Yield a condition for each bad sensor reading of the node, one for all warnings, since a busy board has several, and
+    one for each failed part of its companion."""
     causes_by_reading = {
         reading: make_reason(Code.READING, reading.name, reading.value)
         for reading in troubles(judge(node.vitals, snapshot.slack_ms))
@@ -173,6 +173,8 @@ def _check_board(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Conditio
             yield build(f"{node.name} {cause} ({reading.reason})", reasons=(cause,), is_severe=True)
     if warnings := tuple(cause for reading, cause in causes_by_reading.items() if reading.verdict is not Verdict.BAD):
         yield build(f"{node.name} {describe_reasons(warnings)}", reasons=warnings)
+    for failure in node.failed_parts:
+        yield make_condition(ConditionKind.PART_FAILED, node.name, f"{node.name}: {failure}", nodes=(node.name,))
 
 
 def _check_addresses(snapshot: ClusterSnapshot) -> Iterator[Condition]:

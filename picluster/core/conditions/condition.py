@@ -24,6 +24,8 @@ class ConditionKind(enum.Enum):
     NODE_UNFIT = "node-unfit"
     NODE_WARNING = "node-warning"
     BOARD = "board"
+    PART_FAILED = "part-failed"
+    """A part of its companion, such as the LEDs."""
     BACKUP_UNREACHABLE = "backup-unreachable"
     # the subject is an address
     ADDRESS_VACANT = "address-vacant"

@@ -138,6 +138,7 @@ KINDS = {
     ConditionKind.NODE_UNFIT: Judgement(WARNING, DEGRADED | UNSETTLED),
     ConditionKind.NODE_WARNING: Judgement(WARNING, DEGRADED),
     ConditionKind.BOARD: _WARNING,
+    ConditionKind.PART_FAILED: _WARNING,
     ConditionKind.BACKUP_UNREACHABLE: _WARNING,
     ConditionKind.ADDRESS_VACANT: Judgement(BAD, DEGRADED | UNSETTLED),
     ConditionKind.ADDRESS_OUTSIDE: Judgement(BAD, DEGRADED | AT_RISK),

@@ -13,7 +13,7 @@ from picluster.core.conditions.notes import is_lossy, parse_unable_addresses
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import MaintenanceOrder, OrderStorage, Rehearsal, ServiceOrder, ServiceReport
-from picluster.core.model.vitals import Vitals
+from picluster.core.model.vitals import PartFailure, Vitals
 
 
 class Cause(enum.Enum):
@@ -220,6 +220,8 @@ class DataReports:
     """The nodes to whose services the sender has gone a client's way."""
     unreached: tuple[str, ...] = ()
     """Where that has failed, as `NODE/SERVICE`. The way to any container of a node is `NODE/`."""
+    failed_parts: tuple[PartFailure, ...] = ()
+    """The parts of the sender's companion that do not work."""
 
 
 @frozen_dataclass

@@ -19,7 +19,7 @@ from picluster.core.model.events import Severity
 from picluster.core.model.inventory import Role
 from picluster.core.model.services import OrderStorage, Rehearsal, RunMode, ServiceState
 from picluster.core.model.timing import Timing
-from picluster.core.model.vitals import Vitals
+from picluster.core.model.vitals import PartFailure, Vitals
 
 STATE_PHRASES = {
     ServiceState.STARTING: "starts on",
@@ -137,6 +137,8 @@ class NodeView:
     """Which orders the node has stored, or None if it does not report that."""
     card_mb_a_day: int | None = None
     """All that is written to its card, by the last day at most. None: not measured yet, or it has no card."""
+    failed_parts: tuple[PartFailure, ...] = ()
+    """The parts of its companion that do not work."""
 
     @property
     def condition_kind(self) -> ConditionKind | None:

@@ -8,6 +8,7 @@ from dataclasses import field
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.serialization import from_plain
 from picluster.core.model.snapshot import ClusterSnapshot
+from picluster.core.model.vitals import CompanionStatus
 from picluster.errors import ControlError
 
 
@@ -24,6 +25,8 @@ class AgentStatus:
     """The addresses that it is handing over, each with the progress of its data. None: agents of 0.2.0 do not tell."""
     stayed: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The addresses whose last handover was cancelled, each with the reason."""
+    companion: CompanionStatus | None = None
+    """None unless a companion reports that runs with the same files as the agent."""
 
 
 def read_status(answer: object) -> AgentStatus:
@@ -43,6 +46,7 @@ def read_status(answer: object) -> AgentStatus:
             else {},
             dict(status["leaving"]) if "leaving" in status else None,
             dict(status.get("stayed", {})),
+            from_plain(CompanionStatus, status["companion"]) if status.get("companion") else None,
         )
     except (LookupError, TypeError, ValueError) as error:
         raise ControlError(

@@ -1,4 +1,4 @@
-"""The raw readings of a board's sensors. `picluster.core.vitals` judges them.
+"""What the companion reports: the raw readings of a board's sensors, which `picluster.core.vitals` judges, and its parts.
 
 A missing reading is None, never 0: a PC has no firmware that reports under-voltage, a container no temperature.
 """
@@ -67,3 +67,26 @@ class Vitals:
     """The pieces of big jobs that run there (`picluster spread`), and Slurm's jobs; None without a job."""
     security_updates: int | None = None
     """The packages for which a security update waits, by the package lists of the last day."""
+
+
+@frozen_dataclass
+class PartFailure:
+    """A part of a node's companion that does not work."""
+
+    part: str
+    """Its name, such as `LEDs`."""
+    cause: str
+
+    def __str__(self) -> str:
+        return f"{self.part} failed: {self.cause}"
+
+
+@frozen_dataclass
+class CompanionStatus:
+    """What a companion reports about its own parts."""
+
+    digest: str = ""
+    """The digest of the configuration and the inventory that it runs with."""
+    working: tuple[str, ...] = ()
+    """The parts that have opened their hardware. Parts without hardware are not listed."""
+    failures: tuple[PartFailure, ...] = ()

@@ -21,6 +21,8 @@ SETTLING_S = 300
 """How long after its start a board may be without a time server."""
 FAN_NEEDED_C = 70
 """A Pi 5 starts its fan at 50 °C and has it at full speed at 75 (its device tree overlays, fan_temp0 to fan_temp3)."""
+ESSENTIAL = ("temperature", "voltage")
+"""The readings that every Pi should have. If one is unknown, that is said."""
 
 
 def judge(vitals: Vitals | None, slack_ms: float = Timing().slack_ms) -> tuple[Reading, ...]:

@@ -11,7 +11,9 @@ from picluster.core.measures import NS_PER_S
 from picluster.core.model.snapshot import ClusterSnapshot, NodeView
 from picluster.core.texts.amounts import format_duration
 from picluster.core.texts.link_faults import NOT_SENDING_STATES, PathState, judge_paths
+from picluster.core.vitals import Verdict, judge
 from picluster.core.vitals.card_wear import describe_writes
+from picluster.core.vitals.verdicts import ESSENTIAL
 from picluster.dashboard.panels import events
 from picluster.dashboard.panels.columns import VERDICT_STYLES
 from picluster.dashboard.panels.node_rows import NodeRow, build_node_rows
@@ -72,8 +74,11 @@ def _draw_bad_readings(entry: NodeRow, frame: Frame) -> Iterator[Line]:
     if entry.node.vitals is None:
         return
     yield frame.draw_heading("its board")
+    readings = judge(entry.node.vitals)
+    unknown = [reading.name for reading in readings if reading.name in ESSENTIAL and reading.verdict is Verdict.UNKNOWN]
+    yield from (frame.draw_row((f"{name}: unknown", QUIET)) for name in unknown)
     if not entry.troubles:
-        yield frame.draw_row(("all readings are good", GOOD))
+        yield frame.draw_row((f"all {'other ' if unknown else ''}readings are good", GOOD))
     for reading in entry.troubles:
         explanation = frame.wrap(f"{reading.reason}: {reading.mend}", max(10, frame.inner_width - 2))
         yield frame.draw_row((str(reading), VERDICT_STYLES[reading.verdict]))

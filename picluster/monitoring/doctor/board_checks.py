@@ -1,7 +1,7 @@
 """Checks of sensor readings: supply, heat, card, memory, link, clock, the agent's punctuality.
 
 `picluster.core.vitals` judges the readings; a check combines those that have one cause. Readings without a sensor are left
-out. A board without any readings gets one finding, from `check_sensors`.
+out, except for a Pi's temperature and voltage. A board without any readings gets one finding, from `check_sensors`.
 """
 
 from __future__ import annotations
@@ -12,24 +12,25 @@ from picluster.core.model.timing import Timing
 from picluster.core.vitals import Reading, Verdict, judge, troubles
 from picluster.core.vitals.card_usage import describe_card_usage
 from picluster.core.vitals.thresholds import DISK
+from picluster.core.vitals.verdicts import ESSENTIAL
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
-from picluster.monitoring.doctor.findings import CheckFunction, Finding, for_each_node, good, unknown
+from picluster.monitoring.doctor.findings import CheckFunction, Finding, for_each_node, good, unknown, warning
 
 
 def make_readings_check(*names: str) -> CheckFunction:
     """Return a check that judges the sensor readings with these names on each node. It yields a finding for each reading
-    that is not good, or else a single good one; nothing if none of them is known."""
+    that is not good, or else a single good one; nothing if none of them is known or essential."""
 
     def check_node(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
         """Yield a finding for each bad reading of the node, or one good finding if all are fine."""
-        available_readings = [
-            reading
-            for reading in _judge_readings(examined, evidence)
-            if reading.name in names and reading.verdict is not Verdict.UNKNOWN
-        ]
+        readings = [reading for reading in _judge_readings(examined, evidence) if reading.name in names]
+        available_readings = [reading for reading in readings if reading.verdict is not Verdict.UNKNOWN]
+        expected = ESSENTIAL if examined.sensed and examined.facts.model.startswith("Raspberry Pi") else ()
+        missing = [reading for reading in readings if reading.name in expected and reading.verdict is Verdict.UNKNOWN]
+        yield from (unknown(f"{reading}; the board does not report it") for reading in missing)
         bad_readings = troubles(available_readings)
         yield from (_reading_to_finding(reading, examined) for reading in bad_readings)
-        if available_readings and not bad_readings:
+        if available_readings and not bad_readings and not missing:
             yield good("; ".join(map(str, available_readings)))
 
     return for_each_node(check_node)
@@ -44,6 +45,18 @@ def check_sensors(examined: ExaminedNode, evidence: Evidence) -> Iterator[Findin
         )
     else:
         yield good("are read")
+
+
+@for_each_node
+def check_companion(examined: ExaminedNode, _evidence: Evidence) -> Iterator[Finding]:
+    """Check that no part of the node's companion has failed, such as its LEDs, its button or a sensor."""
+    if examined.own_view is None:
+        return
+    failures = examined.own_view.failed_parts
+    if examined.sensed and not failures:
+        yield good("reports no failure")
+    fix = "The companion tries again every 30 s. On the node, journalctl -u picluster-companion has the details"
+    yield from (warning(str(failure), fix) for failure in failures)
 
 
 def _judge_readings(examined: ExaminedNode, evidence: Evidence) -> tuple[Reading, ...]:

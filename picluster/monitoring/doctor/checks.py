@@ -8,7 +8,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.vitals import Verdict
 from picluster.features import load_feature_parts
 from picluster.monitoring.doctor import cluster_checks, network_checks, secret_checks, system_checks
-from picluster.monitoring.doctor.board_checks import check_sensors, make_readings_check
+from picluster.monitoring.doctor.board_checks import check_companion, check_sensors, make_readings_check
 from picluster.monitoring.doctor.evidence import Evidence
 from picluster.monitoring.doctor.findings import CheckFunction, Finding
 
@@ -55,6 +55,7 @@ CHECKS: Sequence[Check] = (
     ),
     # ── boards ──────────────────────────────────────────────────────────────────────────────────────────────────────────
     Check("sensors", "boards", "without readings, heat and low voltage go unnoticed", check_sensors),
+    Check("companion", "boards", "it runs the LEDs, the button, sensors and health checks", check_companion),
     Check("power supply", "boards", "under-voltage crashes Pis and damages cards", make_readings_check("voltage", "supply")),
     Check("heat", "boards", "a hot Pi slows itself down", make_readings_check("temperature", "throttling", "fan")),
     Check("card", "boards", "cards fail, and most report errors before", make_readings_check("file system", "wear")),

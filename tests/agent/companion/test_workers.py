@@ -9,8 +9,10 @@ from typing import Any
 import pytest
 
 from picluster.agent.companion.agent_client import AgentClient
+from picluster.agent.companion.part_states import PartStates
 from picluster.agent.companion.workers import CompanionPart, start_parts, stop_parts, supervise_part
-from picluster.errors import ControlError
+from picluster.core.model.vitals import PartFailure
+from picluster.errors import ControlError, PinError
 from tests.patience import PATIENCE_S
 
 
@@ -52,6 +54,44 @@ def test_one_that_fails_is_begun_again_and_told_of_once(capsys: pytest.CaptureFi
     assert told.count("lamps: no such chip") == 1
     assert "Traceback" in told
     assert "a bug" in told
+
+
+@pytest.mark.parametrize(
+    ("error", "causes"),
+    [
+        (PinError("GPIO 17 is in use"), ["GPIO 17 is in use"]),
+        (ZeroDivisionError("a\x1b[2Jbug"), ["ZeroDivisionError: a [2Jbug"]),
+        (ControlError("no agent answers"), []),
+    ],
+)
+def test_a_failure_is_reported_while_the_fallback_runs(error, causes) -> None:
+    watch = AgentClient(nobody, silence)
+    reported = []
+
+    def work() -> None:
+        raise error
+
+    def fall_back(_time_s) -> None:
+        reported.extend(failure.cause for failure in watch.parts.build_status("").failures)
+        watch.end()
+
+    supervise_part(CompanionPart("LEDs", work, fall_back), watch)
+    assert reported == causes
+
+
+def test_a_failure_ends_when_the_part_confirms_that_it_works_or_has_run_for_a_while() -> None:
+    now_s = 0.0
+    states = PartStates(lambda: None, lambda: now_s)
+    for part in ("LEDs", "pages"):
+        states.record_failure(part, "in use")
+    now_s = 30.0
+    for part in ("LEDs", "pages"):
+        states.record_restart(part)
+    assert len(states.build_status("").failures) == 2
+    states.record_working("LEDs")
+    assert states.build_status("").failures == (PartFailure("pages", "in use"),)
+    now_s = 41.0
+    assert states.build_status("").failures == ()
 
 
 def test_without_an_agent_there_is_no_view_and_no_picture() -> None:

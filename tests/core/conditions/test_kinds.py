@@ -14,7 +14,7 @@ from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.events import Severity
 from picluster.core.model.services import Rehearsal, RehearsalOutcome
 from picluster.core.model.snapshot import BackupState, DataView, Health, NodeState
-from picluster.core.model.vitals import Vitals
+from picluster.core.model.vitals import PartFailure, Vitals
 from tests.core.conditions.snapshots import (
     FAILED,
     MISSING,
@@ -79,6 +79,9 @@ KINDS = {
     ConditionKind.NODE_WARNING: [
         (pi3(note="its link loses about 20 % of its packets"), WARNING, DEGRADED, "Check its cable."),
         (pi3(note="web at pi1 does not answer broadcasts"), WARNING, DEGRADED, "broadcasts"),
+    ],
+    ConditionKind.PART_FAILED: [
+        (pi3(failed_parts=(PartFailure("LEDs", "no chip"),)), WARNING, HEALTHY, "pi3: LEDs failed: no chip")
     ],
     ConditionKind.BOARD: [
         (pi3(vitals=Vitals(temperature_c=81)), WARNING, HEALTHY, "°C"),

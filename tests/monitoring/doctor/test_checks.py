@@ -14,6 +14,7 @@ from picluster.core.model.containers import Container, Links, Network, Port
 from picluster.core.model.local_network import Echo, MdnsReception
 from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import ServiceNodeView
+from picluster.core.model.vitals import PartFailure
 from picluster.core.vitals import Verdict
 from picluster.discovery.scan.hosts import merge_into_hosts
 from picluster.monitoring.doctor.checks import CHECKS, all_checks, run_checks
@@ -118,7 +119,15 @@ def renumber(one):
     return replace(one, facts=replace(one.facts, interfaces=(link,)))
 
 
+def with_taken_pin(one):
+    failures = (PartFailure("LEDs", "GPIO 17 is in use by spi0"),)
+    return snapshot(nodes=tuple(replace(node, failed_parts=failures) for node in one.snapshot.nodes))(one)
+
+
 CASES = [
+    Case("companion", WARNING, "LEDs failed: GPIO 17 is in use by spi0", spoiled("pi2", with_taken_pin), "pi2"),
+    Case("power supply", UNKNOWN, "voltage: unknown", vitals(throttled=None), "pi2"),
+    Case("heat", UNKNOWN, "temperature: unknown", vitals(temperature_c=None), "pi2"),
     Case(
         *("old address", WARNING, "used by 192.168.1.40 at port 53"),
         with_moved_dns(with_old_side(clients=("192.168.1.40 at port 53",))),

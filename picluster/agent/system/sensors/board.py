@@ -5,6 +5,7 @@ Each method reads one sensor and may raise an error if it is missing. Then the v
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import time
@@ -12,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
 
+from picluster.agent.companion.part_states import PartStates
 from picluster.agent.system.sensors.calls import Calls
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.vitals import JOB_FILES, SECURITY_UPDATES, Vitals
@@ -21,6 +23,8 @@ Value = TypeVar("Value")
 PROCESSOR_ZONES = ("cpu", "soc", "pkg", "bcm2835")
 """The name of the processor's thermal zone contains one of these: `cpu-thermal` on a Pi, `x86_pkg_temp` on a PC."""
 UNDER_VOLTAGE = 0x1
+FAULTS = (errno.EACCES, errno.EPERM, errno.EIO, errno.ETIMEDOUT)
+"""The errors of a sensor that exists but cannot be read."""
 JOB_ENDED_S = 10
 MOST_PIECES = 9_999
 SLURM_STEPS = "/run/slurmd"
@@ -58,12 +62,22 @@ def compute_traffic_rates(before: TrafficCounters | None, now: TrafficCounters) 
 class Sensors:
     """Reads about forty small files each time. Only the call to the firmware waits for a device, briefly."""
 
-    def __init__(self, interfaces: Sequence[str] = (), root: Path = Path("/"), calls: Calls | None = None) -> None:
+    def __init__(
+        self,
+        interfaces: Sequence[str] = (),
+        root: Path = Path("/"),
+        calls: Calls | None = None,
+        states: PartStates | None = None,
+    ) -> None:
         """Prepare to read the sensors below `root`.
 
         `interfaces` are those for floating addresses; the first existing one is measured, or else the default route's.
+        `states` is told when the temperature or the voltage cannot be read although there is a sensor.
         """
         self._interfaces = interfaces
+        self._states = states or PartStates(lambda: None)
+        self._failing: set[str] = set()
+        """The sensors whose previous reading has failed."""
         self._root = root
         self._proc = root / "proc"
         self._sys = root / "sys"
@@ -78,8 +92,8 @@ class Sensors:
         link = self._sys / "class/net" / (interface or "none")
         received, sent = try_sensor(lambda: self._measure_traffic(link)) or (None, None)
         return Vitals(
-            temperature_c=try_sensor(self._read_temperature_c),
-            throttled=try_sensor(self._read_throttled_bits),
+            temperature_c=try_sensor(lambda: self._read_and_report("temperature sensor", self._read_temperature_c)),
+            throttled=try_sensor(lambda: self._read_and_report("voltage sensor", self._read_throttled_bits)),
             clock_mhz=try_sensor(lambda: self._read_clock_mhz("scaling_cur_freq")),
             clock_limit_mhz=try_sensor(lambda: self._read_clock_mhz("cpuinfo_max_freq")),
             load_percent=try_sensor(self._read_load_percent),
@@ -107,6 +121,23 @@ class Sensors:
             job_pieces=try_sensor(self._count_job_pieces),
             security_updates=try_sensor(lambda: int(read_text(self._root / SECURITY_UPDATES.lstrip("/")))),
         )
+
+    def _read_and_report(self, name: str, sensor: Callable[[], Value]) -> Value:
+        """Read a sensor, and record it as failed from its second fault in a row."""
+        try:
+            value = sensor()
+        except OSError as error:
+            if error.errno in FAULTS:
+                if name in self._failing:
+                    self._states.record_failure(name, ": ".join(filter(None, (error.filename, error.strerror))))
+                self._failing.add(name)
+            elif name in self._failing:  # it is gone, and so its value is merely unknown
+                self._failing.discard(name)
+                self._states.record_restart(name)
+            raise
+        self._failing.discard(name)
+        self._states.record_working(name)
+        return value
 
     def _count_job_pieces(self) -> int | None:
         """Return how many pieces of `picluster spread` jobs and Slurm jobs run on this node; None if there is no job.
@@ -144,7 +175,7 @@ class Sensors:
             return int(self._calls.ask_firmware("get_throttled").partition("=")[2], 16)
         except OSError:
             # The mainline driver reports only present under-voltage, so "no" does not prove that all is well.
-            if int(read_text(next(self._find_hardware_monitors("rpi_volt")) / "in0_lcrit_alarm")):
+            if any(int(read_text(monitor / "in0_lcrit_alarm")) for monitor in self._find_hardware_monitors("rpi_volt")):
                 return UNDER_VOLTAGE
             raise
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import subprocess
 import sys
@@ -9,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from picluster.agent.system.sensors import Sensors, calls
+from picluster.agent.companion.part_states import PartStates
+from picluster.agent.system.sensors import Calls, Sensors, calls
 from picluster.core.model.vitals import JOB_FILES, Vitals
 from picluster.core.system.network.links import Links
 from tests.agent.system.sensors import boards
@@ -44,6 +46,28 @@ def test_a_pi_5(tmp_path: Path) -> None:
         fan_rpm=2_914,
         supply_ma=5_000,
     )
+
+
+@pytest.mark.parametrize(
+    ("errors", "failures"),
+    [
+        ([errno.EACCES] * 2, ["voltage sensor failed: /dev/vcio: Permission denied"]),
+        ([errno.EIO, 0, errno.EIO], []),
+        ([errno.EACCES, errno.EACCES, 0], []),
+        ([errno.ENOENT] * 2, []),
+    ],
+)
+def test_a_sensor_that_exists_and_keeps_failing_is_reported(errors, failures, tmp_path: Path) -> None:
+    def ask_firmware(_command):
+        if number:
+            raise OSError(number, os.strerror(number), "/dev/vcio")
+        return "throttled=0x0"
+
+    states = PartStates(lambda: None)
+    sensors = Sensors((), tmp_path, Calls(ask_firmware), states)
+    for number in errors:
+        assert sensors.read().throttled == (None if number else 0)
+    assert list(map(str, states.build_status("").failures)) == failures
 
 
 def test_traffic_is_known_from_the_second_look_on(tmp_path: Path) -> None:
