@@ -19,6 +19,11 @@ HIGHEST_PIN = 27
 """Highest BCM number on the 40-pin header."""
 MOST_PIXELS = 100
 """The largest number of nodes in a cluster."""
+LEDS_PART = "LEDs"
+FALLBACK_PART = "built-in LEDs"
+"""They stand in while wired LEDs do not work."""
+BUTTON_PART = "button"
+"""The names under which the companion reports these."""
 
 
 class Colour(enum.Enum):
@@ -115,9 +120,18 @@ class Wiring:
     """BCM number of a push button to ground."""
 
     @property
+    def has_wired_leds(self) -> bool:
+        return bool(self.lamps or self.strip)
+
+    @property
+    def wired_parts(self) -> tuple[str, ...]:
+        """The parts of the companion that use GPIO pins."""
+        return (LEDS_PART,) * self.has_wired_leds + (BUTTON_PART,) * (self.button is not None)
+
+    @property
     def needs_pins(self) -> bool:
         """Whether any lamp, strip or button is wired to the GPIO pins."""
-        return bool(self.lamps or self.strip or self.button is not None)
+        return bool(self.wired_parts)
 
 
 def wiring_of(node: Node) -> Wiring:

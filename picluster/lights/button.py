@@ -9,6 +9,7 @@ import enum
 from collections.abc import Sequence
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.measures import NS_PER_S
 from picluster.lights.boards import Colour
 from picluster.lights.state_colours import IDENTIFYING, Light, Pattern
 
@@ -50,3 +51,29 @@ STAGES: Sequence[Stage] = (
 def stage_of(held_s: float) -> Stage:
     """Return the stage, and thus the action, of a button press that has lasted `held_s` seconds."""
     return next(stage for stage in STAGES if held_s < stage.until_s)
+
+
+@frozen_dataclass
+class Edge:
+    """The moment at which the button was pressed or released, by the monotonic clock."""
+
+    time_ns: int
+    is_pressed: bool
+
+
+class ButtonState:
+    """The button's thread writes it, and that of the LEDs reads it."""
+
+    def __init__(self) -> None:
+        self.pressed_ns: int | None = None
+
+    def record_edge(self, edge: Edge) -> Press | None:
+        """Return the press that this edge ends. A button that was held from the start has none."""
+        stage = self.find_stage(edge.time_ns)
+        self.pressed_ns = edge.time_ns if edge.is_pressed else None
+        return None if edge.is_pressed or stage is None else stage.press
+
+    def find_stage(self, now_ns: int) -> Stage | None:
+        """Return what a release would do now; None if the button is not held."""
+        pressed_ns = self.pressed_ns
+        return None if pressed_ns is None else stage_of((now_ns - pressed_ns) / NS_PER_S)

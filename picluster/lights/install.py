@@ -26,11 +26,11 @@ PINS_RULE_TEXT = 'SUBSYSTEM=="gpio", KERNEL=="gpiochip*", GROUP="picluster", MOD
 
 
 def packages(context: NodeContext) -> Iterator[str]:
-    """Yield the GPIO library's package if the node has wired lamps or a button, and its system offers that package.
+    """Yield the GPIO library's package if the node has wired LEDs, and its system offers that package.
 
-    Debian does not; there the lamps stay dark, and the companion logs the reason.
+    Debian does not; there the LEDs stay dark, and the companion reports the reason.
     """
-    if wiring_of(context.node).needs_pins and (context.has_raspberry_pi_os or context.facts.system == "ubuntu"):
+    if wiring_of(context.node).has_wired_leds and (context.has_raspberry_pi_os or context.facts.system == "ubuntu"):
         yield "python3-lgpio"
 
 

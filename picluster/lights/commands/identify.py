@@ -10,11 +10,16 @@ A short press of the board's button also stops it. See docs/guides/lights.md.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from picluster.agent.commands.agent_access import AgentOptions, ask_node_agent
 from picluster.agent.requests import Identify
 from picluster.core.console.command import Command
 from picluster.core.console.options import Completion, flag, option, word
 from picluster.core.console.time_arguments import parse_duration_s
+from picluster.core.model.serialization import Plain, from_plain
+from picluster.core.model.vitals import CompanionStatus
+from picluster.lights.boards import FALLBACK_PART, LEDS_PART
 
 
 class IdentifyOptions(AgentOptions):
@@ -38,10 +43,26 @@ class IdentifyOptions(AgentOptions):
 def run(options: IdentifyOptions) -> int:
     """Ask a node's agent to blink its LEDs for some seconds, or to stop blinking."""
     seconds = 0.0 if options.off else options.seconds
-    ask_node_agent(options.inventory, options.run_dir, options.node, Identify(seconds))
+    answer = ask_node_agent(options.inventory, options.run_dir, options.node, Identify(seconds))
     board_name = options.node or "this board"
-    print(f"{board_name} blinks for {seconds:g} s" if seconds else f"{board_name} shows its state again")
+    print(describe_blinking(board_name, seconds, answer) if seconds else f"{board_name} shows its state again")
     return 0
+
+
+def describe_blinking(name: str, seconds: float, answer: Mapping[str, Plain]) -> str:
+    """Return what the board does, by its agent's answer. Agents before 0.8.0 do not tell."""
+    if answer.get("companion") is None:
+        why = "its companion does not report" if "companion" in answer else "its agent is too old to tell"
+        return f"{name} was told to blink for {seconds:g} s. Whether it does is unknown: {why}"
+    companion = from_plain(CompanionStatus, answer["companion"])
+    failure = next((failure for failure in companion.failures if failure.part == LEDS_PART), None)
+    if LEDS_PART in companion.working:
+        return f"{name} blinks for {seconds:g} s"
+    if failure is None:
+        return f"{name} cannot blink: it has no LEDs, or they are switched off. See: picluster docs lights"
+    if FALLBACK_PART in companion.working:
+        return f"{name} blinks for {seconds:g} s with its built-in LEDs. Its wired {failure}"
+    return f"{name} cannot blink. Its {failure}"
 
 
 COMMAND = Command(IdentifyOptions, run)

@@ -18,7 +18,7 @@ from picluster.core.console.palette import BAD, NAME, PLAIN, QUIET, WARNING
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView
 from picluster.core.vitals import Verdict, judge, troubles, unwell
-from picluster.lights.boards import ONBOARD, Colour, Wiring
+from picluster.lights.boards import BUTTON_PART, LEDS_PART, ONBOARD, Colour, Wiring
 from picluster.lights.colour_fallback import AMBER_OF_TWO, Colours, Glow, adapt_light_to_lamp, assign_panel_lights
 from picluster.lights.lamp_glyphs import LAMPS, word_style
 from picluster.lights.state_colours import LIGHTS, Pattern, light_of
@@ -106,6 +106,8 @@ def _draw_board(
     # An observer may have received nothing from it yet: then the node may be without power.
     is_unknown = node.state is NodeState.STARTING and node.heard_s is None
     own_light = LIGHTS[NodeState.SILENT] if is_unknown else light_of(node, unwell=unwell(node.vitals))
+    have_failed = any(failure.part == LEDS_PART for failure in node.failed_parts)
+    own_light = LIGHTS[NodeState.SILENT] if have_failed else own_light
     lights = [own_light] * count
     if wiring.panel and own_light.colour is not None:
         lights = list(assign_panel_lights(nodes, count, [node.name for node in nodes if unwell(node.vitals)]))
@@ -116,7 +118,7 @@ def _draw_board(
         lamps.append([(str(number % 10), QUIET) for number in range(1, count + 1)])
     captions = [
         *_describe_node(node, width - count - len(LAMPS_GAP), frame),
-        ("shows every node" if wiring.panel else _describe_glow(glows), QUIET),
+        ("shows every node" if wiring.panel and not have_failed else _describe_glow(glows), QUIET),
     ]
     name = frame.fit(node.name, min(cell_len(node.name), width - 2))
     rows: list[list[Piece]] = [[(name, NAME), (f" {frame.glyphs.rule * (width - cell_len(name) - 1)}", QUIET)]]
@@ -128,13 +130,16 @@ def _draw_board(
 
 
 def _describe_node(node: NodeView, width: int, frame: Frame) -> Iterator[Piece]:
-    """Yield styled lines with the node's state and its worst sensor reading, if one is not good."""
+    """Yield styled lines with the node's state and its worst sensor reading, and what has failed of LEDs and button."""
     holds = node.state is NodeState.HOLDER
     state_text = f"holds {', '.join(node.holds)}" if holds else node.state.value
     yield "not heard yet" if node.heard_s is None else state_text, word_style(node.state)
     for trouble in troubles(judge(node.vitals))[:1]:
         style = BAD if trouble.verdict is Verdict.BAD else WARNING
         yield from ((line, style) for line in frame.wrap(str(trouble), width))
+    for failure in node.failed_parts:
+        if failure.part in (LEDS_PART, BUTTON_PART):
+            yield from ((line, WARNING) for line in frame.wrap(str(failure), width))
 
 
 def _describe_glow(glows: Sequence[Glow]) -> str:

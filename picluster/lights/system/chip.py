@@ -1,7 +1,7 @@
-"""Finds the GPIO chip with the 40-pin header.
+"""Finds the GPIO chip with the 40-pin header, and who uses a pin of it.
 
 Its number varies: on a Pi 5 it was gpiochip4, then gpiochip0, and another one with later kernels. Its label is the driver's
-name, which the kernel reports for an open device (include/uapi/linux/gpio.h, chardev ABI v1).
+name, which the kernel reports for an open device (include/uapi/linux/gpio.h).
 """
 
 from __future__ import annotations
@@ -9,26 +9,35 @@ from __future__ import annotations
 import fcntl
 import struct
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from picluster.errors import PinError
 
+DEVICES = Path("/dev")
 HEADERS = ("pinctrl-rp1", "pinctrl-bcm2711", "pinctrl-bcm2835")
 """Labels of the chips with the header: Pi 5, Pi 4, and all earlier ones."""
 _CHIP_INFO = struct.Struct("32s32sI")
 """struct gpiochip_info: name, label, number of lines."""
 _GET_CHIP_INFO = 0x2 << 30 | _CHIP_INFO.size << 16 | 0xB4 << 8 | 0x01
 """_IOR(0xB4, 0x01, struct gpiochip_info)"""
+_LINE_INFO = struct.Struct("=32x32sI4xQ176x")
+"""struct gpio_v2_line_info: consumer, offset, flags."""
+_GET_LINE_INFO = 0x3 << 30 | _LINE_INFO.size << 16 | 0xB4 << 8 | 0x05
+"""_IOWR(0xB4, 0x05, struct gpio_v2_line_info)"""
+_LINE_IS_USED = 0x1
 
 
-def find_header(devices: Path = Path("/dev")) -> int:
+def find_header(devices: Path = DEVICES) -> int:
     """Return the number N of the /dev/gpiochipN that has the 40-pin header.
 
     Raises PinError if there is none, or it cannot be opened.
     """
     chips = sorted((int(number), path) for path in devices.glob("gpiochip*") if (number := path.name[8:]).isdecimal())
     if not chips:
-        raise PinError("this machine has no GPIO chip, so it cannot have wired LEDs; remove `lights` from its inventory")
+        raise PinError(
+            "this machine has no GPIO chip, so it cannot have wired LEDs or a button; remove `lights` from its inventory"
+        )
     labels = {number: _read_chip_label(path) for number, path in chips}
     return choose_header_chip(labels.items())
 
@@ -55,3 +64,15 @@ def _read_chip_label(path: Path) -> str:
     except OSError as error:
         raise PinError(f"cannot read the label of {path}: {error.strerror}") from error
     return str(_CHIP_INFO.unpack(answer)[1].split(b"\0")[0], "ascii", "replace")
+
+
+def explain_pin_failure(pin: int, error: Exception) -> str:
+    """Return why a pin of the header could not be claimed, with the program or driver that has it, if any."""
+    answer = bytearray(_LINE_INFO.pack(b"", pin, 0))
+    with suppress(OSError, PinError), (DEVICES / f"gpiochip{find_header()}").open("rb") as chip:
+        fcntl.ioctl(chip, _GET_LINE_INFO, answer)
+    consumer, _, flags = _LINE_INFO.unpack(answer)
+    if not flags & _LINE_IS_USED:
+        return f"GPIO {pin} cannot be used: {error}"
+    user = str(consumer.split(b"\0")[0], "ascii", "replace") or "a driver"
+    return f"GPIO {pin} is in use by {user}; free it, or choose another pin in the inventory"

@@ -1,4 +1,4 @@
-"""Drives LEDs, pixels and a button at the pins of the header, with gpiozero.
+"""Drives LEDs and pixels at the pins of the header, with gpiozero.
 
 `picluster.lights` decides what they show, and `picluster.lights.worker.leds` when.
 """
@@ -6,23 +6,18 @@
 from __future__ import annotations
 
 import os
-import time
-from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from gpiozero import LED, Button, OutputDevice
+from gpiozero import OutputDevice
 from gpiozero.pins import Factory
 
 from picluster.errors import PinError
 from picluster.lights.boards import Colour, Lamp, Strip
-from picluster.lights.system.chip import find_header
+from picluster.lights.system.chip import explain_pin_failure, find_header
 
 Colours = frozenset[Colour]
-BOUNCE_S = 0.03
-"""A closing contact bounces during this time."""
-
 BRIGHTNESS = 4
 """The brightness of pixels, out of 31: visible across a room without dazzling."""
 MIXTURES = {Colour.RED: (255, 0, 0), Colour.AMBER: (255, 96, 0), Colour.GREEN: (0, 255, 0), Colour.BLUE: (0, 0, 255)}
@@ -46,6 +41,14 @@ def open_pins(run_dir: Path) -> Factory:
         raise PinError(f"the pins of gpiochip{number} cannot be used: {error}") from error
 
 
+def _claim_output(pin: int, factory: Factory, *, active_high: bool = True) -> OutputDevice:
+    """Raises PinError."""
+    try:
+        return OutputDevice(pin, active_high=active_high, pin_factory=factory)
+    except Exception as error:  # lgpio's errors have no common class
+        raise PinError(explain_pin_failure(pin, error)) from error
+
+
 class SingleLeds:
     """Lamps with one pin for each colour."""
 
@@ -54,7 +57,7 @@ class SingleLeds:
         with ExitStack() as undo:
             self._leds = [
                 {
-                    colour: undo.enter_context(LED(pin, active_high=not common_anode, pin_factory=factory))
+                    colour: undo.enter_context(_claim_output(pin, factory, active_high=not common_anode))
                     for colour, pin in lamp.items()
                 }
                 for lamp in lamps
@@ -81,8 +84,8 @@ class Pixels:
     def __init__(self, strip: Strip, factory: Factory) -> None:
         self.colours = (Colours(Colour),) * strip.pixels
         with ExitStack() as undo:
-            self._data = undo.enter_context(OutputDevice(strip.data, pin_factory=factory))
-            self._clock = undo.enter_context(OutputDevice(strip.clock, pin_factory=factory))
+            self._data = undo.enter_context(_claim_output(strip.data, factory))
+            self._clock = undo.enter_context(_claim_output(strip.clock, factory))
             self._wires = undo.pop_all()
 
     def show(self, lit: Sequence[Colours]) -> None:
@@ -116,42 +119,3 @@ def encode_apa102_frame(lit: Sequence[Colours]) -> Iterator[bool]:
     for word in words:
         yield from (bool(word >> shift & 1) for shift in range(31, -1, -1))
     yield from [False] * (32 + (len(lit) + 1) // 2)
-
-
-class PushButton:
-    """A button between a pin and ground."""
-
-    def __init__(self, pin: int, factory: Factory, changed: Callable[[], None]) -> None:
-        """Start watching the pin. A separate thread calls `changed` whenever the button is pressed or released."""
-        self._pressed_s: float | None = None
-        self._presses: deque[float] = deque(maxlen=8)
-        self._changed = changed
-        self._button = Button(pin, bounce_time=BOUNCE_S, pin_factory=factory)
-        self._button.when_pressed = self._on_press
-        self._button.when_released = self._on_release
-
-    @property
-    def held_s(self) -> float | None:
-        """The seconds for which the button has been held; None if it is not pressed."""
-        pressed_s = self._pressed_s
-        return None if pressed_s is None else time.monotonic() - pressed_s
-
-    def presses(self) -> Iterator[float]:
-        """Yield the length in seconds of each press that has ended since the last call."""
-        while self._presses:
-            yield self._presses.popleft()
-
-    def close(self) -> None:
-        self._button.close()
-
-    def _on_press(self) -> None:
-        self._pressed_s = time.monotonic()
-        self._changed()
-
-    def _on_release(self) -> None:
-        """A press that began before the start is not queued."""
-        held_s = self.held_s
-        self._pressed_s = None
-        if held_s is not None:  # else it was pressed before the start
-            self._presses.append(held_s)
-        self._changed()

@@ -1,4 +1,4 @@
-"""Drives a board's lamps by the state of its agent, and handles its button.
+"""Drives a board's lamps by the state of its agent.
 
 One thread, which sleeps until a lamp has to change or the agent reports an event. It also wakes up every few seconds, since
 changed sensor readings cause no event.
@@ -7,16 +7,14 @@ changed sensor readings cause no event.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from typing import Protocol
 
 from picluster.agent.companion.agent_client import AgentClient
-from picluster.agent.requests import Activate, Identify, Standby
 from picluster.core.measures import NS_PER_S
-from picluster.core.model.snapshot import NodeState
 from picluster.core.vitals import unwell
 from picluster.errors import ControlError
-from picluster.lights.button import Press, stage_of
+from picluster.lights.button import ButtonState
 from picluster.lights.colour_fallback import Colours, adapt_light_to_lamp, assign_panel_lights
 from picluster.lights.state_colours import Light, light_of, until_change_ns
 
@@ -26,7 +24,6 @@ LOOK_AT_ALL_NS = NS_PER_S
 """The longest time between two requests for the state of all nodes, which a panel shows."""
 STAGE_S = 0.2
 """The longest time between two updates of the lamps while the button is held."""
-IDENTIFYING_S = 60
 
 
 class Lamps(Protocol):
@@ -40,62 +37,44 @@ class Lamps(Protocol):
         """Light these colours of each lamp from now on."""
 
 
-class Button(Protocol):
-    @property
-    def held_s(self) -> float | None:
-        """How long the button has been held; None: it is not pressed."""
-
-    def presses(self) -> Iterator[float]:
-        """Yield the length in seconds of each press that has ended since the last call."""
-
-
 class LedController:
-    """The lamps and the button of one node."""
+    """The lamps of one node."""
 
     def __init__(
-        self,
-        watch: AgentClient,
-        lamps: Lamps,
-        button: Button | None = None,
-        *,
-        shows_all: bool = False,
-        shut_down: Callable[[], None] = lambda: None,
+        self, watch: AgentClient, lamps: Lamps, button: ButtonState | None = None, *, shows_all: bool = False
     ) -> None:
-        """With `shows_all`, the lamps are a panel of the whole cluster. `shut_down` halts the board cleanly."""
+        """With `shows_all`, the lamps are a panel of the whole cluster."""
         self._watch = watch
         self._lamps = lamps
-        self._button = button
+        self._button = button or ButtonState()
         self._shows_all = shows_all
-        self._shut_down = shut_down
         self._lights: Sequence[Light] = ()
         self._next_fetch_ns = 0
         """When to look at the state again, without an event."""
 
-    def work(self) -> None:
+    def work(self, until_s: float = float("inf")) -> None:
         has_event = True
-        while not self._watch.ended:
-            has_event = self._watch.wait(self.turn(time.monotonic_ns(), news=has_event))
+        while not self._watch.ended and (left_s := until_s - time.monotonic()) > 0:
+            has_event = self._watch.wait(min(left_s, self.turn(time.monotonic_ns(), news=has_event)))
 
     def turn(self, now_ns: int, *, news: bool = False) -> float:
-        """Handle finished button presses, update the lamps, and return the seconds until the next turn is due. While the
-        button is held, all lamps preview what releasing it would do.
+        """Update the lamps, and return the seconds until the next turn is due. While the button is held, all lamps preview
+        what releasing it would do.
 
         The agent is asked only after an event (`news`) or a longer time, not for each blink.
         """
-        held_s = self._button.held_s if self._button else None
-        for press_s in self._button.presses() if self._button else ():
-            self._on_press(stage_of(press_s).press)
+        stage = self._button.find_stage(now_ns)
         if news or now_ns >= self._next_fetch_ns:
             self._lights = self._fetch_lights()
             self._next_fetch_ns = now_ns + (LOOK_AT_ALL_NS if self._shows_all else LOOK_NS)
-        preview_light = stage_of(held_s).light if held_s is not None else None
+        preview_light = stage.light if stage else None
         lights = self._lights if preview_light is None else [preview_light] * len(self._lights)
         glows = [adapt_light_to_lamp(light, colours) for light, colours in zip(lights, self._lamps.colours, strict=True)]
         self._lamps.show([glow.colours_at(now_ns) for glow in glows])
         changes_ns = [until_change_ns(glow.pattern, now_ns) for glow in glows]
         due_ns = [self._next_fetch_ns - now_ns, *(change_ns for change_ns in changes_ns if change_ns is not None)]
         wait_s = min(due_ns) / NS_PER_S
-        return wait_s if held_s is None else min(wait_s, STAGE_S)
+        return wait_s if stage is None else min(wait_s, STAGE_S)
 
     def _fetch_lights(self) -> Sequence[Light]:
         """Ask the agent for the current state, and return the light that each lamp should show."""
@@ -108,21 +87,3 @@ class LedController:
             return assign_panel_lights(nodes, count, [node.name for node in nodes if unwell(node.vitals)])
         node = self._watch.get_node_view()
         return [light_of(node, unwell=node is not None and unwell(node.vitals))] * count
-
-    def _on_press(self, press: Press | None) -> None:
-        node = self._watch.get_node_view()
-        match press:
-            case Press.SHORT:
-                seconds = 0 if node and node.identifying else IDENTIFYING_S
-                self._send(Identify(seconds))
-            case Press.LONG:
-                self._send(Activate() if node and node.state is NodeState.STANDBY else Standby())
-            case Press.VERY_LONG:
-                self._shut_down()
-
-    def _send(self, request: Identify | Activate | Standby) -> None:
-        """Send a button's request to the agent, and log a failure instead of raising it."""
-        try:
-            self._watch.ask(request)
-        except ControlError as error:
-            print(f"the press of the button had no effect: {error}", flush=True)

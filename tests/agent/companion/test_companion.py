@@ -19,9 +19,10 @@ import pytest
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.entry import report_sensors
 from picluster.agent.companion.workers import QUIET_S
-from picluster.agent.requests import SensorReadings
+from picluster.agent.requests import Identify, Reload, SensorReadings
 from picluster.agent.system.control import ask, follow
 from picluster.cli.main import main
+from picluster.core.conditions.cluster import list_cluster_problems
 from picluster.core.model.snapshot import NodeView
 from picluster.core.model.vitals import Vitals
 from picluster.errors import ControlError
@@ -128,6 +129,31 @@ def test_the_agent_is_told_how_the_board_feels_however_often_it_is_restarted(
         assert board.end(agent)[0] == 0
         until(lambda: watch.get_node_view() is None, "that nobody answers")
     assert board.end(companion) == (0, "")
+
+
+def test_parts_that_fail_are_in_the_status_until_an_edit_removes_them(board: Board) -> None:
+    if list(Path("/dev").glob("gpiochip*")):
+        pytest.skip("this machine has pins")
+    inventory = board.home / "cluster.toml"
+    plain = inventory.read_text()
+    inventory.write_text(plain + 'lights = { board = "traffic-hat" }\n')
+    board.start("agent")
+    board.start("companion")
+    watch = board.watch()
+    board.until_there(watch)
+    until(lambda: len(seen(watch).failed_parts) == 2, "both failures", STARTING_S)
+    [condition] = {
+        problem.kind.value for problem in list_cluster_problems(watch.get_snapshot()) if "GPIO chip" in problem.text
+    }
+    assert condition == "part-failed"
+    assert {failure["part"] for failure in watch.ask(Identify(1))["companion"]["failures"]} == {"LEDs", "button"}
+    until(lambda: seen(watch).vitals is not None, "the sensors, which work all the same")
+
+    inventory.write_text(plain)
+    until(lambda: not seen(watch).failed_parts, "no failure")
+    assert watch.ask(Identify(0))["companion"] is None, "the agent runs with other files"
+    watch.ask(Reload())
+    assert watch.ask(Identify(0))["companion"]["failures"] == []
 
 
 def test_what_an_agent_did_is_on_the_disk_when_both_have_ended(board: Board) -> None:

@@ -11,7 +11,7 @@ from rich.style import Style
 from picluster.core.console.canvas import Frame
 from picluster.core.console.glyphs import ASCII
 from picluster.core.model.snapshot import ClusterSnapshot
-from picluster.core.model.vitals import Vitals
+from picluster.core.model.vitals import PartFailure, Vitals
 from picluster.lights.boards import BOARDS, Colour, Wiring
 from picluster.lights.commands.picture import draw_boards
 from picluster.lights.lamp_glyphs import LAMPS
@@ -37,6 +37,17 @@ def test_a_traffic_light_and_the_own_leds_side_by_side() -> None:
         " ○  holds dns               ○  holds web",
         " ○  green, steady           ●  green, steady",
         " ●",
+    ]
+
+
+def test_leds_that_have_failed_are_drawn_dark_with_the_cause() -> None:
+    node = replace(HEALTHY.nodes[2], failed_parts=(PartFailure("LEDs", "GPIO 9 is in use"),))
+    assert drawn(replace(HEALTHY, nodes=(node,)), {"pi3": TRAFFIC}, Frame(40)) == [
+        " pi3 ────────────────────",
+        " ○  holds web",
+        " ○  LEDs failed: GPIO 9",
+        " ○  is in use",
+        "    dark",
     ]
 
 

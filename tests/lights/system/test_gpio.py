@@ -1,4 +1,4 @@
-"""LEDs, pixels and a button on gpiozero's mock pins, and the header's chip among others."""
+"""LEDs and pixels on gpiozero's mock pins, and the header's chip among others."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from gpiozero.pins.mock import MockFactory, MockPin
 from picluster.errors import PinError
 from picluster.lights.boards import BOARDS, Colour, Strip
 from picluster.lights.system import chip
-from picluster.lights.system.pins import BRIGHTNESS, Pixels, PushButton, SingleLeds, encode_apa102_frame
+from picluster.lights.system.pins import BRIGHTNESS, Pixels, SingleLeds, encode_apa102_frame
 
 RED, AMBER, GREEN, BLUE = (frozenset({colour}) for colour in Colour)
 DARK: frozenset[Colour] = frozenset()
@@ -57,8 +57,8 @@ def test_in_the_end_pins_are_inputs_again(pins: MockFactory) -> None:
 
 
 def test_a_pin_that_is_taken_leaves_the_others_free(pins: MockFactory) -> None:
-    taken = PushButton(11, pins, lambda: None)
-    with pytest.raises(Exception, match="in use"):
+    taken = SingleLeds([{Colour.GREEN: 11}], pins)
+    with pytest.raises(PinError, match=r"GPIO 11 .* in use"):
         SingleLeds(TRAFFIC, pins)
     taken.close()
     SingleLeds(TRAFFIC, pins)
@@ -106,31 +106,6 @@ def test_pixels_understand_what_they_are_told(pins: MockFactory, receiver: Recei
 
 def test_a_long_strip_is_clocked_to_its_end() -> None:
     assert len(list(encode_apa102_frame([DARK] * 100))) == 32 * 101 + 32 + 50
-
-
-# ── the button ──────────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-def test_a_press_is_told_when_it_begins_and_when_it_ends(pins: MockFactory) -> None:
-    calls: list[float | None] = []
-    button = PushButton(3, pins, lambda: calls.append(button.held_s))
-    assert button.held_s is None
-    pins.pin(3).drive_low()
-    pins.pin(3).drive_high()
-    begun, ended = calls
-    assert begun is not None
-    assert begun >= 0
-    assert ended is None
-    [held_s] = button.presses()
-    assert held_s >= begun
-    assert list(button.presses()) == []
-
-
-def test_a_button_that_was_held_from_the_beginning_means_nothing(pins: MockFactory) -> None:
-    pins.pin(3).drive_low()
-    button = PushButton(3, pins, lambda: None)
-    pins.pin(3).drive_high()
-    assert list(button.presses()) == []
 
 
 # ── the chip of the header ──────────────────────────────────────────────────────────────────────────────────────────────

@@ -16,7 +16,7 @@ import pytest
 from gpiozero.pins.mock import MockFactory
 
 from picluster.lights.boards import Colour
-from picluster.lights.system.pins import PushButton, SingleLeds, open_pins
+from picluster.lights.system.pins import SingleLeds, open_pins
 
 if TYPE_CHECKING:
     from gpiozero.pins import Factory
@@ -57,11 +57,3 @@ def test_a_common_anode_turns_the_level_round(pins: Factory) -> None:
     lamps.show([DARK])
     assert pins.pin(PIN).state
     lamps.close()
-
-
-def test_a_button_that_nobody_presses_is_not_pressed(pins: Factory) -> None:
-    button = PushButton(PIN, pins, lambda: None)
-    assert button.held_s is None
-    assert list(button.presses()) == []
-    assert pins.pin(PIN).state, "the pin is pulled up"
-    button.close()

@@ -1,4 +1,4 @@
-"""Every state on every board, on gpiozero's mock pins in virtual time, and what a button does."""
+"""Every state on every board, on gpiozero's mock pins in virtual time."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ from picluster.core.model.snapshot import ClusterSnapshot, NodeState, NodeView, 
 from picluster.core.model.vitals import Vitals
 from picluster.errors import ControlError
 from picluster.lights.boards import BOARDS, Colour, Wiring
+from picluster.lights.button import ButtonState, Edge
 from picluster.lights.state_colours import IDENTIFYING, LIGHTS, Light, Pattern, is_lit_at
-from picluster.lights.system.board import open_lights
+from picluster.lights.system.board import open_lamps
 from picluster.lights.worker.leds import LedController
 
 SECOND_NS = 1_000_000_000
@@ -75,8 +76,8 @@ def played(agent: AgentOfOneNode, wiring: Wiring, pins: MockFactory, span_ns: in
     """The moments in milliseconds at which each pin changed, by BCM number, while lamps followed the agent for that long.
     Time is virtual: the next turn comes just when the last one has asked for it."""
     changes: dict[int, list[int]] = {pin: [] for lamp in wiring.lamps for pin in lamp.values()}
-    with open_lights(wiring, RUN_DIR, lambda: None, lambda _: pins) as (lamps, button):
-        lamplight = LedController(agent.watch(), lamps, button, shows_all=wiring.panel)
+    with open_lamps(wiring, RUN_DIR, lambda _: pins) as lamps:
+        lamplight = LedController(agent.watch(), lamps, shows_all=wiring.panel)
         now_ns, before = 0, dict.fromkeys(changes, wiring.common_anode)
         while now_ns < span_ns:
             wait_s = lamplight.turn(now_ns)
@@ -138,7 +139,7 @@ def test_a_panel_shows_the_whole_stack(pins: MockFactory) -> None:
 
 
 def test_lamps_that_do_not_blink_let_the_processor_sleep(pins: MockFactory) -> None:
-    with open_lights(WIRED["traffic-light"], RUN_DIR, lambda: None, lambda _: pins) as (lamps, _):
+    with open_lamps(WIRED["traffic-light"], RUN_DIR, lambda _: pins) as lamps:
         holder = AgentOfOneNode(replace(NODE, state=NodeState.HOLDER))
         assert LedController(holder.watch(), lamps).turn(0) == 5.0
         assert LedController(AgentOfOneNode().watch(), lamps).turn(450 * MILLISECOND_NS) == 1.05
@@ -146,7 +147,7 @@ def test_lamps_that_do_not_blink_let_the_processor_sleep(pins: MockFactory) -> N
 
 def test_blinking_asks_the_agent_nothing(pins: MockFactory) -> None:
     agent = AgentOfOneNode()
-    with open_lights(WIRED["traffic-light"], RUN_DIR, lambda: None, lambda _: pins) as (lamps, _):
+    with open_lamps(WIRED["traffic-light"], RUN_DIR, lambda _: pins) as lamps:
         watch = agent.watch()
         lamplight = LedController(watch, lamps)
         lamplight.turn(0)
@@ -168,7 +169,7 @@ def test_a_machine_without_pins_is_told_once_and_the_companion_lives_on(capsys: 
         tries.append(1)
         if len(tries) == 3:
             watch.end()
-        with open_lights(WIRED["traffic-light"], RUN_DIR, watch.notify):
+        with open_lamps(WIRED["traffic-light"], RUN_DIR):
             pytest.fail("there are none")
 
     supervise_part(CompanionPart("lights", work), watch, rest_s=0)
@@ -176,65 +177,10 @@ def test_a_machine_without_pins_is_told_once_and_the_companion_lives_on(capsys: 
     assert capsys.readouterr().err.count("lights: this machine has no GPIO chip") == 1
 
 
-# ── the button ──────────────────────────────────────────────────────────────────────────────────────────────────────────
-
-
-class Finger:
-    """A button that was held for so long, or is."""
-
-    def __init__(self, *presses_s: float, held_s: float | None = None) -> None:
-        self.held_s = held_s
-        self._presses_s = presses_s
-
-    def presses(self) -> Iterator[float]:
-        presses_s, self._presses_s = self._presses_s, ()
-        yield from presses_s
-
-
-@pytest.mark.parametrize(
-    ("held_s", "node", "told"),
-    [
-        (0.3, NODE, [{"do": "identify", "seconds": "60"}]),
-        (0.3, replace(NODE, identifying=True), [{"do": "identify", "seconds": "0"}]),
-        (3.0, NODE, [{"do": "standby"}]),
-        (3.0, replace(NODE, state=NodeState.STANDBY), [{"do": "active"}]),
-        (10.0, NODE, ["shutdown"]),
-        (40.0, NODE, []),
-    ],
-)
-def test_what_a_press_does(held_s: float, node: NodeView, told: list[object], pins: MockFactory) -> None:
-    agent = AgentOfOneNode(node)
-    done: list[object] = []
-    with open_lights(WIRED["leds"], RUN_DIR, lambda: None, lambda _: pins) as (lamps, _):
-        lamplight = LedController(agent.watch(), lamps, Finger(held_s), shut_down=lambda: done.append("shutdown"))
-        lamplight.turn(0)
-        lamplight.turn(SECOND_NS)
-    assert [*agent.told, *done] == told
-
-
-def test_a_press_in_vain_is_told_and_changes_nothing(pins: MockFactory, capsys: pytest.CaptureFixture[str]) -> None:
-    with open_lights(WIRED["leds"], RUN_DIR, lambda: None, lambda _: pins) as (lamps, _):
-        LedController(AgentOfOneNode(None).watch(), lamps, Finger(0.3)).turn(0)
-    assert "had no effect: no agent answers" in capsys.readouterr().out
-
-
-@pytest.mark.parametrize(("held_s", "lit_pins"), [(1.0, {9, 10, 11}), (3.0, {10}), (9.0, {9}), (31.0, {11})])
-def test_lamps_say_what_letting_go_would_do(held_s: float, lit_pins: set[int], pins: MockFactory) -> None:
-    with open_lights(WIRED["traffic-light"], RUN_DIR, lambda: None, lambda _: pins) as (lamps, _):
-        assert LedController(AgentOfOneNode().watch(), lamps, Finger(held_s=held_s)).turn(0) <= 0.2
+@pytest.mark.parametrize(("held_s", "lit_pins"), [(1, {9, 10, 11}), (3, {10}), (9, {9}), (31, {11})])
+def test_lamps_say_what_letting_go_would_do(held_s: int, lit_pins: set[int], pins: MockFactory) -> None:
+    button = ButtonState()
+    button.record_edge(Edge(-held_s * SECOND_NS, is_pressed=True))
+    with open_lamps(WIRED["traffic-light"], RUN_DIR, lambda _: pins) as lamps:
+        assert LedController(AgentOfOneNode().watch(), lamps, button).turn(0) <= 0.2
         assert {pin for pin in (9, 10, 11) if pins.pin(pin).state} == lit_pins
-
-
-def test_a_press_reaches_the_agent_through_the_pins(pins: MockFactory) -> None:
-    agent = AgentOfOneNode()
-    news: list[str] = []
-    wiring = replace(WIRED["traffic-light"], button=3)
-    with open_lights(wiring, RUN_DIR, lambda: news.append("changed"), lambda _: pins) as (lamps, button):
-        lamplight = LedController(agent.watch(), lamps, button)
-        pins.pin(3).drive_low()
-        lamplight.turn(0)
-        assert agent.told == []
-        pins.pin(3).drive_high()
-        lamplight.turn(SECOND_NS)
-    assert agent.told == [{"do": "identify", "seconds": "60"}]
-    assert news == ["changed", "changed"]
