@@ -146,6 +146,10 @@ class Status:
         self.holder = holder
         self.running = set(inventory.node_names)
         self.maintained: set[str] = set()
+        self.failed_parts = {}
+        """By node, as the others have last heard."""
+        self.companions = {}
+        """What each node's companion reports."""
 
     def of(self, node: str) -> tuple[int, Sequence[str]]:
         """What the control socket of that node says."""
@@ -154,11 +158,18 @@ class Status:
         nodes = tuple(self._view(one) for one in self.inventory.node_names)
         web = FloatingView("web", "192.0.2.50", self.inventory.node_names, self.holder)
         cluster = ClusterSnapshot("home", "12:00:00", nodes, (web,), QuorumView((), (), 0))
-        return 0, [json.dumps({"ok": True, "status": {"cluster": to_plain(cluster)}})]
+        return 0, [
+            json.dumps(
+                {"ok": True, "status": {"cluster": to_plain(cluster), "companion": to_plain(self.companions.get(node))}}
+            )
+        ]
 
     def _view(self, name):
         state = NodeState.READY if name in self.running else NodeState.SILENT
-        return NodeView(name, Role.MEMBER, True, state, maintenance_s=60 if name in self.maintained else None)
+        maintenance_s = 60 if name in self.maintained else None
+        return NodeView(
+            name, Role.MEMBER, True, state, maintenance_s=maintenance_s, failed_parts=self.failed_parts.get(name, ())
+        )
 
 
 class ChildShell(Exchanging):

@@ -16,10 +16,12 @@ from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.rehearsals import Proof
 from picluster.core.model.inventory import FloatingAddress, Node
 from picluster.core.model.services import Service, ServiceState
+from picluster.core.model.vitals import CompanionStatus
 from picluster.core.texts.app_rows import merge_app_parts
 from picluster.core.texts.app_table import AppRow, build_app_row
 from picluster.core.texts.node_failures import describe_failures_by_reason
 from picluster.errors import ControlError
+from picluster.lights.boards import wiring_of
 from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.progress import Progress, ProgressKind
 from picluster.provision.plan import ChangeTarget, Plan, TargetKind
@@ -31,6 +33,8 @@ from picluster.services.updates.rollout import ANSWER_S
 from picluster.sites.acme.waiting import wait_for_public_certificates
 
 SETTLING_S = 1.0
+COMPANION_S = 20.0
+"""How long a companion may take to start and to open its pins."""
 
 Reach = Callable[[FloatingAddress, int], bool]
 """Whether the floating address answers this machine on this TCP port, by accepting or refusing the connection."""
@@ -117,6 +121,32 @@ class Verification:
                 else:
                     untried += description
         return replace(report, takeovers=tuple(lines), tried=tuple(tried), untried=tuple(untried), troubles=tuple(troubles))
+
+    def check_companions(self, report: Report) -> Report:
+        """Return the report with a warning for each failed part of a companion. Nodes with wired LEDs or a button, or with a
+        failure that this run may have fixed, are asked until their companion has tried the new settings."""
+        names = [node.node for node in report.nodes if node.state is not State.FAILED]
+        snapshot = self._cluster.try_snapshot(names[0]) if names and report.standing else None
+        warnings: list[str] = []
+        for view in snapshot.nodes if snapshot else ():
+            parts = wiring_of(self._node_named(view.name)).wired_parts if view.name in names else ()
+            failures = view.failed_parts
+            if view.name in names and (parts or failures):
+                if status := self._await_companion(view.name, parts):
+                    failures = status.failures
+                elif not failures:
+                    warnings.append(f"{view.name}: its companion does not report on its {' and '.join(parts)}")
+            warnings += (f"{view.name}: {failure}" for failure in failures)
+        return replace(report, warnings=(*report.warnings, *warnings))
+
+    def _await_companion(self, node: str, parts: Collection[str]) -> CompanionStatus | None:
+        """Return the companion's status once each of these parts works or has failed; None if that takes too long."""
+        with suppress(ControlError):
+            for _ in self._cluster.make_wait(COMPANION_S):
+                status = self._cluster.fetch_status(node).companion
+                if status and {*status.working, *(failure.part for failure in status.failures)}.issuperset(parts):
+                    return status
+        return None
 
     def _is_at_work(self, service: Service, node: str, within_s: float) -> bool:
         """Ask the node whether the starting service has written data or log lines within the last `within_s` seconds."""

@@ -14,6 +14,7 @@ from picluster.controller.plan.report import Report, State
 from picluster.controller.plan.report_text import format_report
 from picluster.controller.plan.up import ClusterProvisioner, find_duplicate_nodes, split_off_rolling_changes
 from picluster.core.model.inventory import FloatingAddress, Node
+from picluster.core.model.vitals import CompanionStatus, PartFailure
 from picluster.errors import AccessError, ProvisionError
 from picluster.power.reboots import BOOT_ID
 from picluster.provision import steps
@@ -407,3 +408,11 @@ def test_what_stops_an_agent_and_all_after_it_is_left_to_the_end() -> None:
     reload = Change("agent", "picluster", "", (steps.ChangeUnit("picluster.service", state="reloaded"),))
     assert split_off_rolling_changes([write, restart, write]) == ((write,), (restart, write))
     assert split_off_rolling_changes([write, reload]) == ((write, reload), ())
+
+
+def test_a_failed_part_of_a_companion_is_a_warning_unless_the_run_has_fixed_it(stage: Stage) -> None:
+    failures = (PartFailure("LEDs", "GPIO 17 is in use"),)
+    stage.status.failed_parts = {"pi2": failures, "pi3": failures}
+    stage.status.companions = {"pi2": CompanionStatus(failures=failures), "pi3": CompanionStatus()}
+    report = stage.run(motd())
+    assert (report.exit_code, report.warnings) == (0, ("pi2: LEDs failed: GPIO 17 is in use",))
