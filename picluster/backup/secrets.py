@@ -31,7 +31,9 @@ from picluster.services.install.seed_archives import NOT_BROUGHT, NOT_BROUGHT_TE
 
 PRIVATE = 0o600
 PRIVATE_DIRECTORY = 0o700
-NOT_COPIED = frozenset({"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl", "had-data"})
+NOT_COPIED = frozenset(
+    {"backed-up", ".gitignore", "known_hosts", "known_hosts.old", "lock", "history.jsonl", "had-data", "applied.json"}
+)
 """Files that change all the time, and that nobody misses (docs/guides/nodes.md)."""
 
 

@@ -26,6 +26,7 @@ from picluster.apps.moves.commands.consent import AcceptDifferencesOption
 from picluster.controller.commands.cluster_setup import set_up_cluster
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption, parse_wait
 from picluster.controller.commands.up_run import UpSettings
+from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.plan.desired_state import PARTS
 from picluster.core.console.command import Command
 from picluster.core.console.options import (
@@ -85,6 +86,9 @@ class UpOptions(
     )
     no_rehearsal: bool = flag("--no-rehearsal", help="try no new version on a copy first, and wait for no rehearsal")
     no_undo: bool = flag("--no-undo", help="keep new versions of services, even if they fail")
+    overwrite: bool = flag(
+        "--overwrite", help="undo what was applied from another copy of the inventory; --yes is not enough"
+    )
     json: bool = flag("--json", help="print the plan and the result as JSON (needs --yes)")
     erase: tuple[str, ...] = repeated(
         "--erase",
@@ -120,6 +124,7 @@ def run(options: UpOptions) -> int:
         accept_differences=options.accept_differences,
         rehearses=not options.no_rehearsal,
         undoes=not options.no_undo,
+        if_outdated=IfOutdated.OVERWRITE if options.overwrite else IfOutdated.STOP,
     )
     gc.set_threshold(100_000)  # planning makes many objects, and almost no garbage
     return set_up_cluster(path, settings)

@@ -19,7 +19,9 @@ from picluster.controller.commands.generated_secrets import (
     record_that_cluster_had_data,
 )
 from picluster.controller.edits.guard import EditGuard
+from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.commands.local_copy import LocalFolder
 from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.plan.new_apps import describe_new_apps, find_new_apps
@@ -150,6 +152,7 @@ class UpSettings:
     """The nodes that the owner has given up."""
     expects_data: bool = False
     """Whether new cards are known to replace earlier ones."""
+    if_outdated: IfOutdated = IfOutdated.STOP
 
 
 class UpRun:
@@ -165,6 +168,8 @@ class UpRun:
         the first rehearsals of new apps. `reading` is used for the first plan, instead of reading the inventory again."""
         self._unused_reading = reading
         self._inventory = session.inventory
+        self._own_text = b""
+        """The owner's inventory as nodes would get it."""
         self._warnings: list[Mistake] = []
         self._session = session
         self._settings = settings
@@ -353,7 +358,8 @@ class UpRun:
         self._unused_reading = None
         self._inventory = reading.inventory
         self._warnings = reading.warnings
-        return self._settings.installed.merge_into(reading.inventory, reading.write_for_nodes())
+        self._own_text = reading.write_for_nodes()
+        return self._settings.installed.merge_into(reading.inventory, self._own_text)
 
     def _show_warnings(self) -> None:
         """Print the warnings about the inventory that have not been printed yet."""
@@ -411,11 +417,22 @@ class UpRun:
         """
         wants_services = not self._settings.only or "services" in self._settings.only
         images: Images = partial(self._images.for_nodes, inventory) if wants_services else lambda _facts: {}
-        planner = NodePlanner(inventory, self._prepare_material(inventory, content), self._fetch_wheels, images)
+        material = self._prepare_material(inventory, content)
+        planner = NodePlanner(inventory, material, self._fetch_wheels, images)
         allowed = self._settings.allow_downgrade
         updates = self._configure_updates(inventory)
         pool = self._session.pool
-        edits = EditGuard(inventory, content.decode(), pool, identify_controller(), self._settings.lost, self._expects_data)
+        folder = LocalFolder(
+            self._session.secrets,
+            inventory,
+            self._own_text,
+            material,
+            lambda: self._images.notes,
+            self._settings.if_outdated,
+        )
+        edits = EditGuard(
+            inventory, content.decode(), pool, identify_controller(), self._settings.lost, self._expects_data, folder
+        )
         return ClusterProvisioner(
             inventory,
             pool,

@@ -29,6 +29,7 @@ class RefusalCode(enum.StrEnum):
     WITH_DOCKER = "with-docker"
     FILE_MISSING = "file-missing"
     OPENS_PORTS = "opens-ports"
+    OUTDATED_COPY = "outdated-copy"
 
 
 @frozen_dataclass

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from typing import Protocol
 
 from picluster.agent.clients.agents import Agents, bring_address
 from picluster.agent.clients.cluster import Cluster
@@ -19,11 +20,13 @@ from picluster.controller.edits.folder_needs import FolderNeeds
 from picluster.controller.edits.holdings import EditSituation, Holdings, Journal, runners
 from picluster.controller.edits.moved_apps import list_apps_to_await
 from picluster.controller.edits.node_notes import NodeNotes, find_unmarked_folders
+from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCopy
 from picluster.controller.edits.requests import (
     DataCopy,
     GetHoldings,
     HoldUnits,
     MakeCopies,
+    NoteAppliedSettings,
     ReleaseUnits,
     RememberVolumes,
     SwitchVolumes,
@@ -44,9 +47,16 @@ from picluster.services.orders.mark_storage import store_marks
 
 ANSWER_S = 300.0
 """How long a node may take to report its data. Measuring large directories takes minutes."""
+RECORD_S = 30.0
 PARTS = frozenset({"agent", "services"})
 """The parts of a plan that bring the inventory and the services."""
 REFUSED = "this edit is refused, so no node is changed"
+
+
+class InventoryFolder(Protocol):
+    def read(self) -> LocalCopy: ...
+
+    def store(self, applied: AppliedSettings) -> None: ...
 
 
 @dataclass
@@ -62,6 +72,7 @@ class EditGuard:
     """The nodes that the owner has given up."""
     expects_data: bool = False
     """Whether new cards are known to replace earlier ones."""
+    folder: InventoryFolder | None = None
     pause: Callable[[float], None] = time.sleep
     cluster: Callable[[NodePool, Inventory, Callable[[float], None]], Agents] = Cluster
     verdict: EditVerdict = field(default_factory=EditVerdict)
@@ -70,6 +81,9 @@ class EditGuard:
     _now: EditSituation | None = None
     _stopped: tuple[str, ...] = ()
     _freed: Sequence[str] = ()
+    _planned: tuple[str, ...] = ()
+    _applied: dict[str, AppliedSettings] = field(default_factory=dict)
+    """The record of each node that has answered."""
 
     def review(self, plan: Plan, answered: Collection[str], only: Collection[str]) -> Plan:
         """Ask the nodes what data they have, and judge the edit of the inventory. Return the plan with notices for the user,
@@ -97,7 +111,10 @@ class EditGuard:
             holdings_by_node = self._fetch_holdings(holdings_by_node, holdings_by_node)[0]
         changeable = frozenset(node for node in planned if node in holdings_by_node and {*(only or PARTS)} >= PARTS)
         unable = {(node.node, service): why for node in nodes for service, why in node.unable}
-        self._now = EditSituation(self.inventory, holdings_by_node, changeable, unable, self.text, self.lost)
+        copy = self.folder.read() if self.folder else None
+        self._now = EditSituation(self.inventory, holdings_by_node, changeable, unable, self.text, self.lost, copy)
+        self._planned = planned
+        self._applied = {node: holdings.applied for node, holdings in holdings_by_node.items()}
         self.verdict = judge_edit(self._now)
         if not self.verdict.refusals:
             self.notes = NodeNotes(
@@ -119,6 +136,7 @@ class EditGuard:
             return False
         if any(is_edited(self.inventory, holdings) and holdings.inventory for holdings in situation.seen.values()):
             self._recheck_verdict(situation)  # a service may have moved while the user read the plan
+        self._record_settings()
         for app in list_apps_to_await(situation):
             store_marks(
                 self._connect_to_agents(situation.seen),
@@ -157,6 +175,8 @@ class EditGuard:
         `ready` names the nodes that got their changes. New services that count as stopped are started too. Those that only
         waited for the voters are restarted in any case.
         """
+        if self._now is not None and not self.verdict.refusals:
+            self._record_settings()  # an update that was undone has pinned its earlier image again
         if self._freed:
             with suppress(ControlError):  # a refusal counts until the next attempt, or a stop
                 agents = self._connect_to_agents(ready)
@@ -176,6 +196,22 @@ class EditGuard:
             return (f"{error}\n{self._describe_unfinished_edit()}",)
         self._start_new_services(ready)
         return ()
+
+    def _record_settings(self) -> None:
+        """Have the nodes of this run and the inventory's folder store its settings, unless they have them.
+
+        A node that fails here is busy or cannot write, which its own steps report. It gets the record with the next run.
+        """
+        if self.folder is None:
+            return
+        copy = self.folder.read()
+        for_nodes, for_copy = copy.build_records(copy.choose_newest(self._applied.values()))
+        if lacking := self._select_nodes([node for node in self._planned if self._applied[node] != for_nodes]):
+            request = NoteAppliedSettings(self.who, for_nodes)
+            outcomes = self.pool.run_on_each(lacking, lambda _, shell: send(shell, request), RECORD_S, quietly=True)
+            self._applied |= {node: for_nodes for node, outcome in outcomes.items() if outcome.ok}
+        if for_copy != copy.last and for_nodes in self._applied.values():
+            self.folder.store(for_copy)
 
     def _close_removed_volumes(self, situation: EditSituation) -> None:
         """Stop the services of copied volumes that leave the inventory, and wait for their last copies.

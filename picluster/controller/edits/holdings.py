@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, TypeVar
 
+from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCopy, read_applied_settings
 from picluster.core.app_marks import AppMark, find_latest_marks, parse_marks
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
@@ -111,6 +112,7 @@ class Holdings:
     containers: tuple[str, ...] = ()
     """The services whose containers run."""
     marks: tuple[AppMark, ...] = ()
+    applied: AppliedSettings = field(default_factory=AppliedSettings)
 
     def list_storage_kinds(self, name: str) -> tuple[str, ...]:
         """Return the kinds ("btrfs", "drbd") in which the node's card has a file of the named volume."""
@@ -149,6 +151,7 @@ def read_holdings(answer: Mapping[str, Any]) -> Holdings:
         answer["undone"],
         tuple(answer.get("containers", ())),
         tuple(parse_marks(answer.get("orders", "").splitlines())),
+        read_applied_settings(answer.get("applied", "")),
     )
 
 
@@ -173,6 +176,7 @@ class EditSituation:
     """The text of the requested inventory."""
     lost: frozenset[str] = frozenset()
     """The nodes that the owner has given up."""
+    copy: LocalCopy | None = None
 
     def find_app_marks(self) -> dict[str, AppMark]:
         """Return the latest mark of each app on the nodes' cards, which says whether the Pis or Docker have the app."""

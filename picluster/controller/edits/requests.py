@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 
 from picluster.controller.edits.holdings import Holdings, Journal, read_holdings
+from picluster.controller.edits.outdated_copies import AppliedSettings
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.provision.nodes.edit_steps import EditStep
@@ -88,6 +89,13 @@ class NoteUndoneUpdates(EditStep):
 
     step = "undone"
     sections: Mapping[str, Sequence[str]]
+
+
+class NoteAppliedSettings(EditStep):
+    """Note what this run installs, so that another copy of the inventory does not undo it."""
+
+    step = "applied"
+    settings: AppliedSettings
 
 
 class NoteNeeds(EditStep):

@@ -59,6 +59,8 @@ class EditVerdict:
 
 def judge_edit(situation: EditSituation) -> EditVerdict:
     """Decide whether the edit is refused and, if not, which services stop, which data moves, and what the user is told."""
+    if outdated := _refuse_outdated_copy(situation):
+        return EditVerdict((outdated,))  # other refusals would advise on edits that nobody has made
     journals = [holdings.journal for holdings in situation.seen.values() if holdings.journal]
     half_done = next((journal for journal in journals if _is_half_switched(situation, journal)), None)
     findings = [
@@ -113,6 +115,13 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
         first_starts=tuple(dict.fromkeys(finding for finding in findings if isinstance(finding, FirstStart))),
         resumes=half_done is not None,
     )
+
+
+def _refuse_outdated_copy(situation: EditSituation) -> Refusal | None:
+    copy = situation.copy
+    reason = copy and copy.describe_undoing(copy.choose_newest(holdings.applied for holdings in situation.seen.values()))
+    advice = "Bring this copy and its secrets up to date. To undo those changes instead, run: picluster up --overwrite"
+    return Refusal(RefusalCode.OUTDATED_COPY, situation.asked.cluster, reason, advice) if reason else None
 
 
 def _apply_rules(situation: EditSituation) -> Iterator[Finding]:

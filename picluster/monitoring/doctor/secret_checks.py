@@ -10,7 +10,9 @@ from picluster.monitoring.doctor.findings import Finding, bad, good, hint, warni
 
 BACKUP_MARKER = "backed-up"
 """An empty file beside the secrets; its modification time is that of the last backup."""
-FILES_WITHOUT_BACKUP = frozenset({BACKUP_MARKER, ".gitignore", "known_hosts", "lock", "history.jsonl", "had-data"})
+FILES_WITHOUT_BACKUP = frozenset(
+    {BACKUP_MARKER, ".gitignore", "known_hosts", "lock", "history.jsonl", "had-data", "applied.json"}
+)
 """The files beside the secrets that need no backup (docs/guides/nodes.md)."""
 
 NEW_CLUSTER_S = 7 * 86_400

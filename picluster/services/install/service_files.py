@@ -29,7 +29,7 @@ Value = TypeVar("Value")
 OWN_SECRETS = frozenset(
     {
         *("cluster.key", "controller", "controller.pub", "hosts", "known_hosts", "lock", "history.jsonl", "volumes.pem"),
-        *("backup", "authority", "sites", "registries", "notify.json", "had-data"),
+        *("backup", "authority", "sites", "registries", "notify.json", "had-data", "applied.json"),
     }
 )
 """picluster's own secrets, which no service may get: each helps to control the cluster."""

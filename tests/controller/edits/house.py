@@ -184,13 +184,15 @@ class House:
     def runs_on(self):
         return next((pi.name for pi in self.pis.values() if pi.running), "")
 
-    def up(self, app, *, limit=NAMES, only=(), is_guarded=True):
+    def up(self, app, *, limit=NAMES, only=(), is_guarded=True, folder=None):
         """Returns the plan. Raises ProvisionError."""
         inventory, reached = parsed(app.text), [name for name in limit if self.pis[name].is_on]
         unable = tuple((one.name, "it has 900 MB of memory") for one in inventory.services if one.memory_mb > 900)
         plan = Plan(tuple(NodePlan(name, problem="" if name in reached else "no answer", unable=unable) for name in limit))
         with NodePool(self._open, Heard().prompts()) as pool:
-            guard = EditGuard(inventory, app.text, pool, "me", pause=lambda _s: None, cluster=lambda *_: agents_of(self))
+            guard = EditGuard(
+                inventory, app.text, pool, "me", folder=folder, pause=lambda _s: None, cluster=lambda *_: agents_of(self)
+            )
             plan = guard.review(plan, reached, only) if is_guarded else plan
             if not plan.refusals:
                 guard.begin()

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from picluster.controller.edits.findings import RefusalCode
 from picluster.controller.edits.holdings import DataLocation, DataMigration, Holdings, Journal
+from picluster.controller.edits.outdated_copies import AppliedSettings, LocalCopy
 from picluster.controller.edits.verdict import find_service_needing_up, is_edited, list_paths_to_measure
 from picluster.core.app_marks import AppMark, AppPlace
 from picluster.inventory.apps import AppSource, OptionalFiles, format_compose_comment, format_files_comment
@@ -53,6 +54,16 @@ class EditInClone(Edit):
         text = format_compose_comment("app", "compose.yml") + format_files_comment("app", [".env"])
         seen = {name: replace(holdings, text=text) for name, holdings in now.seen.items()}
         return replace(now, asked=replace(now.asked, settings=(*now.asked.settings, app)), seen=seen)
+
+
+class EditInOldCopy(Edit):
+    """`test_outdated_copies.py` has real folders."""
+
+    def situation(self):
+        now = super().situation()
+        applied = AppliedSettings(2, "anna@laptop", "Monday", {"[services.new]\t": "1"})
+        seen = {name: replace(holdings, applied=applied) for name, holdings in now.seen.items()}
+        return replace(now, seen=seen, copy=LocalCopy(AppliedSettings(1), {}, AppliedSettings()))
 
 
 # By code: the edit, and a part of what the owner is told.
@@ -172,6 +183,7 @@ REFUSED = {
         ),
     },
     RefusalCode.FILE_MISSING: {"no .env": (EditInClone(COPIED), "/clone/.env, which is missing here. Copy it")},
+    RefusalCode.OUTDATED_COPY: {"an app is missing": (EditInOldCopy(COPIED), "would remove [services.new]. Bring")},
     RefusalCode.UNFINISHED: {
         "cut off on a node": (interrupted("switching", "held", "held"), "Write [volumes.data] as it was"),
         "cut off between two nodes": (interrupted("switched", "held", "held"), "Write [volumes.data] as it was"),

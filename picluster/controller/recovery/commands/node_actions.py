@@ -21,6 +21,7 @@ from picluster.controller.cluster.installed_inventory import InstalledServices
 from picluster.controller.cluster.membership import remove_board_identity
 from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.edits.holdings import runners
+from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.recovery.commands.survey import ASK_S, survey_cluster
 from picluster.controller.recovery.data_choice import Rescue
@@ -286,6 +287,7 @@ class Recovery:
             lost=lost,
             keeps_versions=not self._settings.with_edits,
             expects_data=True,
+            if_outdated=IfOutdated.CONTINUE,
         )
         self._session.watcher.clear_display()
         show_progress(f"setting up {join_with_and(names)}")

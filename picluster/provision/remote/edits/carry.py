@@ -21,6 +21,7 @@ from typing import Any
 from picluster.provision.remote.edits import folders
 from picluster.provision.remote.edits.copies import find_newest_data, locate_spool
 from picluster.provision.remote.edits.places import (
+    APPLIED_SETTINGS_FILE,
     INVENTORY,
     JOURNAL,
     RECORDS,
@@ -53,7 +54,7 @@ LONGEST_COPY_S = 86_400.0
 
 def serve(_channel: ControllerChannel, node: Node, request: Request) -> None:
     """Handle the request `edit`: lock the node, and run the one step of an inventory edit that the request names."""
-    with lock_node(node, request):
+    with lock_node(node, request, needs_folders=request["step"] != "applied"):
         try:
             STEPS[request["step"]](node, request)
         except OSError as error:
@@ -163,6 +164,10 @@ def record_undone_updates(node: Node, request: Request) -> None:
     write_json_note(node, UNDONE_UPDATES_FILE, request["sections"])
 
 
+def record_applied_settings(node: Node, request: Request) -> None:
+    write_json_note(node, APPLIED_SETTINGS_FILE, request["settings"])
+
+
 STEPS = {
     "hold": hold_units,
     "copy": copy_volume_data,
@@ -172,6 +177,7 @@ STEPS = {
 }
 STEPS |= {
     "undone": record_undone_updates,
+    "applied": record_applied_settings,
     "needs": folders.note_needs,
     "give_up": folders.accept_folders_as_they_are,
     "await": folders.await_restores,

@@ -11,6 +11,7 @@ from typing import Any
 from picluster.provision.remote.edits import earlier_images, folders
 from picluster.provision.remote.edits.copies import find_newest_data
 from picluster.provision.remote.edits.places import (
+    APPLIED_SETTINGS_FILE,
     INVENTORY,
     JOURNAL,
     RECORDS,
@@ -72,6 +73,7 @@ def collect_holdings(node: Node, paths: list[str]) -> dict[str, Any]:
         "undone": read_json_note(node, UNDONE_UPDATES_FILE),
         "containers": [file.suffix[1:] for file in node.locate("/run").glob("picluster-container.*")],
         "orders": node.read_text(ORDERS),
+        "applied": node.read_text(APPLIED_SETTINGS_FILE),
         "left": read_json_note(node, REMOVED_VOLUMES_FILE),
         "journal": read_json_note(node, JOURNAL),
         "mounts": [*(path for path, is_ours in classify_mounts(node).items() if not is_ours), *list_fstab_mounts(node)],

@@ -20,6 +20,7 @@ VOLUMES_ROOT = "/var/lib/picluster-volumes"
 RECORDS = f"{VOLUMES_ROOT}/records.json"
 JOURNAL = f"{STATE}/edit.json"
 UNDONE_UPDATES_FILE = f"{STATE}/undone-updates.json"
+APPLIED_SETTINGS_FILE = f"{STATE}/applied.json"
 REMOVED_VOLUMES_FILE = f"{STATE}/left-volumes.json"
 
 

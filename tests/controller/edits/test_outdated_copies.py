@@ -1,0 +1,153 @@
+"""Two people manage the Pis of `house.py`, each from a real folder."""
+
+import random
+import shutil
+from contextlib import suppress
+from dataclasses import replace
+
+import pytest
+
+from picluster.controller.edits.outdated_copies import IfOutdated
+from picluster.controller.plan.commands.local_copy import APPLIED, LocalFolder
+from picluster.core.system.files import create_file
+from picluster.errors import ProvisionError
+from picluster.failover.wire import Keyring
+from picluster.provision.node_context import Material
+from picluster.provision.remote.edits.places import APPLIED_SETTINGS_FILE
+from picluster.provision.secrets import make_secrets, open_secrets
+from picluster.provision.ssh.keys import make_key_pair
+from picluster.services.install.service_files import read_service_files
+from tests.controller.edits.house import NAMES, App, House, parsed
+
+TOOL = """
+[services.tool]
+unit = "tool.service"
+run = "everywhere"
+files = { "/etc/tool.conf" = "tool.conf" }
+secrets = { "/etc/tool.users" = "users" }
+"""
+EXTRA = '[services.extra]\nunit = "extra.service"\nrun = "everywhere"\n'
+
+
+class Desk:
+    def __init__(self, house, folder, app):
+        self.house, self.folder, self.app, self.images = house, folder, app, {"docker.io/example/app:1": "sha256:1"}
+
+    def copy(self, name):
+        return Desk(self.house, shutil.copytree(self.folder, self.folder.with_name(name)), self.app)
+
+    def edit(self, **keys):
+        self.app = replace(self.app, **keys)
+
+    def write(self, name, text):
+        (self.folder / name).write_text(text)
+        (self.folder / name).chmod(0o600)
+
+    def up(self, if_outdated=IfOutdated.STOP, *, installing=None, **options):
+        """Returns the reason of the refusal. `installing` is what `up NAME` has merged."""
+        app, path = installing or self.app, self.folder / "home.toml"
+        secrets = open_secrets(path)
+        files = read_service_files(parsed(app.text), path, secrets)
+        material = Material(b"", app.text.encode(), "", {}, "", service_files=files.files, service_secrets=files.secrets)
+        folder = LocalFolder(secrets, parsed(app.text), self.app.text.encode(), material, lambda: self.images, if_outdated)
+        return "".join(refusal.reason for refusal in self.house.up(app, folder=folder, **options).refusals)
+
+
+@pytest.fixture
+def desks(tmp_path):
+    anna = Desk(House(tmp_path / "pis", App()), tmp_path / "anna", App(more=TOOL))
+    anna.folder.mkdir()
+    make_secrets(anna.folder / "home.toml", [], Keyring.fresh, make_key_pair, create_file)
+    anna.write("tool.conf", "1")
+    anna.write("home.secrets/users", "owner guest")
+    assert anna.up() == ""
+    return anna, anna.copy("ben")
+
+
+CHANGES = {
+    "remove [services.extra]": lambda desk: desk.edit(more=TOOL + EXTRA),
+    "bring back [services.tool]": lambda desk: desk.edit(more=""),
+    "change [volumes.data]": lambda desk: desk.edit(keep="1 min"),
+    "change the secret users": lambda desk: desk.write("home.secrets/users", "owner"),
+    "change the file /etc/tool.conf of tool": lambda desk: desk.write("tool.conf", "2"),
+    "change the receivers in notify.json": lambda desk: desk.write("home.secrets/notify.json", "{}"),
+    "change the image docker.io/example/app:1": lambda desk: desk.images.update({"docker.io/example/app:1": "sha256:2"}),
+}
+
+
+@pytest.mark.parametrize("undoing", CHANGES)
+def test_an_old_copy_stops_until_it_is_brought_up_to_date(desks, undoing):
+    anna, ben = desks
+    CHANGES[undoing](anna)
+    assert anna.up() == ""
+    ben.edit(memory_mb=100)
+    for _ in range(2):
+        assert ben.up().endswith(f"would {undoing}")
+    assert {pi.inventory for pi in anna.house.pis.values()} == {parsed(anna.app.text)}
+    CHANGES[undoing](ben)
+    assert ben.up() == ""
+    assert anna.up().endswith("would change [services.app]")
+
+
+@pytest.mark.parametrize("undoing", CHANGES)
+def test_overwrite_applies_the_old_copy_and_outdates_the_other(desks, undoing):
+    anna, ben = desks
+    CHANGES[undoing](anna)
+    anna.up()
+    assert (ben.up(IfOutdated.OVERWRITE), ben.up()) == ("", "")
+    assert "another copy" in anna.up()
+
+
+@pytest.mark.parametrize("if_outdated", [IfOutdated.STOP, IfOutdated.CONTINUE])
+def test_a_run_that_takes_the_services_from_the_pis_leaves_the_copy_outdated(desks, if_outdated):
+    anna, ben = desks
+    anna.edit(more=TOOL + EXTRA)
+    anna.up()
+    ben.edit(memory_mb=100)
+    assert ben.up(if_outdated, installing=replace(anna.app, memory_mb=100)) == ""
+    assert ben.up().endswith("would remove [services.extra]")
+
+
+def test_a_repair_continues_from_an_old_copy(desks):
+    anna, ben = desks
+    anna.write("tool.conf", "2")
+    anna.up()
+    assert ben.up(IfOutdated.CONTINUE) == ""
+    assert "tool.conf" in ben.up()
+
+
+def test_a_copy_without_a_record_passes_only_if_it_has_what_the_pis_have(desks):
+    anna, ben = desks
+    (ben.folder / "home.secrets" / APPLIED).unlink()
+    ben.edit(keep="1 min")
+    assert ben.up()
+    ben.app = anna.app
+    assert ben.up() == ""
+    ben.edit(keep="1 min")
+    assert ben.up() == ""
+
+
+def test_one_pi_with_the_record_is_enough(desks):
+    anna, ben = desks
+    anna.house.power("pi3", on=False)
+    anna.write("tool.conf", "2")
+    anna.up()
+    anna.house.power("pi3", on=True)
+    anna.house.pis["pi1"].at(APPLIED_SETTINGS_FILE).write_bytes(b"\xff" + bytes(100))
+    assert "tool.conf" in ben.up()
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_single_copy_is_never_stopped(desks, seed):
+    """It goes back and forth, while Pis are off, left out, or fail."""
+    (anna, _), chance = desks, random.Random(seed)
+    for _ in range(20):
+        before = anna.app
+        anna.edit(more=TOOL + EXTRA * chance.randrange(2), memory_mb=chance.choice((0, 100, 200)))
+        anna.write("tool.conf", str(chance.randrange(3)))
+        for name in NAMES:
+            anna.house.power(name, on=chance.random() < 0.7)
+        anna.house.failing = (chance.choice(NAMES), "applied")
+        with suppress(ProvisionError):
+            reason = anna.up(limit=chance.sample(NAMES, chance.randint(1, 3)), installing=chance.choice((None, before)))
+            assert "another copy" not in reason
