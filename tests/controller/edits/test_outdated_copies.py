@@ -17,6 +17,7 @@ from picluster.provision.remote.edits.places import APPLIED_SETTINGS_FILE
 from picluster.provision.secrets import make_secrets, open_secrets
 from picluster.provision.ssh.keys import make_key_pair
 from picluster.services.install.service_files import read_service_files
+from picluster.sites.commands.site_certificates import prepare_certificates
 from tests.controller.edits.house import NAMES, App, House, parsed
 
 TOOL = """
@@ -106,6 +107,22 @@ def test_a_run_that_takes_the_services_from_the_pis_leaves_the_copy_outdated(des
     ben.edit(memory_mb=100)
     assert ben.up(if_outdated, installing=replace(anna.app, memory_mb=100)) == ""
     assert ben.up().endswith("would remove [services.extra]")
+
+
+def test_a_deleted_user_of_a_site_does_not_come_back(desks):
+    site = '[sites]\naddress = "other"\n[sites."scanner.home"]\nto = "192.0.2.9:80"\nusers = "family"\n'
+
+    def allow(desk, *users):
+        desk.edit(more=TOOL + site)
+        (desk.folder / "home.toml").write_text(desk.app.text)
+        desk.write("home.secrets/family.htpasswd", "".join(f"{user}:$6$salt${'a' * 86}\n" for user in users))
+        prepare_certificates(desk.folder / "home.toml", parsed(desk.app.text), print)
+        return desk.up()
+
+    anna, ben = desks
+    assert allow(anna, "owner", "guest") == allow(ben, "owner", "guest") == "", "each has its own certificates"
+    assert allow(anna, "owner") == ""
+    assert ben.up().endswith("would change the secret sites/family.users.cfg")
 
 
 def test_a_repair_continues_from_an_old_copy(desks):

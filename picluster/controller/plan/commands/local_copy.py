@@ -5,6 +5,7 @@ from __future__ import annotations
 import hmac
 import io
 import json
+import re
 import tarfile
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -29,8 +30,8 @@ from picluster.sites.certificates.page import SERVED
 
 APPLIED = "applied.json"
 RECEIVERS = "notify.json"
-DERIVED_SECRETS = ("sites/", f"{SERVED}/")
-"""Each copy makes these by itself, such as certificates."""
+DERIVED_SECRETS = re.compile(rf"{SERVED}/.*|sites/.*(?<!\.users\.cfg)")
+"""Each copy makes these by itself, such as certificates. The lists of users are the owner's."""
 
 
 @frozen_dataclass
@@ -75,7 +76,7 @@ class LocalFolder:
                 if name in files:
                     yield f"the file {path} of {service.name}", files[name].content
             for _, name in service.secrets:
-                if name in self.material.service_secrets and not name.startswith(DERIVED_SECRETS):
+                if name in self.material.service_secrets and not DERIVED_SECRETS.fullmatch(name):
                     yield f"the secret {name}", self.material.service_secrets[name]
             for seed in service.seeds:
                 if (archive := files.get(seed_name(seed))) and archive.content:
