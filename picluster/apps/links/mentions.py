@@ -22,6 +22,14 @@ HOST_KEY = re.compile(r"host|server|broker|addr|ur[il]|target|endpoint|upstream|
 SCHEME = re.compile(r"(\w+)://(?:[^/\s]*@)?$")
 USUAL_PORTS = {"http": 80, "https": 443, "mqtt": 1883, "redis": 6379, "postgres": 5432, "postgresql": 5432, "mysql": 3306}
 CONTEXT_LENGTH = 120
+DNS_RECORD = re.compile(
+    r"""(?:^\s*(?:- +)?["']?|[\[,]\s*["'])\d+(?:\.\d+){3}(?:[ \t]+[A-Za-z][\w.-]*+)++\s*+(?:["'#]|$)"""  # man 5 hosts
+    r"|dns_hosts\b.*"  # Pi-hole's variable for such lines
+    r"|\b(?:address=/|host-record=|dhcp-host=).*"  # man 8 dnsmasq
+    r"|^\s*(?:- +)?answer:.*"  # a rewrite of AdGuard Home
+    r"|\sA\s+\d+(?:\.\d+){3}"  # a zone file, or Unbound's local-data
+)
+"""An address that a DNS server gives to its clients, and does not call itself."""
 
 
 @frozen_dataclass
@@ -41,12 +49,15 @@ class Mention:
 
 
 def find_mentions(text: str, hosts: Collection[str]) -> Iterator[Mention]:
-    """Yield each occurrence of these hosts in the text, except in comments and in values such as user names."""
+    """Yield each occurrence of these hosts in the text, except in comments, DNS records and values such as user names."""
     present_hosts = {host for host in hosts if host in text}
     for line in text.splitlines() if present_hosts else ():
         if line.lstrip().startswith(("#", ";", "//")) or not any(host in line for host in present_hosts):
             continue
+        records = [range(*record.span()) for record in DNS_RECORD.finditer(line)]
         for match in (match for match in WORD.finditer(line) if match[1] in present_hosts):
+            if any(match.start() in record for record in records):
+                continue
             preceding_text = line[max(0, match.start() - CONTEXT_LENGTH) : match.start()]
             scheme = SCHEME.search(preceding_text)
             port = int(match[2] or 0) or (USUAL_PORTS.get(scheme[1], 0) if scheme else 0)

@@ -86,6 +86,8 @@ def test_nodes_know_the_links_of_commands_files_and_variables(tmp_path):
     assert [line.partition(",")[0] for line in describe_cut_links(inventory, ["watch", "sensor"])] == [
         "sensor calls mqtt at mosquitto"
     ]
+    assert describe_cut_links(inventory, ["watch", "sensor"], with_docker=["mqtt"]) == []
+    assert [line.split()[0] for line in describe_cut_links(inventory, ["mqtt"], with_docker=["sensor"])] == ["notes"]
 
 
 @pytest.mark.parametrize(

@@ -151,7 +151,7 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
         show_lines(
             *(f"{name} stops on the Pis, and starts on {host.name} in {folders[name]}." for name in names),
             "What is replaced there is kept.",
-            *(f"! {warning}" for warning in describe_cut_links(inventory, names)),
+            *(f"! {warning}" for warning in describe_cut_links(inventory, names, {*apps} - {*names, *staying})),
             *_describe_left_timers(inventory, names),
             *_warn_of_stopped_name_servers(inventory, names),
             *proxy_lines,
