@@ -345,7 +345,7 @@ def _raise_for_status(response: http.client.HTTPResponse, url: str, *, ranged: b
     if response.status in TEMPORARY_STATUSES:
         raise _BusyError(message, wait_s)
     challenge = response.headers.get("WWW-Authenticate", "")
-    raise RefusedError(f"cannot download {url}: {message}. Try again later", response.status, challenge)
+    raise RefusedError(f"cannot download {url}: {message}", response.status, challenge)
 
 
 def _is_continuation(response: http.client.HTTPResponse, resume_offset: int, mark: str) -> bool:

@@ -15,7 +15,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from operator import methodcaller
 from pathlib import Path
 from typing import TypeVar
@@ -77,7 +77,10 @@ class ImageRegistry:
             return cached_file.read_bytes()
         accept = ", ".join((*INDEX_TYPES, *MANIFEST_TYPES))
         url = f"{_build_repository_url(reference)}/manifests/{which}"
-        content = self._request_with_login(reference, url, lambda web: web.get(url, LONGEST_DOCUMENT), {"Accept": accept})
+        with _explain_absence(_describe_missing_image(reference, which)):
+            content = self._request_with_login(
+                reference, url, lambda web: web.get(url, LONGEST_DOCUMENT), {"Accept": accept}
+            )
         digest = hashlib.sha256(content).hexdigest()
         if expected_digest and expected_digest != digest:
             raise ImageError(f"{url} does not match its digest. Try again later")
@@ -89,9 +92,10 @@ class ImageRegistry:
         ImageError."""
         url = f"{_build_repository_url(reference)}/manifests/{reference.tag}"
         accept = ", ".join((*INDEX_TYPES, *MANIFEST_TYPES))
-        return self._request_with_login(
-            reference, url, lambda web: web.fetch_header(url, "Docker-Content-Digest"), {"Accept": accept}
-        )
+        with _explain_absence(_describe_missing_image(reference, reference.tag)):
+            return self._request_with_login(
+                reference, url, lambda web: web.fetch_header(url, "Docker-Content-Digest"), {"Accept": accept}
+            )
 
     def fetch_configuration(self, reference: Reference, which: str) -> bytes:
         """Fetch the JSON configuration of the image with the tag or digest `which`, for a usual processor.
@@ -123,7 +127,8 @@ class ImageRegistry:
         first_url = url = f"{_build_repository_url(reference)}/tags/list?n=1000"
         has_links = False
         for _ in range(MOST_PAGES):
-            answer, link = self._request_with_login(reference, url, methodcaller("get_page", url, LONGEST_DOCUMENT), {})
+            with _explain_absence(f"{reference.registry} has no {reference.name}. Check its name"):
+                answer, link = self._request_with_login(reference, url, methodcaller("get_page", url, LONGEST_DOCUMENT), {})
             try:
                 page = dict.fromkeys(tag for tag in json.loads(answer)["tags"] or () if TAG.fullmatch(tag))
             except (ValueError, LookupError, TypeError):
@@ -264,6 +269,24 @@ class ImageRegistry:
                     f"Check its name, and the login of {login.user} in {login.source}" if login else add_login_advice,
                 )
         return self._logins_by_registry[registry]
+
+
+@contextmanager
+def _explain_absence(explanation: str) -> Iterator[None]:
+    """A registry answers with 404 for a repository, tag or digest that it lacks (MANIFEST_UNKNOWN, NAME_UNKNOWN)."""
+    try:
+        yield
+    except RefusedError as refused:
+        if refused.status != 404:
+            raise
+        raise RefusedError(explanation, refused.status, refused.challenge) from None
+
+
+def _describe_missing_image(reference: Reference, which: str) -> str:
+    repository = f"{reference.registry}/{reference.name}"
+    if which.startswith("sha256:"):
+        return f"{repository} has no image {which}. Its publisher may have deleted it"
+    return f"{repository} has no tag {which}. Check the spelling of the image's name and tag"
 
 
 def _obtain_authorization(reference: Reference, challenge: str, login: Login | None) -> str:

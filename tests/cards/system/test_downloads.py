@@ -192,8 +192,9 @@ def test_a_server_that_stays_busy_is_given_up(server: Server, cache: ImageCache)
 
 @pytest.mark.parametrize("status", [401, 403, 404, 410])
 def test_what_is_not_to_be_had_is_asked_for_once(server: Server, cache: ImageCache, status: int) -> None:
-    with pytest.raises(ImageError, match=f"cannot download .* {status} "):
+    with pytest.raises(ImageError, match=f"cannot download .* {status} ") as raised:
         fetched(server, cache, Page(DATA, statuses=[status], always=True))
+    assert "later" not in str(raised.value)
     assert len(server.asked) == 1
 
 

@@ -276,4 +276,4 @@ def test_one_image_that_its_registry_lacks_does_not_end_the_lookup_of_the_others
     home.write(gone="gone:1", notes="notes:1.9.0")
     shown = home.update("--to", "newest", code=1)
     assert ("✗ gone was not looked up" in shown, home.images) == (True, ["gone:1", "notes:1.10.1"])
-    assert "404" in home.update("gone", code=2)
+    assert "has no tag 1" in home.update("gone", code=2)

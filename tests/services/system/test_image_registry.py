@@ -108,9 +108,19 @@ def test_a_damaged_layer_is_not_kept(tmp_path):
     assert not registry.has(layer.digest)
 
 
-def test_an_unknown_tag_is_said_with_its_address(tmp_path):
-    with serving() as (reference, _), pytest.raises(ImageError, match=r"/v2/a/b/manifests/2.*404"):
-        ImageRegistry(tmp_path).document(reference, "2")
+@pytest.mark.parametrize(
+    ("ask", "told"),
+    [
+        (lambda registry, image: registry.document(image, "2"), "/a/b has no tag 2. Check"),
+        (lambda registry, image: registry.fetch_configuration(image, "2"), "/a/b has no tag 2. Check"),
+        (lambda registry, image: registry.document(image, f"sha256:{'0' * 64}"), "/a/b has no image sha256:000"),
+        (lambda registry, image: registry.fetch_tags(image), "has no a/b. Check"),
+    ],
+)
+def test_what_a_registry_lacks_is_not_put_off_until_later(tmp_path, ask, told):
+    with serving() as (reference, _), pytest.raises(ImageError, match=told) as raised:
+        ask(ImageRegistry(tmp_path), reference)
+    assert "later" not in str(raised.value)
 
 
 OWNER = Login("owner", "open sesame", "")
