@@ -14,7 +14,6 @@ Exit code 0: the services answer on that node.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from typing import Any
 
 from picluster.agent.commands.agent_access import (
@@ -87,15 +86,12 @@ def move_address(
     from picluster.agent.clients.agents import Agents, list_held_addresses  # noqa: PLC0415  the help does not need it
 
     agents = Agents(lambda _node, request: ask(request))
-    is_there = False
-    try:
+    status = agents.fetch_status()
+    is_there = status.node == to and address in list_held_addresses(status)
+    if is_there and address in (status.leaving or {}):
+        raise PiclusterError(f"{address} is leaving {to} at this moment. Run this again when it has moved")
+    if not is_there:
         agents.ask(None, Move(address, to, force))
-    except PiclusterError:
-        with suppress(PiclusterError):  # the refusal says more
-            status = agents.fetch_status()
-            is_there = status.node == to and address in list_held_addresses(status) and address not in (status.leaving or {})
-        if not is_there:
-            raise
     if no_wait:
         print(f"{address} is on {to} already" if is_there else f"{address} is moving to {to}")
         return

@@ -23,6 +23,17 @@ def test_a_move_to_the_holder_has_nothing_to_do(served, capsys, no_wait):
 
 def test_an_address_that_is_leaving_is_not_said_to_be_there(served, capsys):
     typed(served, "pi2", no_wait=True)
-    with pytest.raises(PiclusterError):
+    with pytest.raises(PiclusterError, match="web is leaving pi1"):
         typed(served, "pi1")
     assert capsys.readouterr().out == "web is moving to pi2\n"
+
+
+def test_a_move_to_the_holder_sends_no_request_that_would_be_shown_as_failed(served):
+    answers = []
+
+    def ask(request):
+        answers.append(served.asked(dict(request)))
+        return answers[-1]
+
+    move_address("web", "pi1", ask, force=False, no_wait=True)
+    assert [answer["ok"] for answer in answers] == [True]
