@@ -112,10 +112,10 @@ def show_service_logs(inventory_path: Path, inventory: Inventory, name: str, sel
             show_message(f"{service.name} keeps no log, since its Compose file has the logging driver none")
     watcher = MergingWatcher(inventory.nodes)
     with open_session(inventory_path, inventory, watcher) as session:
-        return print_merged_logs(Cluster(session.pool, inventory), watcher, query)
+        return print_merged_logs(Cluster(session.pool, inventory), watcher, query, name)
 
 
-def print_merged_logs(cluster: Cluster, watcher: MergingWatcher, query: Query) -> int:
+def print_merged_logs(cluster: Cluster, watcher: MergingWatcher, query: Query, name: str) -> int:
     """Print the lines that match the query from all nodes, merged by time, and return the exit code.
 
     Every member that is up is asked, since an earlier inventory may have placed the app there; a message names each silent
@@ -126,7 +126,8 @@ def print_merged_logs(cluster: Cluster, watcher: MergingWatcher, query: Query) -
     nodes = [node for node in members if node.name not in silent]
     for node in members:
         if node.name in silent:
-            show_message(f"{node.name} does not answer, so its lines are missing. If you can log in there, run this on it")
+            advice = f"If it is on, log in to it and run: picluster logs {name}"
+            show_message(f"{node.name} does not answer, so its lines are missing. {advice}")
     watcher.log = MergedLog((node.name for node in nodes), query, watcher.show_line, _show_note)
     outcomes = send_each(cluster.pool, nodes, StreamServiceLog(query))
     for node in nodes:

@@ -157,10 +157,12 @@ def test_the_logs_of_all_nodes_that_are_up_are_merged_by_time(capsys):
     watcher = MergingWatcher(nodes)
     with NodePool(enter, Prompts(watcher)) as pool:
         cluster = Cluster(pool, replace(inventory_of("pi1"), nodes=nodes))
-        assert print_merged_logs(cluster, watcher, Query("", ["home-assistant.service"], 4)) == 0
+        assert print_merged_logs(cluster, watcher, Query("", ["home-assistant.service"], 4), "home") == 0
     output, errors = capsys.readouterr()
     assert [line[:4] + line[-1] for line in output.splitlines()] == ["pi3 2", "pi4 3", "pi2 4", "pi3 5"]
-    assert "pi1 does not answer, so its lines are missing" in errors
+    assert (
+        "pi1 does not answer, so its lines are missing. If it is on, log in to it and run: picluster logs home\n" in errors
+    )
 
 
 def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):
