@@ -72,8 +72,10 @@ def condition_to_finding(condition: Condition, evidence: Evidence, observation: 
     command = condition.command
     if command == "picluster doctor":  # another check has the cure
         return Finding(verdict, observation or condition.text)
-    if command and evidence.place:
+    if evidence.place and command.startswith("picluster "):
         command += f" {evidence.place}" if command == UP_COMMAND else f" -i {evidence.place}"
+    elif evidence.place and command and condition.nodes:
+        command = evidence.build_root_command(command, ",".join(condition.nodes))
     return Finding(verdict, observation or condition.text, condition.advice, command)
 
 
