@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
+from picluster.core.conditions.services import ABSENT_STATES
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.model.events import AFTER_KILL, LAST_SECONDS, EventKind, Severity
 from picluster.core.model.inventory import Inventory
@@ -19,7 +20,7 @@ from picluster.core.texts.amounts import join_with_and
 from picluster.core.timed_commands import TimedRun
 from picluster.core.vitals.card_usage import CardUsage
 from picluster.notifications.rules import upkeep_alerts
-from picluster.notifications.rules.absences import Absences
+from picluster.notifications.rules.absences import BOOT_S, Absences
 from picluster.notifications.rules.alert import Alert, Topic, subject_of, topic_of
 from picluster.notifications.rules.alert_timers import AlertTimers
 from picluster.notifications.rules.announcer import TEXT_BYTES, Announcer, Moment
@@ -249,7 +250,8 @@ class Notifier:
         self.leading = self.peers.is_leader(self.build_report(now_s), now_s)
         if self.leading and self.peers.is_settled(now_s):
             protection = describe_protection(snapshot) if snapshot else ""
-            self._write_due_messages(Moment(now_s, wall_s, self._receivers, has_majority, protection))
+            running = [node.name for node in snapshot.nodes if node.state not in ABSENT_STATES] if snapshot else []
+            self._write_due_messages(Moment(now_s, wall_s, self._receivers, has_majority, protection), running)
 
     def queue_test_message(self, message_id: str, wall_s: float) -> None:
         """Queue a test message with this ID for all receivers, and end their pauses between retries. `wall_s` dates the
@@ -338,14 +340,20 @@ class Notifier:
             *upkeep_alerts.judge_certificate_expiries(self._settings.certificates, wall_s),
         ]
 
-    def _write_due_messages(self, moment: Moment) -> None:
-        """Write the due messages to the ledger: one about an unannounced power cut, or else those about the alerts."""
+    def _write_due_messages(self, moment: Moment, running_nodes: Collection[str]) -> None:
+        """Write the due messages to the ledger: one about an unannounced power cut, or else those about the alerts.
+
+        Only a node's notifier knows whether it has lost power, and that starts after its agent. So those of the
+        `running_nodes` are waited for.
+        """
         announcer = Announcer(self.ledger, self._timers, moment)
         running_s = moment.now_s - self._start.now_s
         peer_reports = self.peers.recent_reports(moment.now_s).values()
         if self.crashed or any(
             self._has_unannounced_power_cut(report) and report.running_s > running_s for report in peer_reports
         ):
+            if running_s < BOOT_S and {*running_nodes} - {self._start.node, *(report.node for report in peer_reports)}:
+                return
             crashed_nodes = {
                 report.node
                 for report in (*peer_reports, self.build_report(moment.now_s))

@@ -106,13 +106,25 @@ def test_an_app_that_leaks_is_named_once_a_day():
         (True, [("pi2", 9, 0), ("pi3", 0, 0)], ["All Pis lost power"]),
         (True, [("pi2", 0, 0), ("pi3", 0, None)], ["pi1 and pi2 lost power"]),
         (True, [("pi2", 9, None)], []),
-        (False, [("pi2", 9, 0)], ["pi2 lost power"]),
+        (False, [("pi2", 9, 0), ("pi3", 0, None)], ["pi2 lost power"]),
         (False, [("pi2", 0, 0)], []),
     ],
 )
 def test_a_power_cut_is_told_unless_a_node_was_running_meanwhile(crashed, others, expected):
     heard = [Report(node, node, earlier_s, untold_cut=cut) for node, earlier_s, cut in others]
     assert titles(looking(notifier(crashed=crashed), WELL, (0, 5, 7), *heard)) == expected
+
+
+@pytest.mark.parametrize("late", [("pi2",), ("pi2", "pi3")])
+def test_a_power_cut_waits_for_the_notifiers_of_all_running_nodes(late):
+    heard = [Report(node, node, 0, untold_cut=0) for node in ("pi2", "pi3")]
+    one = looking(notifier(crashed=True), WELL, range(0, 20, 2), *(report for report in heard if report.node not in late))
+    assert titles(one) == []
+    assert titles(looking(one, WELL, range(20, 30, 2), *heard)) == ["All Pis lost power"]
+
+
+def test_a_notifier_that_never_starts_only_delays_the_message():
+    assert titles(looking(notifier(crashed=True), WELL, range(0, 182, 2)))[:1] == ["pi1 lost power"]
 
 
 @pytest.mark.parametrize(
