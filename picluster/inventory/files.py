@@ -8,7 +8,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import TypeVar
 
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.inventory import MAX_INVENTORY_BYTES, Inventory
 from picluster.core.model.text_encoding import Document, decode
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory import load
@@ -64,11 +64,16 @@ def read_document(path: Path) -> Document:
 
 
 def read_file(path: Path, fix: str) -> Document:
-    """Read and decode a text file that a user saved. Raises InventoryError with the advice `fix` if it cannot be read."""
+    """Read and decode a text file that a user saved. Raises InventoryError with the advice `fix` if it cannot be read,
+    or is larger than an inventory may be."""
     try:
-        return decode(path.read_bytes(), str(path))
+        with path.open("rb") as file:
+            content = file.read(MAX_INVENTORY_BYTES + 1)
     except OSError as error:
         raise build_unreadable_error(path, error, fix) from error
+    if len(content) > MAX_INVENTORY_BYTES:
+        raise InventoryError([Mistake(str(path), None, "", f"is larger than {MAX_INVENTORY_BYTES >> 20} MiB", fix)])
+    return decode(content, str(path))
 
 
 def build_unreadable_error(path: Path, error: OSError, fix: str) -> InventoryError:

@@ -10,8 +10,8 @@ from functools import lru_cache
 
 from picluster import features
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.inventory import Configuration, Inventory
-from picluster.errors import Mistake
+from picluster.core.model.inventory import MAX_INVENTORY_BYTES, Configuration, Inventory
+from picluster.errors import InventoryError, Mistake
 from picluster.features import load_feature_parts
 from picluster.inventory.access import read_access
 from picluster.inventory.addresses import check_old_addresses, check_unique_addresses, read_addresses
@@ -67,7 +67,7 @@ class LoadedInventory:
 
     def write_for_nodes(self) -> bytes:
         """Return the inventory as nodes get it: the owner's text, with each app replaced by the sections that it stands
-        for."""
+        for. Raises InventoryError if that is too large."""
         text = self._text
         if self._expansion is not None:
             apps = apps_of(self.inventory).values()
@@ -78,7 +78,12 @@ class LoadedInventory:
             text = "\n".join(
                 [_remove_apps(normalize_toml_text(text)).rstrip("\n") + "\n", *(app.sections for app in apps), *origins]
             )
-        return text.encode(errors="surrogateescape")
+        content = text.encode(errors="surrogateescape")
+        if len(content) > MAX_INVENTORY_BYTES:
+            problem = f"is larger than {MAX_INVENTORY_BYTES >> 20} MiB with the settings of its apps"
+            fix = "Move long values from their Compose files into mounted files"
+            raise InventoryError([Mistake(self._findings.source, None, "", problem, fix)])
+        return content
 
 
 def load_with_details(text: str, source: str) -> LoadedInventory:

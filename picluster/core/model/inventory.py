@@ -27,6 +27,7 @@ DEFAULT_PORT = 7654
 """UDP port of the agents where the inventory names none."""
 DEFAULT_USER = "pi"
 DEFAULT_SSH_PORT = 22
+MAX_INVENTORY_BYTES = 1024 * 1024
 MOST_VOTERS = 7
 AUTO = "auto"
 """A placeholder for the name of the interface that carries the node's own address in the subnet."""

@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from picluster.core.console.options import Completion, Options, option
+from picluster.core.model.inventory import MAX_INVENTORY_BYTES
 from picluster.core.model.text_encoding import decode
 from picluster.errors import PiclusterError
 
@@ -127,7 +128,7 @@ def _has_secrets(path: Path) -> bool:
 def _is_inventory(path: Path) -> bool:
     """Return whether the file has a section `[cluster]`, even if it has mistakes."""
     with suppress(OSError):
-        if path.is_file():
+        if path.is_file() and path.stat().st_size <= MAX_INVENTORY_BYTES:
             lines = decode(path.read_bytes(), str(path), lenient=True).text.splitlines()
             return any(line.lstrip().startswith("[cluster]") for line in lines)
     return False

@@ -1,0 +1,32 @@
+"""An inventory has a limit of size, and all below it reaches the nodes."""
+
+from pathlib import Path
+
+import pytest
+
+from picluster.core.model.inventory import MAX_INVENTORY_BYTES
+from picluster.errors import InventoryError
+from picluster.inventory.files import read_for_nodes, read_inventory
+
+TEXT = '[cluster]\nname = "home"\n[nodes.pi1]\n#'
+
+
+def test_a_file_above_the_limit_is_refused(tmp_path):
+    (path := tmp_path / "home.toml").write_bytes(TEXT.ljust(MAX_INVENTORY_BYTES).encode())
+    assert read_inventory(path).cluster == "home"
+    path.write_bytes(TEXT.ljust(MAX_INVENTORY_BYTES + 1).encode())
+    with pytest.raises(InventoryError, match="larger than 1 MiB"):
+        read_inventory(path)
+
+
+def test_an_endless_file_is_refused_at_once():
+    with pytest.raises(InventoryError, match="larger than 1 MiB"):
+        read_inventory(Path("/dev/zero"))
+
+
+def test_the_sections_of_apps_count_too(tmp_path):
+    (tmp_path / "compose.yml").write_text(f"services: {{web: {{image: a, environment: {{A: {'b' * 2_000}}}}}}}")
+    app = '\n[apps.notes]\ncompose = "compose.yml"\naddress = "192.168.1.60"\n'
+    (path := tmp_path / "home.toml").write_bytes((TEXT.ljust(MAX_INVENTORY_BYTES - 200) + app).encode())
+    with pytest.raises(InventoryError, match="larger than 1 MiB with the settings of its apps"):
+        read_for_nodes(path)
