@@ -267,7 +267,7 @@ class ContainerImages:
         reference = Reference.read(image_name)
         platforms = list_node_platforms(facts)
         if not reference.digest and image_name not in self.notes:
-            self.notes[image_name] = self.fetch_latest_digest(image_name)
+            self.notes[image_name] = f"sha256:{hashlib.sha256(self._fetch_document(reference, reference.tag)).hexdigest()}"
         digest = reference.digest or self.notes[image_name]
         try:
             manifest, configuration = self._fetch_documents(reference, digest, platforms)
@@ -283,22 +283,29 @@ class ContainerImages:
 
     def _fetch_documents(self, reference: Reference, digest: str, platforms: Platforms) -> tuple[bytes, bytes]:
         """Return the manifest and the configuration of the image's variant, from the cache or the registry."""
-        if refusal := self._refusals.get((reference.name, digest)):
-            raise refusal
-        try:
-            manifest = self.registry.document(reference, digest)
-        except ImageError as error:
-            self._refusals[reference.name, digest] = error
-            raise
+        manifest = self._fetch_document(reference, digest)
         manifest_digest = choose_manifest(manifest, platforms)
         if manifest_digest is not None:
-            manifest = self.registry.document(reference, f"sha256:{manifest_digest}")
+            manifest = self._fetch_document(reference, f"sha256:{manifest_digest}")
         layer = read_layers(manifest)[0]
         self.registry.fetch(reference, layer, lambda _size: None)
         configuration = b"".join(self.registry.blob(layer).pieces())
         if manifest_digest is None and (architecture := read_architecture(configuration)) not in dict(platforms):
             raise ProvisionError(f"{WRONG_BOARD}: {platforms[0][0]} is needed, and it is for {architecture}")
         return manifest, configuration
+
+    def _fetch_document(self, reference: Reference, which: str) -> bytes:
+        """A registry that is silent keeps its caller waiting, so it is named first, and asked once for all nodes."""
+        repository = f"{reference.registry}/{reference.name}"
+        if refusal := self._refusals.get((repository, which)):
+            raise refusal
+        if not (which.startswith("sha256:") and self.registry.has(which.removeprefix("sha256:"))):
+            self.emit(f"looking up {repository} …")
+        try:
+            return self.registry.document(reference, which)
+        except ImageError as error:
+            self._refusals[repository, which] = error
+            raise
 
     def _fetch_documents_from_node(self, digest: str, platforms: Platforms, refusal: ImageError) -> tuple[bytes, bytes]:
         """Return the same from a node of this kind that has the pinned image. Without one, raise the registry's refusal."""

@@ -11,9 +11,12 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from picluster.errors import ImageError
+from picluster.inventory import load
 from picluster.services.containers.image import Layer, Reference
+from picluster.services.containers.image_choice import ContainerImages
 from picluster.services.system.image_registry import ImageRegistry
 from picluster.services.system.registry_logins import Login, Logins
+from tests.provision.example_nodes import BOOKWORM, INVENTORY
 
 LAYER = bytes(range(256)) * 4_000
 MANIFEST = json.dumps({"config": {}, "layers": []}).encode()
@@ -233,3 +236,14 @@ def test_old_downloads_stay_while_an_inventory_pins_them(tmp_path):
     assert list_remains() == contents[:4]
     (tmp_path / "home.toml").unlink()
     assert list_remains() == ()
+
+
+def test_a_lookup_names_its_registry_beforehand_and_asks_once_for_all_nodes(tmp_path):
+    with serving() as (reference, asked):
+        image, shown = f"{reference.registry}/a/b:2", []
+        inventory = load(f'{INVENTORY}[services.notes]\nimage = "{image}"\naddress = "web"\n', "home.toml")
+        images = ContainerImages(ImageRegistry(tmp_path), {}, print, lambda text: shown.append((text, len(asked))))
+        found = images.for_nodes(inventory, dict.fromkeys(("pi1", "pi2"), BOOKWORM))
+    assert shown == [(f"looking up {reference.registry}/a/b …", 0)]
+    assert ["has no tag 2" in found[node][image] for node in ("pi1", "pi2")] == [True, True]
+    assert asked.count(("/v2/a/b/manifests/2", "Bearer sesame")) == 1
