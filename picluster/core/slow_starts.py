@@ -4,8 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from picluster.core.conditions.reasons import Code
+from picluster.core.model.snapshot import ServiceNodeView
+
 LONGEST_START_S = 3_600
 MOST_PERIODS = 10
+SHARE_PATIENCE_S = 30
+"""The disks of a NAS spin up within this time."""
+
+
+def is_stuck_on_share(report: ServiceNodeView) -> bool:
+    """Tell whether a command should stop waiting for this start. The start itself continues when the server is back."""
+    return report.find_reason(Code.AWAITS_SHARE) is not None and report.for_s >= SHARE_PATIENCE_S
 
 
 def may_continue_start(

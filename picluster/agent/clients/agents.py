@@ -12,6 +12,7 @@ from picluster.agent.requests import GetStatus, Move, Standby
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, FloatingView, ServiceNodeView
 from picluster.core.model.status import AgentStatus, read_status
+from picluster.core.slow_starts import is_stuck_on_share
 from picluster.core.texts.services import describe_refusal, describe_state
 from picluster.errors import ControlError, PiclusterError
 
@@ -25,6 +26,8 @@ SERVICE_CHANGE_TIMEOUT_S = 90.0
 """How long a service may take to stop, or to begin its start."""
 STALE_REPORT_S = 1.0
 """How long after a restart the agent may still report the service's old state."""
+QUIET_S = 3.0
+"""A wait that lasts longer says what it is for."""
 CONFIRM_FAILURE_S = 5.0
 """How long a service has to stay failed: the report may be older than a restart, or its address may move on."""
 LONGEST_START_S = 7_200.0
@@ -115,12 +118,14 @@ class Agents:
         is_new: Callable[[str, ServiceNodeView], bool] = lambda _service, _report: True,
         patience_s: float = SERVICE_CHANGE_TIMEOUT_S,
         address: str | None = None,
+        show: Callable[[str], None] = lambda _text: None,
     ) -> dict[str, str]:
         """Wait until the services have passed their checks on the node, one has failed, or `patience_s` is over.
 
         Returns the reason for each service that has not passed, by name, failures first. Stopped and unknown services are
         left out. The timeout begins anew while a service is starting, up to `LONGEST_START_S`. `is_new` rejects a report
         from before a restart. If the services move with an `address`, waiting ends when that address goes to another node.
+        `show` is told what is waited for.
         """
         wait = self.make_wait(patience_s)
         started = set[str]()
@@ -136,12 +141,16 @@ class Agents:
             states = {name: report.state for name, report in unhealthy.items() if report}
             starting = {name for name, state in states.items() if state is ServiceState.STARTING}
             failed = {name for name, state in states.items() if state.is_trouble or (address and not state.can_run)}
+            failed |= {name for name, report in unhealthy.items() if report and is_stuck_on_share(report)}
             has_left = holder_of(snapshot, address) not in (node, None)
             if not unhealthy or failed & started or ((failed or has_left) and wait.waited_s > CONFIRM_FAILURE_S):
                 break
             if starting and wait.waited_s < LONGEST_START_S:
                 wait.extend()
             started |= starting
+            if wait.waited_s >= QUIET_S:
+                name = next(iter(unhealthy))
+                show(f"waiting for {name}: {_explain_unhealthy_service(node, unhealthy[name])}")
         failures_first = sorted(unhealthy.items(), key=lambda entry: not (entry[1] and entry[1].state.is_trouble))
         return {name: _explain_unhealthy_service(node, report) for name, report in failures_first}
 

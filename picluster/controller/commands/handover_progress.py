@@ -43,6 +43,8 @@ def await_services(agents: Agents, address: str, node: str) -> list[str]:
     """Wait until the apps and services of the address answer on that node; returns their names. Raises ControlError."""
     views = [view for view in agents.fetch_snapshot().services if view.address == address and not view.stopped]
     services = [view.name for view in views if not view.is_side_part]
-    for name, why in agents.wait_until_healthy(node, services, patience_s=START_S, address=address).items():
+    with open_handover_progress() as show:
+        problems = agents.wait_until_healthy(node, services, patience_s=START_S, address=address, show=show)
+    for name, why in problems.items():
         raise ControlError(f"{name} does not answer on {node} ({why}). See picluster services logs {name}")
     return list(dict.fromkeys(view.app_name for view in views if view.name in services))

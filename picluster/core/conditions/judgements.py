@@ -93,6 +93,7 @@ REASONS = {
     Code.QUEUED: _WARNING,
     Code.AWAITS_UNIT: _WARNING,
     Code.AWAITS_MEMORY: _WARNING,
+    Code.AWAITS_SHARE: _WARNING,
     # what to know while it runs
     Code.WORK_DONE: _REMARK,
     Code.ENDS_EARLY: _WARNING,

@@ -61,6 +61,7 @@ class Code(enum.Enum):
     QUEUED = "queued"
     AWAITS_UNIT = "awaits-unit"
     AWAITS_MEMORY = "awaits-memory"
+    AWAITS_SHARE = "awaits-share"
     # what to know while it runs
     WORK_DONE = "work-done"
     ENDS_EARLY = "ends-early"
@@ -140,6 +141,7 @@ SENTENCES = {
     Code.QUEUED: "other apps start first",
     Code.AWAITS_UNIT: "its start waits for another unit, which systemctl list-jobs names",
     Code.AWAITS_MEMORY: "it waits until {} MB of memory are free",
+    Code.AWAITS_SHARE: "it waits for the share {}, whose server does not answer",
     Code.WORK_DONE: "its work is done",
     Code.ENDS_EARLY: "it is restarted while {} starts",
     Code.MOVED_IN_VAIN: "it has failed on another Pi too, so it stays",

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from picluster.agent.requests import StartService, StopService
 from picluster.core.conditions.reasons import Code
-from picluster.core.console.dialogue import show_lines
+from picluster.core.console.dialogue import show_lines, show_progress
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service
 from picluster.core.model.snapshot import ServiceView
@@ -36,7 +36,7 @@ def control_services(cluster: Agents, action: str, names: Sequence[str], *, last
         cluster.ask(None, StartService(name) if action == "start" else StopService(name, lasting))
     views = []
     for name in reversed(names) if action == "stop" else names:
-        views.append(change_service_state(cluster, action, name, lasting=lasting))
+        views.append(change_service_state(cluster, action, name, lasting=lasting, show=show_progress))
         if action != "stop" and not views[-1].runs_on and not views[-1].is_side_part:
             break
     return views

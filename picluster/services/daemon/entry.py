@@ -29,7 +29,7 @@ from picluster.services.rules.start_queue import StartQueue
 from picluster.services.system.card_reader import CardReader
 from picluster.services.system.memory_watch import watch_memory
 from picluster.services.system.reported_version import read_reported_version
-from picluster.services.system.shares import Shares
+from picluster.services.system.shares import Shares, list_shares_in_check
 from picluster.services.system.systemd_bus import Systemd
 from picluster.services.system.used_devices import UsedDevices
 from picluster.volumes.system.drbd_kernel import release_suspended_writes
@@ -86,6 +86,9 @@ def run_executor() -> None:
             is_card_full=partial(card.ask, is_card_full, unknown=False),
             version=partial(card.ask, read_reported_version, unknown=(0, "")),
             file_system=partial(card.ask, Shares().file_system, unknown="unknown"),
+            shares_in_check=partial(
+                card.ask, partial(list_shares_in_check, ServiceProcesses().pids), unknown=tuple[str, ...]()
+            ),
             queue=partial(StartQueue, os.cpu_count() or 1, read_free_memory_mb),
         )
         executor = Executor(world)

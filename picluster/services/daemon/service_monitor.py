@@ -13,7 +13,7 @@ from picluster.core.model.executor_messages import (
 )
 from picluster.core.model.service_notes import DAMAGE_NOTE, end_note_name, parse_noted_exit_code, start_note_name
 from picluster.core.model.volume_notes import closing_note_name, fault_note_name, opening_note_name
-from picluster.services.daemon.share_watch import ShareWatch
+from picluster.services.daemon.share_watch import ShareWaits, ShareWatch
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.crash_loops import CrashHistory, build_failure_reason
 from picluster.services.rules.lifecycle import ServiceLifecycle
@@ -50,6 +50,7 @@ class ServiceMonitor:
         """The cached view of each service whose state does not change, and the time until which it is used."""
         self._last_views: dict[str, tuple[Task, UnitView, int]] = {}
         self._shares = ShareWatch(world.systemd, world.file_system)
+        self._share_waits = ShareWaits(world.shares_in_check)
         self._end_notes: dict[str, str] = {}
         """The last end note that has been dealt with, for each container of an app that should run."""
         self._started: set[str] = set()
@@ -265,6 +266,10 @@ class ServiceMonitor:
         obstacles.update(
             now_ns, next(self._find_unmet_needs(task, now_ns, state), None), notes, refusal, is_retried=task.once
         )
+        if task.shares and (
+            silent := self._share_waits.find_silent_shares(now_ns, task.name, is_starting=state == "activating")
+        ):
+            obstacles.delay = make_reason(Code.AWAITS_SHARE, " or ".join(silent))
         if was_blocked and not obstacles.cause:
             self._lifecycle.unblock(task.name)
         return obstacles

@@ -10,6 +10,7 @@ from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import list_mount_units
 
 CHECK_INTERVAL_NS = NS_PER_S
+LOOKS_UNTIL_SILENT = 3
 RETRY_NS = 15 * NS_PER_S
 ON_DEMAND = "autofs"
 """The file system type of a share that is mounted on demand. It counts as mounted until an attempt has failed."""
@@ -62,3 +63,25 @@ class ShareWatch:
             self._missing_since_ns[share] = now_ns
             for unit in units:
                 self._systemd.start(unit)
+
+
+class ShareWaits:
+    """Finds the starts that hang in the check of a mounted share. The executor must not look into one itself: a thread that
+    waits for a file server may be impossible to kill."""
+
+    def __init__(self, shares_in_check: Callable[[str], tuple[str, ...]]) -> None:
+        self._shares_in_check = shares_in_check
+        self._looks: dict[str, tuple[int, tuple[str, ...], int]] = {}
+        """By service: when it was looked at, the shares in its check then, and how many looks in a row have found some."""
+
+    def find_silent_shares(self, now_ns: int, service: str, *, is_starting: bool) -> tuple[str, ...]:
+        """Return the shares of a check that has lasted for some seconds. A quick start is never looked at."""
+        if not is_starting:
+            self._looks.pop(service, None)
+            return ()
+        looked_ns, shares, count = self._looks.setdefault(service, (now_ns, (), 0))
+        if now_ns >= looked_ns + CHECK_INTERVAL_NS:
+            shares = self._shares_in_check(service)
+            count = count + 1 if shares else 0
+            self._looks[service] = (now_ns, shares, count)
+        return shares if count >= LOOKS_UNTIL_SILENT else ()

@@ -111,6 +111,8 @@ class ExecutorDependencies:
     """The number and the digest of a service's installed version."""
     file_system: Callable[[str], str] = lambda _share: "unknown"
     """Returns the type of the file system that is mounted at a share, or an empty string if none is."""
+    shares_in_check: Callable[[str], tuple[str, ...]] = lambda _service: ()
+    """Returns the shares that a service's start is looking into."""
     queue: Callable[[], StartQueue] = StartQueue
     freezer: Freezer | None = None
     """Pauses services. Without a freezer, a service that should be paused is killed."""

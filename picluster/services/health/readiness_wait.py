@@ -18,7 +18,7 @@ from picluster.core.console.log_lines import clean_log_line
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.services import RunMode, Service, ServiceState
 from picluster.core.model.snapshot import CHANGING_STATES, ClusterSnapshot, ServiceView
-from picluster.core.slow_starts import may_continue_start
+from picluster.core.slow_starts import is_stuck_on_share, may_continue_start
 from picluster.core.texts.services import describe_place
 from picluster.provision.nodes.privileges import Rights
 from picluster.provision.nodes.requests import CommandRequest, Reply
@@ -98,6 +98,7 @@ def wait_until_services_answer(
             is_blocked |= bool(view.nodes) and all(
                 Effect.NEEDS_OWNER in judge_reasons(node_view.reasons).effects for node_view in view.nodes
             )
+            is_blocked |= any(map(is_stuck_on_share, view.nodes))
             is_busy = bool(states & {ServiceState.STARTING, ServiceState.STOPPING})
             if service.app:
                 is_busy = late_starts.is_worth_waiting_for(service, view, views, wait.waited_s)
@@ -115,15 +116,17 @@ def wait_until_services_answer(
                 silent.append(_build_silent_service(service, view, failure))
         if not waiting:
             break
-        report(_describe_wait([service for service in services if service.name in waiting], services))
+        report(_describe_wait([service for service in services if service.name in waiting], services, views))
     return silent
 
 
-def _describe_wait(awaited: Sequence[Service], services: Sequence[Service]) -> str:
+def _describe_wait(awaited: Sequence[Service], services: Sequence[Service], views: Mapping[str, ServiceView]) -> str:
     names = list(dict.fromkeys(service.app_name for service in awaited))
     count = f"{len(names)} of {len({service.app_name for service in services})} apps and services"
     text = f"waiting until {' and '.join(names) if len(names) <= 3 else count} answer{'s' * (len(names) == 1)}"
-    return "; ".join((text, *filter(None, map(advise_on_setup, awaited))))
+    reports = (report for service in awaited if service.name in views for report in views[service.name].nodes)
+    shares = dict.fromkeys(str(reason) for report in reports if (reason := report.find_reason(Code.AWAITS_SHARE)))
+    return "; ".join((text, *shares, *filter(None, map(advise_on_setup, awaited))))
 
 
 @dataclass

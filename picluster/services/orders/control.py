@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 
-from picluster.agent.clients.agents import STALE_REPORT_S, Agents, holder_of
+from picluster.agent.clients.agents import QUIET_S, STALE_REPORT_S, Agents, holder_of
 from picluster.agent.requests import RestartService, StartService, StopService
 from picluster.core.app_marks import describe_refusal
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ClusterSnapshot, ServiceNodeView, ServiceView
-from picluster.core.texts.services import describe_state
+from picluster.core.slow_starts import is_stuck_on_share
+from picluster.core.texts.services import describe_place, describe_state
 from picluster.errors import ControlError, PiclusterError
 
 REQUESTS: Mapping[str, Callable[[str], Mapping[str, str]]] = {
@@ -20,6 +21,8 @@ REQUESTS: Mapping[str, Callable[[str], Mapping[str, str]]] = {
     "start": StartService,
     "restart": RestartService,
 }
+Show = Callable[[str], None]
+"""Is told what a longer wait is for."""
 ALIVE = (ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL, ServiceState.STOPPING)
 
 
@@ -40,7 +43,9 @@ def list_service_nodes(service: ServiceView) -> tuple[str, ...]:
     return service.runs_on or tuple(nodes_that_tried)
 
 
-def change_service_state(agents: Agents, verb: str, name: str, *, lasting: bool = False) -> ServiceView:
+def change_service_state(
+    agents: Agents, verb: str, name: str, *, lasting: bool = False, show: Show = lambda _text: None
+) -> ServiceView:
     """Stop, start or restart the named service, as `verb` says, wait, and return its last state.
 
     The wait also ends at a failure or a timeout, so the state may not be the wanted one. A start of a failed service
@@ -54,14 +59,17 @@ def change_service_state(agents: Agents, verb: str, name: str, *, lasting: bool 
     if verb == "stop":
         agents.ask(None, StopService(name, lasting))
         return _wait_for_service(
-            agents, name, lambda current: current.stopped and not any(report.state in ALIVE for report in current.nodes)
+            agents,
+            name,
+            lambda current: current.stopped and not any(report.state in ALIVE for report in current.nodes),
+            show,
         )
     failed_nodes = [report.node for report in view.nodes if report.state is ServiceState.FAILED]
     if verb == "start":
         agents.ask(None, request)
         if failed_nodes and not view.stopped and not view.runs_on:
-            return change_service_state(agents, "restart", name)
-        return _wait_for_service(agents, name, lambda current: _is_running(current) or _has_failed(current))
+            return change_service_state(agents, "restart", name, show=show)
+        return _wait_for_service(agents, name, lambda current: _is_running(current) or _has_failed(current), show)
     if view.absence:
         raise ControlError(describe_refusal(view.absence))
     if view.stopped:
@@ -70,7 +78,7 @@ def change_service_state(agents: Agents, verb: str, name: str, *, lasting: bool 
         raise ControlError(f"{name} runs nowhere; see the reason with picluster services")
     holder = holder_of(snapshot, view.address)
     if view.run is RunMode.EVERYWHERE:
-        return _restart_in_turn(agents, view, holder)
+        return _restart_in_turn(agents, view, holder, show)
     # Only the holder starts it. The others forget that it has failed there, so that its address may return.
     asked_s = agents.now_s()
     for node in dict.fromkeys((*list_service_nodes(view), *failed_nodes)):
@@ -85,10 +93,10 @@ def change_service_state(agents: Agents, verb: str, name: str, *, lasting: bool 
         """Tell whether the service runs, and has started since the restart was requested."""
         return any(report.node in current.runs_on and report.for_s <= agents.now_s() - asked_s for report in current.nodes)
 
-    return _wait_for_service(agents, name, lambda current: is_restarted(current) or _has_failed(current))
+    return _wait_for_service(agents, name, lambda current: is_restarted(current) or _has_failed(current), show)
 
 
-def _restart_in_turn(agents: Agents, view: ServiceView, holder: str | None) -> ServiceView:
+def _restart_in_turn(agents: Agents, view: ServiceView, holder: str | None, show: Show) -> ServiceView:
     """Restart the service on one node after the other, and return its state afterwards.
 
     Nodes on which it is in trouble come first, and the holder of its address last. The restarts end at the first node on
@@ -106,7 +114,7 @@ def _restart_in_turn(agents: Agents, view: ServiceView, holder: str | None) -> S
             run."""
             return report.for_s <= agents.now_s() - asked_s
 
-        if problems := agents.wait_until_healthy(node, [view.name], is_new=is_new):
+        if problems := agents.wait_until_healthy(node, [view.name], is_new=is_new, show=show):
             view = get_service_view(agents.fetch_snapshot(node), view.name)
             if not any(report.node == node and report.state.is_trouble for report in view.nodes):
                 raise ControlError(
@@ -116,15 +124,24 @@ def _restart_in_turn(agents: Agents, view: ServiceView, holder: str | None) -> S
     return get_service_view(agents.fetch_snapshot(node), view.name)
 
 
-def _wait_for_service(agents: Agents, name: str, is_done: Callable[[ServiceView], bool]) -> ServiceView:
+def _wait_for_service(agents: Agents, name: str, is_done: Callable[[ServiceView], bool], show: Show) -> ServiceView:
     """Wait until `is_done` accepts the named service's state or the time is up, and return the last state."""
+    quiet_until_s = agents.now_s() + QUIET_S
+
+    def has_ended(snapshot: ClusterSnapshot) -> bool:
+        view = get_service_view(snapshot, name)
+        if is_done(view) or (not view.stopped and any(map(is_stuck_on_share, view.nodes))):
+            return True
+        if agents.now_s() >= quiet_until_s:
+            show(f"{name} {describe_place(view)}")
+        return False
 
     def is_starting(snapshot: ClusterSnapshot) -> bool:
         """Tell whether the service is starting on some node, and was not stopped by hand."""
         view = get_service_view(snapshot, name)
         return not view.stopped and any(report.state is ServiceState.STARTING for report in view.nodes)
 
-    return get_service_view(agents.wait(lambda snapshot: is_done(get_service_view(snapshot, name)), busy=is_starting), name)
+    return get_service_view(agents.wait(has_ended, busy=is_starting), name)
 
 
 def _is_running(service: ServiceView) -> bool:

@@ -3,15 +3,28 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from picluster.core.model.containers import list_mount_units
 from picluster.core.system.mounts import MountTable
+from picluster.core.unit_steps import SCRIPT_NAME, UnitStep
 
 HIDDEN = ("/home/", "/root/")
 """The folders that are hidden from the executor, which therefore cannot tell whether a path there is a link."""
 UNIT_FOLDERS = ("/run/systemd/generator", "/etc/systemd/system")
 MOST_LINKS = 8
+
+
+def list_shares_in_check(list_pids: Callable[[str], Iterable[int]], service: str) -> tuple[str, ...]:
+    """Return the shares that the service's start is looking into at this moment, by the step `check-shares`."""
+    for pid in list_pids(service):
+        with suppress(OSError):  # it has ended
+            words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[:-1]
+            if words[2:3] == [UnitStep.CHECK_SHARES] and words[1].endswith(SCRIPT_NAME):
+                return tuple(words[3:])
+    return ()
 
 
 class Shares:

@@ -1,14 +1,19 @@
 """A node without a share is no successor, and mounts it when its server is back."""
 
+import os
+import subprocess
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from picluster.core.model.executor_messages import Guard
 from picluster.core.model.services import ServiceState
 from picluster.services.daemon.daemon import Executor
-from picluster.services.system.shares import Shares
+from picluster.services.system.shares import Shares, list_shares_in_check
+from tests.patience import until
 from tests.services.daemon.test_daemon import HOME, Board, S
+from tests.support.step_script import StepScript
 
 TASK, UNIT = replace(HOME, shares=("/nas",)), "nas.mount"
 LACKS = (ServiceState.MISSING, "the share /nas is not mounted")
@@ -44,6 +49,23 @@ def test_starts_without_it_are_no_crashes_and_the_next_one_follows_at_once(board
     board.kind = "cifs"
     board.starts_end_in("active")
     assert (board.holds(TASK, 2), board.report()) == (1, (ServiceState.RUNNING, ""))
+
+
+def test_a_start_that_hangs_in_a_share_names_it_within_seconds(tmp_path):
+    board, script = Board(tmp_path / "leases"), StepScript(tmp_path / "node")
+    script.stand_in("findmnt", "read -r _")  # it waits, as for a server that is off
+    with subprocess.Popen([script.path, "check-shares", tmp_path], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as step:
+        until(script.take_calls, "the step looks into the share")
+        in_check = partial(list_shares_in_check, lambda _service: [os.getpid(), step.pid])
+        board.executor = Executor(replace(board.world, file_system=lambda _share: "nfs4", shares_in_check=in_check))
+        board.hears(Guard((TASK,)))
+        board.starts_end_in("activating")
+        board.holds(TASK, 2)
+        assert board.report() == (ServiceState.STARTING, "")
+        board.holds(TASK, 3)
+        assert board.report() == (ServiceState.STARTING, f"it waits for the share {tmp_path}, whose server does not answer")
+    board.holds(TASK, 2)
+    assert board.report() == (ServiceState.STARTING, "")
 
 
 def test_one_that_is_mounted_on_demand_lacks_from_a_failure_until_it_is_mounted(tmp_path):
