@@ -97,6 +97,8 @@ def _describe_cluster(path: Path) -> list[str]:
         observer_session.ObserverOptions, [f"--inventory={path}", f"--wait={observer_session.ARRIVAL_S}"], "picluster"
     )
     snapshot, _ = observer_session.observe_cluster(options, strangers=False)
+    if snapshot.observer_fault:
+        return [f"{snapshot.cluster}: unknown. {snapshot.observer_fault}"]
     if not any(node.version for node in snapshot.nodes):
         silence = f"{snapshot.cluster}: no Pi answered within {options.wait_s:g} s."
         return [

@@ -67,6 +67,9 @@ class Beacon(Protocol):
     def leave_out(self, addresses: Collection[IPAddress]) -> None:
         """Announce all of this machine's addresses but these from now on."""
 
+    def announce_again(self) -> None:
+        """Announce and query as after a start, although no address has changed."""
+
     def close(self) -> None:
         """Withdraw the mDNS announcement; takes at most half a second."""
         ...

@@ -112,6 +112,8 @@ def _draw_body(snapshot: ClusterSnapshot, frame: Frame, height: int, view: View)
     """
     spacer = [frame.draw_blank_row()] if height > AIRY_LINES and view.interactive else []
     height -= len(spacer)
+    if snapshot.observer_fault and view.browsing.page is not Page.HELP:
+        return spacer + _stack_panels(snapshot, frame, height, (trouble.PANEL, events.PANEL))
     match view.browsing.page:
         case Page.OVERVIEW:
             return spacer + _draw_overview(snapshot, frame, height, interactive=view.interactive)

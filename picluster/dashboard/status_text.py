@@ -22,7 +22,7 @@ def render_overview(snapshot: ClusterSnapshot) -> str:
     console = Console()
     frame = Frame(max(MIN_WIDTH, console.width) if console.is_terminal else PIPE_WIDTH)
     lines: list[Line] = []
-    for panels in BLOCKS:
+    for panels in BLOCKS[-1:] if snapshot.observer_fault else BLOCKS:
         block = [line for panel in panels for line in panel.draw(snapshot, frame, panel.heights(snapshot, frame)[-1])]
         lines += [frame.draw_blank_row(), *block] if lines and block else block
     if any(reason.code is Code.READING for problem in list_cluster_problems(snapshot) for reason in problem.reasons):

@@ -23,6 +23,8 @@ TROUBLE_STATES = (
 
 def describe_cluster_state(snapshot: ClusterSnapshot) -> str:
     """Return one sentence with the cluster's most important problem, or with how many voters may fail if it has none."""
+    if snapshot.observer_fault:
+        return snapshot.observer_fault
     if snapshot.is_waiting:
         return "waiting for the first heartbeats"
     causes = list_conditions_of_kind(

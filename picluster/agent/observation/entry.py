@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import secrets
 from collections.abc import Sequence
+from functools import partial
 from random import SystemRandom
 
 from picluster import __version__
@@ -13,6 +14,7 @@ from picluster.agent.observation.observer import Observer, ObserverPorts
 from picluster.core.interfaces import Datagrams
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.system.clock import BootClock
+from picluster.core.system.network.own_addresses import list_own_subnets
 from picluster.discovery.records import Announcement
 from picluster.discovery.system.beacon import ZeroconfBeacon
 from picluster.failover.system.datagrams import UdpDatagrams
@@ -31,7 +33,9 @@ def open_observer(inventory: Inventory, keyring: Keyring, hosts: Sequence[str] =
     identity = Identity(f"observer-{incarnation & 0xFFFFFF:06x}", Role.OBSERVER, incarnation)
     datagrams = open_datagrams(0, hosts, switch)
     beacon = open_beacon(inventory, identity, datagrams.port, hosts)
-    return Observer(identity, inventory, keyring, ObserverPorts(BootClock(), datagrams, beacon), SystemRandom())
+    is_on_one_machine = switch is not None or any(node.address and node.address.is_loopback for node in inventory.nodes)
+    ports = ObserverPorts(BootClock(), datagrams, beacon, None if is_on_one_machine else partial(list_own_subnets, hosts))
+    return Observer(identity, inventory, keyring, ports, SystemRandom())
 
 
 def open_datagrams(port: int, hosts: Sequence[str], switch: int | None) -> Datagrams:

@@ -18,7 +18,8 @@ from picluster import __version__
 from picluster.agent.log_handler import EventLogHandler
 from picluster.agent.messenger import Identity, Messenger
 from picluster.agent.observation.last_takeovers import LastTakeovers
-from picluster.agent.observation.snapshot_builder import collect_peer_reports, take_snapshot
+from picluster.agent.observation.listening import Gap, Listening, Subnets
+from picluster.agent.observation.snapshot_builder import PeerReport, collect_peer_reports, take_snapshot
 from picluster.agent.observation.snapshot_diff import ClusterChange, SnapshotDiff
 from picluster.core.frozen import frozen_dataclass, replace
 from picluster.core.interfaces import Beacon, Clock, Datagrams
@@ -44,6 +45,7 @@ class ObserverPorts:
     clock: Clock
     datagrams: Datagrams
     beacon: Beacon
+    list_subnets: Callable[[], Subnets] | None = None
 
 
 class Observer:
@@ -58,6 +60,7 @@ class Observer:
         self.messenger = Messenger(identity, inventory, keyring, ports.datagrams, chance)
         self._started_ns = self._clock.now_ns()
         self._due_ns = self._started_ns
+        self._listening = Listening(self._started_ns, ports.list_subnets)
         self._last_takeovers = LastTakeovers()
         self._diff = SnapshotDiff()
         self._events: list[tuple[float, EventView]] = []
@@ -93,12 +96,30 @@ class Observer:
         for _ in self.messenger.receive(now_ns):
             pass  # the links store heartbeats; an observer receives no other messages
         self.messenger.record_sightings(now_ns, self._beacon.sightings())
+        self._review_listening(now_ns)
         if now_ns >= self._due_ns:
             self._due_ns = now_ns + self._inventory.heartbeat_ns
             self._send_heartbeats(now_ns, links)
         elif challengers := [name for name, link in links.items() if link.echo != echoes.get(name)]:
             # Agents report nothing until they have their challenge back.
             self._send_heartbeats(self._clock.now_ns(), challengers)
+
+    def _review_listening(self, now_ns: int) -> None:
+        """After a gap, begin like a new observer: nobody has seen what happened meanwhile, or when."""
+        earlier_gap = self._listening.gap
+        self._listening.review(now_ns, self._inventory.heartbeat_ns, self.messenger.links.values())
+        if self._listening.gap in (None, earlier_gap):
+            return
+        self._diff = SnapshotDiff()
+        if self._listening.gap is Gap.HAS_SLEPT:
+            self._beacon.announce_again()  # the agents forget an observer after some minutes
+        if not earlier_gap:
+            self.warn("this computer cannot hear the Pis. For the events until it does: picluster events")
+
+    def _collect_current_reports(self, now_ns: int) -> dict[str, PeerReport]:
+        reports = collect_peer_reports(self.messenger, now_ns)
+        gap_end_ns = self._listening.gap_end_ns
+        return {name: report for name, report in reports.items() if not gap_end_ns or now_ns - report.age_ns > gap_end_ns}
 
     def run_for(self, duration_s: float) -> None:
         """Receive datagrams and send heartbeats for so many seconds, blocking meanwhile."""
@@ -112,15 +133,18 @@ class Observer:
         now_ns = self._clock.now_ns()
         wall_s = time.time()  # read once: the tenths belong to these seconds
         clock = time.strftime("%H:%M:%S", time.localtime(wall_s))
-        peer_reports = self._last_takeovers.drop_outdated_holds(collect_peer_reports(self.messenger, now_ns), now_ns)
-        listened_ns = now_ns - self._started_ns
+        self._review_listening(now_ns)
+        gap = self._listening.gap
+        peer_reports = self._last_takeovers.drop_outdated_holds(self._collect_current_reports(now_ns), now_ns)
+        listened_ns = 0 if gap else now_ns - self._listening.since_ns
         snapshot = take_snapshot(self._inventory, peer_reports, self.messenger.silent_ns, clock, listened_ns=listened_ns)
         arriving = listened_ns < ARRIVAL_NS
         remarks = [ClusterChange(Severity.WARNING, self._log_messages.popleft()) for _ in range(len(self._log_messages))]
         for news in (*remarks, *self._diff.compare(snapshot, arriving=arriving)):
             self._record_event(wall_s - news.ago_s, news)
         events = tuple(event for _, event in self._events)
-        return replace(snapshot, events=events, notices=(*snapshot.notices, *self.messenger.list_notices(now_ns)))
+        notices = (*snapshot.notices, *self.messenger.list_notices(now_ns))
+        return replace(snapshot, events=events, notices=notices, observer_fault=gap.value if gap else "")
 
     def _record_event(self, wall_s: float, news: ClusterChange) -> None:
         """Insert a change into the list of events by its wall-clock time, and drop the oldest ones beyond the limit.

@@ -393,6 +393,8 @@ class ClusterSnapshot:
     services: tuple[ServiceView, ...] = ()
     outdated: bool = False
     """Whether its source has stopped answering, so that this is only the last known state."""
+    observer_fault: str = ""
+    """Why nothing is known of the nodes, such as that the observer's computer has no network. `is_waiting` holds then."""
 
     def find_address(self, name: str | None) -> FloatingView | None:
         """Return the state of the floating address with this name, or None."""

@@ -30,12 +30,14 @@ class Outlook:
 def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
     """Judge whether everything would keep running if any one node died. Stopped workloads do not count.
 
-    The word is UNKNOWN for an outdated snapshot, and WAIT before the first heartbeats or while a workload changes. It is
-    DOWN without a quorum or with a workload down. It is AT RISK if a death would stop something, or a condition has that
-    effect. Otherwise it is SAFE, or READY if the takeover of an app was not tried.
+    The word is UNKNOWN for an outdated snapshot or a fault of the observer, and WAIT before the first heartbeats or while a
+    workload changes. It is DOWN without a quorum or with a workload down. It is AT RISK if a death would stop something, or
+    a condition has that effect. Otherwise it is SAFE, or READY if the takeover of an app was not tried.
     """
     if snapshot.outdated:
         return Outlook(Severity.BAD, "UNKNOWN", "The agent does not answer. This is the last known state.")
+    if snapshot.observer_fault:
+        return Outlook(Severity.WARNING, "UNKNOWN", snapshot.observer_fault)
     if snapshot.is_waiting:
         return Outlook(Severity.WARNING, "WAIT", "Waiting for the first heartbeats.")
     if not snapshot.quorum.is_held:

@@ -57,7 +57,8 @@ def run(options: StatusOptions) -> int:
         print(json.dumps({**fields, "readings": to_plain(judge_node_readings(snapshot))}, indent=2))
     else:
         print(render_status(snapshot, verbose=options.verbose), end="")
-        hints = (advise_if_no_node_answered(snapshot), describe_waiting_updates(snapshot), describe_balance_hint(snapshot))
+        silence = "" if snapshot.observer_fault else advise_if_no_node_answered(snapshot)
+        hints = (silence, describe_waiting_updates(snapshot), describe_balance_hint(snapshot))
         for hint in filter(None, hints):
             show_lines(hint)
     return EXIT_CODES[snapshot.health]
@@ -72,6 +73,8 @@ def advise_if_no_node_answered(snapshot: ClusterSnapshot) -> str:
     """Return what to do if no node has answered, or an empty string if any has, even only the local one."""
     if any(node.heard_s is not None or node.version for node in snapshot.nodes):
         return ""
+    if snapshot.observer_fault:
+        return f"the state of {snapshot.cluster} is unknown. {snapshot.observer_fault}"
     return f"no node of {snapshot.cluster} answered. To set them up: picluster up. To find out why: picluster doctor"
 
 

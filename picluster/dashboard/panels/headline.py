@@ -23,7 +23,11 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     if snapshot.is_waiting:
         style = QUIET
         health_text = f"{glyphs.states[NodeState.STARTING]} waiting"
-    counts_text = frame.fit(f"  {describe_counts(snapshot)}", room - cell_len(health_text))
+    counts = f"  {describe_counts(snapshot)}"
+    if snapshot.observer_fault:
+        health_text = f"{glyphs.attention} unknown"
+        counts = f"  ? of {len(snapshot.nodes)} Pis up"
+    counts_text = frame.fit(counts, room - cell_len(health_text))
     line = frame.draw_row(
         (health_text, style), (counts_text, PLAIN), ("  ", PLAIN), (name, STRONG), (f"  {snapshot.clock}", QUIET)
     )

@@ -59,6 +59,10 @@ class ZeroconfBeacon:
         with suppress(OSError):  # a byte is waiting already, or the thread has ended
             self._orders.send(b"\0")
 
+    def announce_again(self) -> None:
+        with suppress(OSError):  # the thread has ended
+            self._orders.send(b"\1")
+
     def close(self) -> None:
         """Send an mDNS goodbye and end the thread, waiting at most half a second. A second call does nothing."""
         if self._orders.fileno() < 0:

@@ -41,7 +41,8 @@ def run(
 ) -> None:
     """Announce this agent by mDNS, and pass the agents that are found to `report`, until the other end of `orders` closes.
     `interfaces` selects the interfaces by name or address; if it is empty, all but the loopback and those of containers are
-    used. `leave_out` returns the addresses that are not announced; a byte on `orders` says that they have changed."""
+    used. `leave_out` returns the addresses that are not announced; a byte on `orders` says that they have changed. The
+    byte 1 also begins a new session."""
     # zeroconf's own warnings (an interface without multicast, a failed send) are replaced by a single one from this module.
     logging.getLogger("zeroconf").setLevel(logging.CRITICAL)
     with asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:  # the default on Windows has no `add_reader`
@@ -63,6 +64,7 @@ class SessionSupervisor:
         self._leave_out = leave_out
         self._report = report
         self._wake = asyncio.Event()
+        self._is_renewal_due = False
         self.stopping = False
         self._logged_warnings: set[str] = set()
 
@@ -77,6 +79,7 @@ class SessionSupervisor:
         goodbye_due = False
         while not self.stopping or goodbye_due:
             self._wake.clear()  # before reading the interfaces, so that no change is missed
+            self._is_renewal_due = False
             interfaces = self._read_interfaces()
             session = await self._open_session(interfaces)
             failed = session is None and bool(interfaces)
@@ -114,7 +117,7 @@ class SessionSupervisor:
             if self._wake.is_set() and not self.stopping:
                 await asyncio.sleep(DEBOUNCE_S)
             self._wake.clear()
-            if timeout_s == RETRY_S or self._read_interfaces() != interfaces:
+            if timeout_s == RETRY_S or self._is_renewal_due or self._read_interfaces() != interfaces:
                 return
 
     def _open_address_watch(self) -> AddressWatch | None:
@@ -137,7 +140,9 @@ class SessionSupervisor:
             self._wake.set()
 
     def _read_orders(self, orders: socket.socket) -> None:
-        if not orders.recv(4_096):
+        received = orders.recv(4_096)
+        self._is_renewal_due |= 1 in received
+        if not received:
             asyncio.get_running_loop().remove_reader(orders)
             self.stopping = True
         self._wake.set()

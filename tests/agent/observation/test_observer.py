@@ -8,6 +8,7 @@ import os
 import threading
 from collections.abc import Collection
 from dataclasses import replace
+from ipaddress import ip_network
 from random import Random
 
 import pytest
@@ -18,14 +19,18 @@ from picluster.core.interfaces import ALL_DESCRIPTORS
 from picluster.core.model.discovered_agent import DiscoveredAgent
 from picluster.core.model.endpoint import Endpoint
 from picluster.core.model.inventory import Role
-from picluster.core.model.messages import Cause, Heartbeat, Held
+from picluster.core.model.messages import Cause, Hearing, Heartbeat, Held
 from picluster.core.model.snapshot import NodeState
+from picluster.core.texts.survival import judge_survival
+from picluster.dashboard.export import render_for_stdout
+from picluster.dashboard.status_text import render_overview
 from picluster.failover.wire import Keyring
 from tests import patience
 from tests.agent.support.workbench import HOMES, KEYRING, MS, SECOND, Beacon, Clock, Datagrams, inventory
 
 PLACE = Endpoint("10.77.0.1", 40_000)
 SIGHTING = DiscoveredAgent("observer-1", "bench", Role.OBSERVER, "1", (PLACE,), 1)
+HOME = ip_network("10.77.0.0/24")
 STRANGE = Keyring.parse(Keyring.fresh())
 
 
@@ -34,7 +39,9 @@ class Table:
 
     def __init__(self, keyring: Keyring = KEYRING) -> None:
         self.clock, self.datagrams, self.beacon = Clock(), Datagrams([]), Beacon()
-        ports = ObserverPorts(self.clock, self.datagrams, self.beacon)
+        self.subnets = {HOME}
+        self.hearings = ()
+        ports = ObserverPorts(self.clock, self.datagrams, self.beacon, lambda: self.subnets)
         self.observer = Observer(Identity("observer-1", Role.OBSERVER, 1), inventory(), keyring, ports, Random(1))
         self.wires = {name: Datagrams([]) for name in ("pi1", "pi2", "pi3")}
         self.nodes = {
@@ -57,7 +64,7 @@ class Table:
             wire.waiting = [(PLACE, data) for to, data in self.datagrams.sent if to == HOMES[name]]
             list(node.receive(self.clock.ns))
             beat = Heartbeat(Role.MEMBER, 1, True, False, False, 9_000_000, "1", node.links["observer-1"].challenge)
-            node.send(self.clock.ns, "observer-1", replace(beat, holds=held))
+            node.send(self.clock.ns, "observer-1", replace(beat, holds=held, hearings=self.hearings))
             self.datagrams.waiting += [(HOMES[name], data) for _, data in wire.sent]
             wire.sent.clear()
         self.datagrams.sent.clear()
@@ -140,6 +147,70 @@ def test_what_a_part_has_to_say_is_an_event_and_nothing_on_the_screen(capfd: pyt
     assert [event.text for event in table.observer.snapshot().events if "discovery" in event.text] == ["discovery: no way"]
     table.observer.close()
     assert "discovery" not in capfd.readouterr().err
+
+
+def watch(table, duration_s, speakers=()):
+    """Return the snapshots of a dashboard, while these nodes send heartbeats. The first of them holds web."""
+    table.hearings = tuple(Hearing(name, 1, 1_000, 0, 0) for name in speakers)
+    snapshots = []
+    for step in range(duration_s * 10):
+        table.pass_by(100 * MS)
+        due = [name for number, name in enumerate(speakers) if (step + number) % 2]
+        table.emit({name: (web(5_000 + table.clock.ns // MS),) if name == speakers[0] else () for name in due})
+        snapshots.append(table.observer.snapshot())
+    return snapshots
+
+
+ALL = ("pi1", "pi2", "pi3")
+GAP = "this computer cannot hear the Pis. For the events until it does: picluster events"
+
+
+@pytest.mark.parametrize(
+    ("sleep_s", "subnets", "silent_s", "sentence"),
+    [
+        (0, set(), 30, "has no network"),
+        (0, {ip_network("100.64.0.7/32")}, 30, "has left the network of the Pis"),
+        (3_600, set(), 30, "has no network"),
+        (3_600, {ip_network("192.168.7.0/24")}, 30, "has left the network of the Pis"),
+        (3_600, {HOME}, 5, "has slept"),
+    ],
+)
+def test_a_gap_of_the_observer_is_no_fault_of_the_nodes(sleep_s, subnets, silent_s, sentence):
+    table = Table()
+    earlier = watch(table, 4, ALL)[-1]
+    table.subnets = subnets
+    table.pass_by(sleep_s * SECOND)
+    gap = watch(table, silent_s)
+    table.subnets = {HOME}
+    gap += watch(table, 4)
+    assert {judge_survival(snapshot).word for snapshot in gap[0 if sleep_s else 5 :]} == {"UNKNOWN"}
+    assert all(snapshot.addresses[0].holder or snapshot.observer_fault for snapshot in gap)
+    for text in (render_overview(gap[20]), render_for_stdout(gap[20])):
+        assert sentence in text
+        assert "pi2" not in text
+    assert table.beacon.renewals == (subnets == {HOME}), "the beacon itself notices a change of the network"
+    later = watch(table, 5, ALL)[-1]
+    assert not later.observer_fault
+    assert later.addresses[0].holder == "pi1"
+    assert [event.text for event in later.events if event not in earlier.events] == [GAP]
+
+
+def test_heartbeats_that_have_waited_through_a_sleep_are_no_news():
+    table = Table()
+    watch(table, 4, ALL)
+    table.pass_by(60 * SECOND)
+    table.say()
+    assert table.observer.snapshot().observer_fault
+
+
+@pytest.mark.parametrize("sleep_s", [0, 3_600])
+def test_silence_in_a_working_network_is_an_outage(sleep_s):
+    table = Table()
+    watch(table, 4, ALL)
+    table.pass_by(sleep_s * SECOND)
+    snapshot = watch(table, 15)[-1]
+    assert judge_survival(snapshot).word == "DOWN"
+    assert {node.state for node in snapshot.nodes} == {NodeState.SILENT}
 
 
 class Unplugged(Datagrams):

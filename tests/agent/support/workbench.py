@@ -94,6 +94,10 @@ class Datagrams:
 class Beacon:
     waiting: list[DiscoveredAgent] = field(default_factory=list)
     left_out: frozenset[IPAddress] = frozenset()
+    renewals: int = 0
+
+    def announce_again(self) -> None:
+        self.renewals += 1
 
     def leave_out(self, addresses: Collection[IPAddress]) -> None:
         self.left_out = frozenset(addresses)

@@ -180,6 +180,18 @@ def test_two_on_one_machine_find_each_other_on_its_loopback() -> None:
 
 
 @isolated
+def test_a_beacon_that_announces_again_asks_for_the_others_anew() -> None:
+    with (
+        switch_with("10.77.0.11", "10.77.0.12", ipv6=False) as (_, boards),
+        ears_of(ear_on(boards[0], "pi1"), ear_on(boards[1], "pi2")) as (one, two),
+    ):
+        until(lambda: bool(one.hosts("pi2") and two.hosts("pi1")), one, two)
+        one.told.clear()
+        one.beacon.announce_again()
+        until(lambda: bool(one.told), one)
+
+
+@isolated
 def test_three_on_a_switch_find_each_other_and_say_goodbye() -> None:
     # Addresses that stay as they are: a goodbye between two sessions of its listener would go unheard.
     with (
