@@ -536,7 +536,9 @@ class Agent:
         if isinstance(observation, ForeignClaim):
             self._network.reachability.record_answer(now_ns, observation.address)
             effects = self.member.handle_foreign_claim(now_ns, observation.address, observation.mac)
-            return excuse_former_owner(effects, observation, self.inventory)
+            return excuse_former_owner(
+                effects, observation, self.inventory, lambda node: self.messenger.list_announced_hosts(now_ns, node)
+            )
         if isinstance(observation, GatewayAnswered):
             return self._effects.handle_gateway_answer(now_ns, observation.number)
         if isinstance(observation, GateRestored):

@@ -297,6 +297,10 @@ class Messenger:
         if link is not None and self.inventory.node(name) is not None:
             link.set_endpoint_hints(self._sightings.endpoint_hints(name, now_ns))
 
+    def list_announced_hosts(self, now_ns: int, name: str) -> set[str]:
+        """Return the addresses that the node announces by mDNS, also those that float by this node's inventory."""
+        return {hint.host for hint in self._sightings.endpoint_hints(name, now_ns)}
+
     def _link_observers(self, now_ns: int) -> None:
         """Keep a link to each observer that mDNS has found, so that it gets heartbeats. What observers send has no effect.
 
