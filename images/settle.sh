@@ -16,6 +16,15 @@ if [ -n "$2" ]; then
     command -v raspi-config >/dev/null && raspi-config nonint do_wifi_country "$2"
     command -v nmcli >/dev/null && nmcli radio wifi on && nmcli connection reload
 fi
+# netplan has given this boot its fixed address. A power cut during a later boot could empty netplan's file, but no key file.
+wired=/etc/NetworkManager/system-connections/picluster-wired.nmconnection
+if [ -s "$wired" ] && nmcli connection load "$wired"; then
+    sync "$wired"
+    grep -lsw eth0 /etc/netplan/50-cloud-init.yaml /etc/netplan/90-NM-*.yaml | xargs rm -f
+    netplan generate
+    nmcli connection reload
+    nmcli --wait 10 connection up picluster-wired
+fi
 # The clock has been set by now, or will be.
 rm -f /etc/apt/apt.conf.d/90picluster-first-boot
 # Everybody on the Pi can read the boot partition. cloud-init looks there at each boot, so what is left says who it is.

@@ -4,8 +4,8 @@ The structure follows Raspberry Pi Imager (rpi-imager, customization_generator.c
 modules. cloud-init reads these files with PyYAML, and silently skips what PyYAML rejects: so PyYAML writes them here as
 well, and they are read back and compared.
 
-A script (`images/settle.sh`) does three things at the end of the first boot that cloud-init cannot do: it restores the host
-key, switches Wi-Fi on, and removes secrets from the boot partition.
+A script (`images/settle.sh`) does four things at the end of the first boot that cloud-init cannot do: it restores the host
+key, switches Wi-Fi on, hands a fixed address from netplan to a key file, and removes secrets from the boot partition.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from picluster.cards.builtin_recipes import read_image_template
 from picluster.cards.card import WIRED, BootFile, Card, StaticAddress
 from picluster.cards.first_boot_kind import COMMAND_LINE, META_DATA, USER_DATA, Mechanism
 from picluster.cards.kernel_command_line import MEMORY_CGROUP_PARAMETERS, add_kernel_parameters, format_country_parameter
-from picluster.cards.network_manager import WIFI_PROFILE, render_wifi_profile
+from picluster.cards.network_manager import WIFI_PROFILE, WIRED_PROFILE, render_wifi_profile, render_wired_profile
 from picluster.errors import ImageError
 
 NETWORK_CONFIG = "network-config"
@@ -102,7 +102,7 @@ def _build_user_data(mechanism: Mechanism, card: Card) -> dict[str, Any]:
 
 
 def _build_write_files(mechanism: Mechanism, card: Card) -> list[dict[str, str]]:
-    """Return cloud-init's `write_files`: the host key, the rule for sudo, and any Wi-Fi profile or setting of apt.
+    """Return cloud-init's `write_files`: the host key, the rule for sudo, and any network profile or setting of apt.
 
     Raises ImageError for Wi-Fi on Ubuntu.
     """
@@ -114,6 +114,8 @@ def _build_write_files(mechanism: Mechanism, card: Card) -> list[dict[str, str]]
     ]
     if mechanism is Mechanism.UBUNTU:
         files.append({"path": APT_DATE_CHECK_FILE, "permissions": "0644", "content": 'Acquire::Check-Date "false";\n'})
+    elif card.address is not None:
+        files.append({"path": WIRED_PROFILE, "permissions": "0600", "content": render_wired_profile(card, card.address)})
     if card.wifi is not None:
         if mechanism is Mechanism.UBUNTU:
             raise ImageError(f"picluster cannot set up Wi-Fi on Ubuntu. Use a cable for {card.node}, or Raspberry Pi OS")

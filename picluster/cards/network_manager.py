@@ -3,7 +3,7 @@
 The format is GLib's key file (man 5 nm-settings-keyfile). Values are escaped. A Wi-Fi name that is not made of plain letters
 is written as the numbers of its bytes, which that man page allows: so any name is read back correctly.
 
-Wi-Fi is not configured by cloud-init's network configuration: by way of netplan, profiles were lost between boots.
+Neither is left to cloud-init's network configuration: by way of netplan, a power cut during a boot can erase a profile.
 NetworkManager only needs a file that root alone can read.
 """
 
@@ -18,6 +18,7 @@ from picluster.cards.card import WIRED, Card, StaticAddress, Wifi
 from picluster.errors import ImageError
 
 WIFI_PROFILE = "/etc/NetworkManager/system-connections/picluster-wifi.nmconnection"
+WIRED_PROFILE = "/etc/NetworkManager/system-connections/picluster-wired.nmconnection"
 PLAIN_SSID = re.compile(r"[A-Za-z][A-Za-z0-9_-]*")
 ESCAPES = {"s": " ", "n": "\n", "t": "\t", "r": "\r", "\\": "\\"}
 POWER_SAVE_OFF = "2"

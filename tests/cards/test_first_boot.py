@@ -25,7 +25,7 @@ from tests.no_reboot import without_permission
 pytestmark = pytest.mark.slow
 
 PRETEND = '#!/bin/sh\necho "${0##*/} $*" >>/called\n'
-PLAYED = ("systemctl", "raspi-config", "nmcli", "reboot", "poweroff", "shutdown", "halt")
+PLAYED = ("systemctl", "raspi-config", "nmcli", "netplan", "reboot", "poweroff", "shutdown", "halt")
 BOOT = "boot/firmware"
 MODEL, SERIAL = "Raspberry Pi 4 Model B Rev 1.4", "10000000abcdef01"
 
@@ -183,6 +183,8 @@ def test_the_end_of_a_first_boot_by_cloud_init(system: System) -> None:
     # What Raspberry Pi OS has made meanwhile, in place of what cloud-init had put there.
     system.put("etc/ssh/ssh_host_ed25519_key", b"another")
     system.put("etc/ssh/ssh_host_rsa_key", b"another")
+    system.put("etc/netplan/90-NM-1.yaml", b"network: {ethernets: {eth0: {}}}")
+    system.put("etc/netplan/90-NM-2.yaml", b"network: {ethernets: {eth01: {}}}")
     for command in document["runcmd"]:
         system.run(*command)
     assert system.text("etc/ssh/ssh_host_ed25519_key") == FULL.host_key.private
@@ -190,12 +192,17 @@ def test_the_end_of_a_first_boot_by_cloud_init(system: System) -> None:
     assert system.text("etc/ssh/ssh_host_ed25519_key.pub") == f"{FULL.host_key.public}\n"
     assert not system.has("etc/ssh/ssh_host_rsa_key")
     assert not system.has("run/picluster/host_key")
-    assert system.called[-5:] == [
+    assert [system.has(f"etc/netplan/90-NM-{number}.yaml") for number in (1, 2)] == [False, True]
+    assert system.called[-9:] == [
         "systemctl enable ssh.service",
         "systemctl restart ssh.service",
         "raspi-config nonint do_wifi_country DE",
         "nmcli radio wifi on",
         "nmcli connection reload",
+        "nmcli connection load /etc/NetworkManager/system-connections/picluster-wired.nmconnection",
+        "netplan generate",
+        "nmcli connection reload",
+        "nmcli --wait 10 connection up picluster-wired",
     ]
     left = system.text(f"{BOOT}/user-data")
     assert left.startswith("#cloud-config\n")

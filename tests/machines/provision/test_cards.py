@@ -29,7 +29,8 @@ def test_the_first_boot_of_trixie(stage: FlashedStage) -> None:
     assert "gpio" in pi.run("id", "--groups", "--name", "ada").split()
     lets_in_the_controller_alone(stage, "ada")
     is_found_as_a_fresh_card(stage)
-    assert pi.run("cat", "/etc/netplan/50-cloud-init.yaml").count("10.77.0.11/24") == 1
+    assert pi.run("nmcli", "--get-values", "GENERAL.CONNECTION", "device", "show", "eth0") == "picluster-wired"
+    assert pi.run("ls", "/etc/netplan") == "", "a power cut during a boot may empty these files"
     assert (pi.run("hostname"), pi.run("date", "--date=2026-01-15", "+%Z")) == ("pi1", "CET")
     assert pi.run("cloud-init", "schema", "--system").count("Valid schema") >= 2, "of user-data and network-config"
 
