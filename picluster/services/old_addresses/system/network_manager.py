@@ -6,7 +6,10 @@ import os
 import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 
+from picluster.core.portable.descriptors import sync_directory
+from picluster.core.system.durable import write_durably
 from picluster.core.system.programs import run
 from picluster.errors import ProvisionError
 from picluster.services.old_addresses.record import AddressChange
@@ -14,6 +17,8 @@ from picluster.services.old_addresses.record import AddressChange
 PROPERTIES = ("ipv4.method", "ipv4.addresses", "ipv4.gateway", "ipv4.dns", "ipv4.dns-search", "ipv4.dad-timeout")
 CONNECTED = "100 (connected)"
 """A device that another program has configured is `connected (externally)`."""
+KEY_FILES = Path("/etc/NetworkManager/system-connections")
+NETPLAN = Path("/etc/netplan")
 
 
 def _nmcli(*words: str) -> list[str]:
@@ -88,6 +93,23 @@ def _modify_profile(change: AddressChange, settings: Mapping[str, str], *, is_la
     _nmcli("connection", "modify", *(() if is_lasting else ("--temporary",)), change.earlier["uuid"], *words)
     if is_lasting:
         os.sync()
+        _move_to_key_file(change.earlier["uuid"])
+
+
+def _move_to_key_file(uuid: str) -> None:
+    """Take the profile out of its own file in netplan's folder, which NetworkManager writes anew at each boot without a
+    sync. The connection stays up, since the profile keeps its UUID."""
+    source = NETPLAN / f"90-NM-{uuid}.yaml"
+    if not source.exists():
+        return
+    rows = (line.partition(":") for line in _nmcli("--escape", "no", "--get-values", "UUID,FILENAME", "connection", "show"))
+    file = next(Path(name) for profile, _, name in rows if profile == uuid)
+    if file.parent != KEY_FILES:
+        write_durably(KEY_FILES / f"picluster-{uuid}.nmconnection", file.read_bytes(), 0o600)
+    source.unlink()
+    sync_directory(NETPLAN)
+    run("netplan", "generate", kind=ProvisionError)
+    _nmcli("connection", "reload")
 
 
 def set_addresses(change: AddressChange, addresses: Sequence[str], *, is_lasting: bool) -> None:
