@@ -1,4 +1,5 @@
-"""The part `network` of the wanted state: kernel settings for floating addresses, and Wi-Fi settings for discovery.
+"""The part `network` of the wanted state: kernel settings for floating addresses, Wi-Fi settings for discovery, and
+copies of netplan's files.
 
 NetworkManager needs no settings for the address itself (docs/concepts/failover.md). A guest is not changed.
 """
@@ -7,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from picluster.provision.node_context import COMMAND_LINE, NodeContext
+from picluster.provision.node_context import COMMAND_LINE, NETPLAN_PACKAGE, NodeContext
 from picluster.provision.resources import Dependency, KernelParameters, Resource, TextFile, build_managed_file
 from picluster.provision.restarts import Effect
 from picluster.provision.settings import Sysctl
@@ -31,6 +32,13 @@ UDEV_RULE = "/etc/udev/rules.d/90-picluster-wifi.rules"
 UDEV_TEXT = 'ACTION=="add", SUBSYSTEM=="net", KERNEL=="wl*", RUN+="/usr/sbin/iw dev %k set power_save off"\n'
 COUNTRY_WORD = "cfg80211.ieee80211_regdom="
 COUNTRY_FILE = "/etc/modprobe.d/picluster-wifi.conf"
+NETPLAN_SCRIPT = "/usr/local/libexec/picluster-netplan"
+NETPLAN_DROP_IN = "/etc/systemd/system/NetworkManager.service.d/picluster-netplan.conf"
+NETPLAN_TEXT = f"""[Service]
+ExecStartPre=-+{NETPLAN_SCRIPT} before /etc/netplan /var/lib/picluster/netplan
+ExecStartPost=-+{NETPLAN_SCRIPT} after /etc/netplan /var/lib/picluster/netplan
+"""
+"""With `-`, a failure does not keep the network down. `+` lifts the unit's sandbox (man 5 systemd.service)."""
 
 
 def resources(context: NodeContext) -> Iterator[Resource]:
@@ -44,6 +52,9 @@ def resources(context: NodeContext) -> Iterator[Resource]:
     if context.wireless_interfaces:
         yield from _declare_wifi_country(context)
         yield from _declare_power_saving_off(context)
+    if context.has_network_manager and NETPLAN_PACKAGE in context.facts.packages:
+        yield TextFile(PART, NETPLAN_SCRIPT, context.material.units["picluster-netplan"].encode(), 0o755)
+        yield build_managed_file(PART, NETPLAN_DROP_IN, NETPLAN_TEXT)
 
 
 def packages(context: NodeContext) -> Iterator[str]:

@@ -24,6 +24,7 @@ OLD_CONTROLLERS = "/proc/cgroups"
 WATCHDOG = "/sys/class/watchdog/watchdog0/state"
 VENDOR_WATCHDOG = "/usr/lib/systemd/system.conf.d/40-rpi-enable-watchdog.conf"
 NETWORK_MANAGER = "NetworkManager.service"
+NETPLAN_PACKAGE = "netplan.io"
 UDEV = "systemd-udevd.service"
 SSHD_CONFIG = "/etc/ssh/sshd_config"
 DEFAULT_AUTHORIZED_KEYS = frozenset({".ssh/authorized_keys", "%h/.ssh/authorized_keys"})
@@ -31,7 +32,7 @@ TIME_SERVERS = {"chrony": "chrony.service", "ntpsec": "ntpsec.service", "openntp
 """Packages that set the clock, and their units, where the user chose another one than systemd's."""
 CONTEXT_QUERY = FactsQuery(
     files=("/etc/passwd", "/etc/group", COMMAND_LINE, CONTROLLERS, OLD_CONTROLLERS, WATCHDOG, VENDOR_WATCHDOG, SSHD_CONFIG),
-    packages=("raspberrypi-sys-mods", "rpi-swap", "dphys-swapfile", "tzdata", *TIME_SERVERS),
+    packages=("raspberrypi-sys-mods", "rpi-swap", "dphys-swapfile", "tzdata", NETPLAN_PACKAGE, *TIME_SERVERS),
     units=(NETWORK_MANAGER, UDEV, "ssh.service", "avahi-daemon.service"),
 )
 """The facts that decide which resources a node gets."""

@@ -29,6 +29,7 @@ from picluster.provision.needs import Needs
 from picluster.provision.node_context import (
     COMMAND_LINE,
     CONTEXT_QUERY,
+    NETPLAN_PACKAGE,
     NETWORK_MANAGER,
     SSHD_CONFIG,
     UDEV,
@@ -206,7 +207,7 @@ _EXAMPLE_NODES = (
             WATCHDOG: _make_example_file("inactive"),
             SSHD_CONFIG: _make_example_file(""),
         },
-        packages={"raspberrypi-sys-mods": "", "rpi-swap": ""},
+        packages={"raspberrypi-sys-mods": "", "rpi-swap": "", NETPLAN_PACKAGE: ""},
         units=dict.fromkeys((NETWORK_MANAGER, UDEV, "ssh.service", "avahi-daemon.service"), _RUNNING_UNIT),
     ),
     Facts(system="debian", interfaces=_WIFI, files={COMMAND_LINE: _make_example_file("")}, packages={"dphys-swapfile": ""}),

@@ -372,6 +372,13 @@ def test_a_reverted_setting_of_the_kernel_is_found() -> None:
     assert "net.ipv4.conf.all.arp_ignore" in what(found)
 
 
+def test_netplans_files_are_kept_only_where_networkmanager_has_them() -> None:
+    drop_in = "/etc/systemd/system/NetworkManager.service.d/picluster-netplan.conf"
+    with_netplan = replace(TRIXIE, packages={**TRIXIE.packages, "netplan.io": "1.1.2"})
+    assert "picluster-netplan before /etc/netplan" in written(plan("pi1", with_netplan))[drop_in]
+    assert drop_in not in written(plan("pi1", BOOKWORM))
+
+
 def test_new_wifi_is_made_to_listen() -> None:
     after = replace(done("pi1", TRIXIE), interfaces=(CABLE,))
     again = replace(after, interfaces=(CABLE, InterfaceFact("wlan1", "", (), wireless=True, up=True)))

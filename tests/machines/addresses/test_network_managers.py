@@ -48,11 +48,11 @@ def _netplan():
             ensure_root_system(print, WITH_NETPLAN)
 
 
-def world_with(settings):
+def world_with(settings, with_netplan="pi3"):
     class World(FreshWorld):
         def layers(self, name):
             layers = super().layers(name)
-            return (layers[0], cache_directory_of(WITH_NETPLAN) / "root") if name == "pi3" else layers
+            return (layers[0], cache_directory_of(WITH_NETPLAN) / "root") if name == with_netplan else layers
 
         def _uses_network_manager(self, _name):
             return True
@@ -60,6 +60,7 @@ def world_with(settings):
         def _write_card_files(self, name, root):
             super()._write_card_files(name, root)
             path, text = settings[name]
+            (root / PROFILE).unlink(missing_ok=True)
             (root / path).parent.mkdir(exist_ok=True)
             (root / path).write_text(text)
             (root / path).chmod(0o644 if path == NETWORKD else 0o600)
@@ -209,3 +210,38 @@ def test_the_way_back_keeps_later_edits_and_is_on_trial(stage):
         edit_network(stage, "pi1", "ipv4.addresses 10.88.0.21/24 ipv4.gateway 10.88.0.1", "")
         said = stage.pi("pi1").run("sh", "-c", f"sleep 2; ! {' '.join(PROGRAM)} share 2>&1")
         assert "is outside its present network, in which it has 10.88.0.21/24" in said
+
+
+UUID = "75a1216a-9d1a-30cd-8aca-ace5526ec021"
+FROM_IMAGER = f"etc/netplan/90-NM-{UUID}.yaml"
+IN_NETPLAN = (
+    f"network: {{version: 2, ethernets: {{eth0: {{renderer: NetworkManager, addresses: [10.77.0.11/24],"
+    f" networkmanager: {{uuid: {UUID}, name: netplan-eth0}},"
+    f" routes: [{{to: default, via: {ADDRESS}}}], nameservers: {{addresses: [{NAME_SERVER}]}}}}}}}}\n"
+)
+
+
+@fresh(1, powered=False, world_type=world_with({"pi1": (FROM_IMAGER, IN_NETPLAN)}, "pi1"), most_s=600.0)
+def test_a_power_cut_that_empties_netplans_files(stage):
+    """Debian's NetworkManager does not write these files at its start, so the test does the damage."""
+
+    def boot_after(damage, address):
+        stage.pi("pi1").run("sh", "-c", f"{damage}; sync -f /etc")
+        stage.world.cut("pi1")
+        stage.world.plug_all()
+        await_addresses(stage, {"pi1": address}, 60.0)
+
+    new(stage, "--subnet", "10.77.0.0/24")
+    stage.world.flash("pi1", replace(card_of(stage, "pi1"), network_manager=True))
+    stage.world.boot_all()
+    stage.picluster("up", "--yes", most_s=400.0)
+    empty_all = "find /etc/netplan -type f -exec truncate --size=0 {} +"
+    boot_after("true", OLD["pi1"])
+    boot_after(empty_all, OLD["pi1"])
+    assert stage.pi("pi1").run("cat", f"/{FROM_IMAGER}") == IN_NETPLAN.strip()
+
+    for action in (("try", OLD["pi1"], NEW["pi1"]), ("keep",), ("drop",)):
+        stage.pi("pi1").run(*PROGRAM, *action)
+    await_addresses(stage, {"pi1": NEW["pi1"]})
+    boot_after(empty_all, NEW["pi1"])
+    assert stage.pi("pi1").run("ls", "/etc/netplan") == ""

@@ -1,0 +1,65 @@
+"""The script around NetworkManager's start, with a power cut at each state in which that start can leave netplan's files."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+import picluster
+
+SCRIPT = Path(picluster.__file__).parent / "provision/systemd/picluster-netplan"
+SETTINGS = {"90-NM-cable.yaml": "cable\n", "90-NM-wi fi.yaml": "password\n"}
+
+
+class Pi:
+    def __init__(self, root):
+        self.root = root
+        self.folder = root / "netplan"
+        self.folder.mkdir()
+        self.write(SETTINGS)
+        (root / "bin").mkdir()
+        (root / "bin/netplan").write_text(f'#!/bin/sh\necho "$*" >>"{root}/calls"\n')
+        (root / "bin/netplan").chmod(0o755)
+
+    def run(self, *steps):
+        environment = {**os.environ, "PATH": f"{self.root}/bin:{os.environ['PATH']}"}
+        for step in steps:
+            subprocess.run(["sh", SCRIPT, step, self.folder, self.root / "copies"], check=True, env=environment)
+
+    def write(self, files):
+        for name, text in files.items():
+            if text is None:
+                (self.folder / name).unlink()
+            else:
+                (self.folder / name).write_text(text)
+                (self.folder / name).chmod(0o600)
+
+    def read(self):
+        return {file.name: file.read_text() for file in self.folder.iterdir()}
+
+
+@pytest.mark.parametrize(("steps", "left"), [(["before"], ""), (["before"], None), (["before", "after"], "")])
+def test_the_settings_survive_two_cuts_in_a_row(tmp_path, steps, left):
+    pi = Pi(tmp_path)
+    for _ in range(2):
+        pi.run(*steps)
+        pi.write(dict.fromkeys(SETTINGS, left))
+    pi.run("before")
+    assert pi.read() == SETTINGS
+    assert (tmp_path / "calls").read_text() == "generate\n" * 2
+    assert not any(path.stat().st_mode & 0o077 for path in (tmp_path / "copies", *pi.folder.iterdir()))
+
+
+def test_what_the_owner_edits_or_deletes_stays_so(tmp_path):
+    pi = Pi(tmp_path)
+    pi.run("before", "after")
+    pi.write({"90-NM-cable.yaml": "edited\n", "90-NM-wi fi.yaml": None, "empty.yaml": ""})
+    edited = pi.read()
+    pi.run("before")
+    assert pi.read() == edited
+    assert not (tmp_path / "calls").exists()
+    pi.write({"90-NM-cable.yaml": ""})
+    pi.run("before", "after")
+    assert pi.read() == edited
+    assert [file.name for file in (tmp_path / "copies").iterdir()] == ["90-NM-cable.yaml"]
