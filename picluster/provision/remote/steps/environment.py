@@ -18,7 +18,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from picluster.provision.remote.card.damage import is_environment_whole
+from picluster.provision.remote.card.damage import is_environment_whole, record_compiled_modules
 from picluster.provision.remote.commands import CommandFailed
 from picluster.provision.remote.failure import Failure, build_write_failure
 from picluster.provision.remote.manifest import sync_folder
@@ -96,6 +96,7 @@ def _build_environment(
     problem = _test_program(context, build_directory, program)
     if problem is not None:
         raise Failure(f"{program} fails with these wheels: {problem}")
+    record_compiled_modules(build_directory)
     context.node.commands.run("sync", "--file-system", str(build_directory))
 
 

@@ -151,3 +151,43 @@ def test_damage_to_any_of_its_files_is_found_and_mended(node: Pretended, damage)
         damage(place / name)
         assert node.do(step) == [True]
         assert (place / name).read_bytes() == content
+
+
+def compile_helper(place: Path) -> None:
+    subprocess.run([place / "bin/python3", "-I", "-c", "import helper"], check=True)
+
+
+@pytest.mark.parametrize(
+    "spoil",
+    [
+        lambda content: content[:30] + bytes(len(content) - 30),
+        lambda content: content[:-9],
+        lambda content: content.replace(b"NUMBER", b"MUMBER"),
+    ],
+    ids=["zeros", "cut off", "it still loads"],
+)
+def test_a_damaged_compiled_module_is_found_and_replaced(node: Pretended, spoil) -> None:
+    step = MakeEnvironment(PLACE, wheels(node), "App")
+    node.do(step)
+    place = node.at(PLACE)
+    [compiled] = place.rglob("helper*.pyc")
+    compiled.write_bytes(spoil(compiled.read_bytes()))
+    assert not is_environment_whole(place)
+    assert node.do(step) == [True]
+    assert said(place, "App").startswith("app 42")
+
+
+def test_a_module_that_python_compiles_later_is_no_damage_until_it_does_not_load(node: Pretended) -> None:
+    node.do(MakeEnvironment(PLACE, wheels(node), "App"))
+    place = node.at(PLACE)
+    [compiled] = place.rglob("helper*.pyc")
+    recorded = compiled.read_bytes()
+    os.utime(place / SITE / "helper.py", (1, 1))  # as on a card that was copied file by file
+    compile_helper(place)
+    assert compiled.read_bytes() != recorded
+    assert is_environment_whole(place)
+    compiled.write_bytes(compiled.read_bytes()[:16] + bytes(100))
+    assert not is_environment_whole(place)
+    for damage in reversed(DAMAGES):
+        damage(compiled)
+        assert is_environment_whole(place), "Python ignores such a file"
