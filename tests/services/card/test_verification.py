@@ -4,13 +4,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from picluster.controller.plan.desired_state import SSH_DROP_IN
 from picluster.core.conditions.notes import parse_reasons
 from picluster.core.model.service_notes import DAMAGE_NOTE, NOTE_BYTES, note_path
 from picluster.provision.remote.apply import execute_steps
 from picluster.provision.remote.facts import collect_facts
 from picluster.provision.steps import DiscardDamage, Remove, Restore, Write, encode_step
 from picluster.services.card.system.verification import verify_files
-from tests.machines.cards.damage import DAMAGES, lose
+from tests.machines.cards.damage import DAMAGES, fill_with_zeros, lose
 from tests.provision.remote.stage import OWN, Pretended
 
 UNIT = "/etc/systemd/system/container-wiki.service"
@@ -70,6 +71,14 @@ def test_files_that_the_owner_or_other_programs_may_change_are_left_out(node):
     lose(node.at("/etc/mosquitto/conf.d/home.conf"))
     node.at(KEY).write_text("edited")
     assert verify(node) == []
+
+
+@pytest.mark.parametrize("path", [SSH_DROP_IN, "/etc/sysctl.d/90-picluster-card.conf", "/etc/sudoers.d/020_picluster"])
+@pytest.mark.parametrize("change", [*DAMAGES, lambda file: file.unlink() or file.symlink_to("/dev/null")])
+def test_a_setting_that_the_owner_has_switched_off_is_drift(node, path, change):
+    apply(node, write(path))
+    change(node.at(path))
+    assert verify(node) == ([path] if change is fill_with_zeros else [])
 
 
 def test_a_file_that_is_being_replaced_is_no_damage(node):

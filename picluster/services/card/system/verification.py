@@ -9,6 +9,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 import time
 from collections.abc import Callable, Collection, Iterator
@@ -28,6 +29,8 @@ from picluster.services.updates.items import is_container_file
 SOFTWARE = "/opt/picluster"
 LIBRARIES = f"{SOFTWARE}/lib"
 """Stands for the software in the report. Whether to build that again, `up` decides by a look of its own."""
+SETTING = re.compile(r"/etc/(?!picluster|systemd/system/).*")
+"""Matches what picluster has set in other programs, such as SSH, sudo or the journal. Services start without these files."""
 SECOND_LOOK_S = 1.0
 STARTS_POLL_S = 5.0
 LONGEST_WAIT_S = 900.0
@@ -40,8 +43,15 @@ def list_linked_images(node: Node) -> dict[str, str]:
     return {f"{IMAGES}/{link.name}": link.resolve().name for link in links}
 
 
+def _is_file_damaged(path: str, file: Path) -> bool:
+    """Tell damage from drift. Owners delete or empty settings that they do not want, but nobody fills them with zeros."""
+    if SETTING.fullmatch(path) and not (file.is_file() and file.stat().st_size):
+        return False
+    return is_blank(file)
+
+
 def find_damaged_paths(node: Node) -> Iterator[str]:
-    yield from (path for path in list_expected_files(node) if is_blank(node.locate(path)))
+    yield from (path for path in list_expected_files(node) if _is_file_damaged(path, node.locate(path)))
     if node.locate(SOFTWARE).exists() and not is_environment_whole(node.locate(SOFTWARE)):
         yield LIBRARIES
     store = node.locate(STORE)
