@@ -12,8 +12,10 @@ from dataclasses import dataclass, field, fields
 from functools import cached_property
 from typing import Any, ClassVar, cast
 
+from picluster.core.model.inventory import MAX_INVENTORY_BYTES
+
 MAX_INLINE_BYTES = 64 * 1024
-"""Content up to this size is sent within the step; more must be a blob."""
+"""The size of the largest file of a service, and of the pieces of an archive. Only the inventory may be larger."""
 
 
 @dataclass(frozen=True)
@@ -91,7 +93,7 @@ class Write(Step):
 
     def __post_init__(self) -> None:
         """Raise ValueError if the content is too large to be sent within a step."""
-        if len(self.content) > MAX_INLINE_BYTES:
+        if len(self.content) > MAX_INVENTORY_BYTES:
             raise ValueError(f"{self.path}: {len(self.content)} bytes are too many for a step")
 
 

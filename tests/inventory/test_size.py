@@ -1,5 +1,6 @@
 """An inventory has a limit of size, and all below it reaches the nodes."""
 
+from dataclasses import asdict
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,10 @@ import pytest
 from picluster.core.model.inventory import MAX_INVENTORY_BYTES
 from picluster.errors import InventoryError
 from picluster.inventory.files import read_for_nodes, read_inventory
+from picluster.provision.facts import Facts, read_facts
+from picluster.provision.remote.facts import collect_facts
+from picluster.provision.resources import TextFile
+from tests.provision.remote.stage import Pretended
 
 TEXT = '[cluster]\nname = "home"\n[nodes.pi1]\n#'
 
@@ -30,3 +35,12 @@ def test_the_sections_of_apps_count_too(tmp_path):
     (path := tmp_path / "home.toml").write_bytes((TEXT.ljust(MAX_INVENTORY_BYTES - 200) + app).encode())
     with pytest.raises(InventoryError, match="larger than 1 MiB with the settings of its apps"):
         read_for_nodes(path)
+
+
+def test_the_largest_inventory_is_sent_to_a_node_and_read_back(tmp_path):
+    content = TEXT.ljust(MAX_INVENTORY_BYTES).encode()
+    file = TextFile("agent", "/etc/picluster/cluster.toml", content)
+    [change] = file.plan_changes(Facts())
+    node = Pretended(tmp_path)
+    node.do(*change.steps)
+    assert read_facts(collect_facts(node.node(), asdict(file.question))).files[file.path].content == content

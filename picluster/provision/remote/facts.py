@@ -31,8 +31,8 @@ from picluster.provision.remote.steps.kernel import lacks_module, read_sysctl
 from picluster.provision.remote.steps.units import query_units
 
 Fact = dict[str, Any]
-LONGEST_FILE = 64 * 1024
-"""The size of the largest file whose content is sent. For a larger file, only the digest is sent."""
+LONGEST_FILE = 1024 * 1024
+"""The size of the largest file whose content is sent, as of the largest inventory. Of a larger one, only the digest is."""
 UP = 0x1
 """IFF_UP, linux/if.h."""
 SYNCHRONISED = "/run/systemd/timesync/synchronized"

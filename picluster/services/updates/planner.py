@@ -7,13 +7,14 @@ from dataclasses import replace
 
 from picluster.agent.install.agent import INVENTORY
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.inventory import MAX_INVENTORY_BYTES
 from picluster.core.model.services import Service
 from picluster.inventory.groups import ServiceGroup, group_services_by_data
 from picluster.inventory.stored import StoredInventory, read_installed
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import file_text_of
 from picluster.provision.plan import Change, ChangeTarget, NodePlan, TargetKind
-from picluster.provision.steps import MAX_INLINE_BYTES, ChangeUnit
+from picluster.provision.steps import ChangeUnit
 from picluster.provision.versions import VersionChange
 from picluster.services.containers.install import unit_path
 from picluster.services.updates.deployment import Deployment, HeldInventory
@@ -146,7 +147,7 @@ def _plan_interim_inventory(updates: Iterable[Update], facts: Facts) -> HeldInve
         new_inventory = held.wanted if held else StoredInventory.read(next(iter(update.new.values())).inventory)
         inventory = (held.inventory if held else new_inventory).with_app(app, StoredInventory.read(installed_text))
         text = inventory.to_text()
-        if len(text.encode(errors="replace")) <= MAX_INLINE_BYTES and read_installed(text):
+        if len(text.encode(errors="replace")) <= MAX_INVENTORY_BYTES and read_installed(text):
             held = HeldInventory(inventory, {**(held.apps if held else {}), app: old}, new_inventory)
     return held
 
