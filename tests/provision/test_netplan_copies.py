@@ -63,3 +63,15 @@ def test_what_the_owner_edits_or_deletes_stays_so(tmp_path):
     pi.run("before", "after")
     assert pi.read() == edited
     assert [file.name for file in (tmp_path / "copies").iterdir()] == ["90-NM-cable.yaml"]
+
+
+def test_a_copy_that_fails_does_not_bring_deleted_files_back(tmp_path):
+    pi = Pi(tmp_path)
+    pi.run("before")
+    pi.write({"new.yaml": "new\n"})
+    (tmp_path / "copies/new.yaml.new").symlink_to(tmp_path / "missing/file")
+    with pytest.raises(subprocess.CalledProcessError):
+        pi.run("after")
+    pi.write({"new.yaml": None, "90-NM-cable.yaml": None})
+    pi.run("before")
+    assert list(pi.read()) == ["90-NM-wi fi.yaml"]
