@@ -92,7 +92,7 @@ class DrbdDisks:
                 and volume.name in self._connected_ends
                 and self._ends(volume) != self._connected_ends[volume.name]
             ):
-                drbd_kernel.disconnect(volume.name, *self._connected_ends.pop(volume.name))
+                drbd_kernel.disconnect(*self._connected_ends.pop(volume.name))
         return self.state(volume)
 
     def state(self, volume: Volume) -> Mirror:
@@ -121,7 +121,7 @@ class DrbdDisks:
         secret = hashlib.sha256(self._key.read_bytes() + volume.name.encode()).hexdigest()[:40]
         if volume.name in self._connected_ends:  # it has the link still, though it gave up
             with suppress(VolumeError):
-                drbd_kernel.disconnect(volume.name, *self._connected_ends[volume.name])
+                drbd_kernel.disconnect(*self._connected_ends[volume.name])
         drbd_kernel.connect(volume.name, *ends, secret, gives_way=gives_way)
         self._connected_ends[volume.name] = ends
 
@@ -177,7 +177,7 @@ class DrbdDisks:
         wait again after the next attempt to connect."""
         if volume.name in self._connected_ends:
             with suppress(VolumeError):
-                drbd_kernel.disconnect(volume.name, *self._connected_ends.pop(volume.name))
+                drbd_kernel.disconnect(*self._connected_ends.pop(volume.name))
         drbd_kernel.resume_writes(derive_mirror_number(volume.name))
 
     def release(self, volume: Volume) -> None:

@@ -28,6 +28,7 @@ HEADER = struct.Struct("=BBH")
 """struct genlmsghdr: command, version, nothing."""
 DRBD_HEADER = struct.Struct("=Ii")
 """struct drbd_genlmsghdr: the device's number, and in answers the result."""
+NO_DEVICE = 0xFFFF_FFFF
 NO_ERROR = 101
 SS_SUCCESS = 1
 CFG_REPLY = 1
@@ -35,6 +36,7 @@ CFG_CONTEXT = 2
 NET_CONF = 5
 SET_ROLE_PARMS = 6
 NEW_C_UUID_PARMS = 10
+DISCONNECT_PARMS = 12
 CONNECT = 10
 DISCONNECT = 11
 PRIMARY = 14
@@ -71,12 +73,18 @@ def connect(resource: str, local_end: End, peer_end: End, secret: str, *, gives_
         *(encode_attribute(kind, struct.pack("=I", value)) for kind, value in SHORT_TIMEOUTS),
         encode_attribute(DISCARD_MY_DATA, bytes([gives_way])),
     ]
-    _send_command(CONNECT, 0, _encode_connection(resource, local_end, peer_end), encode_nested(NET_CONF, *settings))
+    context = encode_nested(CFG_CONTEXT, encode_string(RESOURCE_NAME, resource), *_encode_ends(local_end, peer_end))
+    _send_command(CONNECT, 0, context, encode_nested(NET_CONF, *settings))
 
 
-def disconnect(resource: str, local_end: End, peer_end: End) -> None:
-    """Have DRBD close a resource's connection with its peer. Raises VolumeError."""
-    _send_command(DISCONNECT, 0, _encode_connection(resource, local_end, peer_end))
+def disconnect(local_end: End, peer_end: End) -> None:
+    """Have DRBD close the connection between these ends as a failure of the network would. Raises VolumeError.
+
+    It is forced, since a primary that had agreed to it would write alone without calling `fence-peer`. The kernel refuses
+    the request if that names a resource or a device (`drbd_adm_prepare` in drivers/block/drbd/drbd_nl.c).
+    """
+    force = encode_nested(DISCONNECT_PARMS, encode_attribute(1, b"\1"))
+    _send_command(DISCONNECT, NO_DEVICE, encode_nested(CFG_CONTEXT, *_encode_ends(local_end, peer_end)), force)
 
 
 def skip_initial_sync(number: int) -> None:
@@ -167,13 +175,11 @@ def _send_command(command: int, number: int, *encoded_attributes: bytes) -> None
             raise VolumeError(f"DRBD refuses: {reason} ({return_code})")
 
 
-def _encode_connection(resource: str, local_end: End, peer_end: End) -> bytes:
-    """Return the netlink attribute that names a resource and both ends of its connection."""
-    ends = (
+def _encode_ends(local_end: End, peer_end: End) -> tuple[bytes, bytes]:
+    return (
         encode_attribute(MY_ADDRESS, _encode_socket_address(local_end)),
         encode_attribute(PEER_ADDRESS, _encode_socket_address(peer_end)),
     )
-    return encode_nested(CFG_CONTEXT, encode_string(RESOURCE_NAME, resource), *ends)
 
 
 def _encode_socket_address(end: End) -> bytes:
