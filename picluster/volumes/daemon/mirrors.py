@@ -34,6 +34,7 @@ from picluster.volumes.rules.record import Record, RecordWriter
 WATCH_S = 0.5
 AGAIN_S = 0.3
 REFRESH_S = 30
+PATH_CHECK_S = 10
 NO_DISK = ("Diskless", "Failed")
 """DRBD's states of a disk after an error: it is not used any more."""
 DEMOTE_S = 20
@@ -63,6 +64,8 @@ class Mirrors:
         self._record = record
         self._locks: dict[str, threading.RLock] = defaultdict(threading.RLock)
         self._open_mirrors: dict[str, OpenMirror] = {}
+        self._path_checks: dict[str, tuple[int, object]] = {}
+        """For each volume, when its path is checked next, and the other addresses that the last check has found."""
 
     # ── for services ────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -260,11 +263,31 @@ class Mirrors:
             return None
         if mirror.connection == "StandAlone":
             return self._connect(volume)
+        if mirror.is_whole and mirror.role == "Secondary":
+            self._follow_heartbeats(volume)
         if mirror.is_new:
             self._check_not_lost(volume, self._record.read(volume))
         if mirror.done_percent is not None and mirror.disk != "UpToDate":
             return encode_reasons(make_reason(Code.COPY_INCOMPLETE, f"{mirror.done_percent:.0f}"))
         return None
+
+    def _follow_heartbeats(self, volume: Volume) -> None:
+        """Break the connection if two checks in a row find the same other path, as when a cable is back. DRBD would stay on
+        Wi-Fi for as long as that works. Both nodes then connect anew."""
+        node = self._node
+        due_ns, earlier_ends = self._path_checks.get(volume.name, (0, None))
+        if node.now_ns() < due_ns:
+            return
+        ends = None
+        with suppress(VolumeError):  # the connection works, even if the agent does not answer
+            ends = node.disks.find_new_ends(volume)
+        self._path_checks[volume.name] = (node.now_ns() + PATH_CHECK_S * NS_PER_S, ends)
+        if ends is not None and ends == earlier_ends:
+            node.log(f"{volume.name}: connecting anew, from {ends[0][0]} to {ends[1][0]}")
+            try:
+                node.disks.break_connection(volume)
+            except VolumeError as error:  # the copy is as usable as before
+                node.log(f"{volume.name}: {error}")
 
     def _adopt_primary_disk(self, volume: Volume) -> None:
         """Open a disk that is in use without this process knowing it, or close it by force if there is no lease.

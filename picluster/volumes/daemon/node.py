@@ -173,6 +173,12 @@ class MirrorStorage(Protocol):
         """Connect the mirror with the other node. With `gives_way`, this node's data is replaced if the two have
         diverged."""
 
+    def find_new_ends(self, volume: Volume) -> tuple[tuple[str, int], tuple[str, int]] | None:
+        """Return the addresses of a new connection, if they differ from those of the present one."""
+
+    def break_connection(self, volume: Volume) -> None:
+        """End the connection as a failure of the network would. Does nothing if this node uses the disk."""
+
     def begin(self, volume: Volume) -> None:
         """Declare two new disks to be in sync, and have the next opening format them."""
 

@@ -125,6 +125,18 @@ class DrbdDisks:
         drbd_kernel.connect(volume.name, *ends, secret, gives_way=gives_way)
         self._connected_ends[volume.name] = ends
 
+    def find_new_ends(self, volume: Volume) -> tuple[End, End] | None:
+        """Return the addresses of a new connection, if they differ from those of the present one."""
+        ends = self._ends(volume)
+        return None if self._connected_ends.get(volume.name, ends) == ends else ends
+
+    def break_connection(self, volume: Volume) -> None:
+        """End the connection as a failure of the network would. Does nothing if this node uses the disk."""
+        with self._locks[volume.name]:
+            if volume.name in self._connected_ends and self.state(volume).role == "Secondary":
+                drbd_kernel.disconnect(*self._connected_ends[volume.name])
+                del self._connected_ends[volume.name]
+
     # ── the data ────────────────────────────────────────────────────────────────────────────────────────────────────
 
     def begin(self, volume: Volume) -> None:

@@ -225,6 +225,28 @@ def test_no_confirmed_write_is_lost(stage):
 
 
 @pytest.mark.rare
+@fresh(3, powered=False, most_s=900.0)
+def test_a_mirror_follows_the_heartbeats_to_another_link(stage):
+    """A second address with a better route stands in for a cable that returns: the old path still works."""
+    writer, other = found(stage)
+    cable = "10.77.0.92"
+    with reporting_journals(writer, other), writing(stage) as client:
+        goes_on(stage, client, "it is written", 180.0)
+        complete(stage, "diary")
+        client.longest_wait()
+        other.run("ip", "address", "add", f"{cable}/24", "dev", "eth0")
+        other.run("ip", "route", "add", "10.77.0.0/25", "dev", "eth0", "src", cable)
+        show = ("drbdsetup", "show", "diary")
+        stage.until(lambda: cable in other.run(*show) and "cs:Connected" in other.run("cat", "/proc/drbd"), "it moves", 90.0)
+        goes_on(stage, client, "it is written")
+        complete(stage, "diary")
+        checked(client, writer, "the mirror changed its link")
+        for fault in (loses_network, freezes):
+            writer, other = fault(stage, client, writer, other)
+            complete(stage, "diary")
+
+
+@pytest.mark.rare
 @fresh(3, powered=False, most_s=600.0)
 def test_what_is_written_all_the_time_is_backed_up_as_of_one_moment_and_comes_back(stage):
     """These boards have control groups of version 2, by which a service is paused."""

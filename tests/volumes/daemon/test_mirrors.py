@@ -43,6 +43,7 @@ class Disk:
         """The other side may miss what is written here."""
         self.accepted = False
         self.failed = False
+        self.new_ends = None
         self.waits, self.waits_at_close = False, False
         """Whether writes wait for an answer about the other node."""
 
@@ -77,6 +78,13 @@ class Disk:
         if gives_way:
             self.whole = False
         self.linked = True
+        self.new_ends = None
+
+    def find_new_ends(self, _volume):
+        return self.new_ends
+
+    def break_connection(self, _volume):
+        self.linked = False
 
     def size_mb(self, _volume):
         return 150
@@ -244,6 +252,21 @@ def test_a_power_cut_loses_nothing(house):
     house.boot("pi1")
     until(lambda: house.current() == {"pi1", "pi2"})
     assert house.disks["pi1"].data == ["a", "b"]
+
+
+def test_a_mirror_follows_the_heartbeats_to_a_path_that_lasts(house, monkeypatch):
+    monkeypatch.setattr("picluster.volumes.daemon.mirrors.PATH_CHECK_S", 0)
+    cable = (("10.77.0.12", 7761), ("10.77.0.11", 7761))
+    writer, copy = house.disks.values()
+    writer.new_ends = cable
+    for copy.new_ends in (cable, None, cable):
+        house.look()
+        assert writer.connected
+    house.look()
+    assert (writer.linked, copy.linked) == (True, False)
+    writer.write("a")
+    until(lambda: house.look() or house.current() == {"pi1", "pi2"})
+    assert (copy.data, copy.new_ends) == (["a"], None)
 
 
 def test_writes_go_on_once_a_silent_copy_is_struck_out(house):
