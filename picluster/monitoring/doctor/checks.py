@@ -118,7 +118,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "names",
         "network",
-        "two machines with one name or one identity usually come from a copied card",
+        "a Pi is found by its name, and two with one name or one identity usually come from a copied card",
         network_checks.check_duplicate_names,
     ),
     Check(
