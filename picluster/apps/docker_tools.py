@@ -33,18 +33,25 @@ def leave_out_tools(project: ComposeProject) -> tuple[ComposeProject, list[str]]
 
     A project that has no other services stays whole.
     """
-    services = Section(
-        ConversionNotes(project.merged_document, project.variables), project.merged_document.content
-    ).read_sections("services")
-    images = {part: section.read_text("image") or "" for part, section in services.items()}
-    tools = find_tools(images, [part for part, section in services.items() if _has_docker_socket_mount(section)])
-    if len(tools) == len(services):
+    tools = _find_project_tools(project)
+    if len(tools) == len(project.parts):
         return project, []
     return project.leave_out(tools), [f"The service {part} is left out, since {reason}." for part, reason in tools.items()]
+
+
+def has_only_tools(project: ComposeProject) -> bool:
+    return len(_find_project_tools(project)) == len(project.parts)
+
+
+def _find_project_tools(project: ComposeProject) -> dict[str, str]:
+    document = project.merged_document
+    services = Section(ConversionNotes(document, project.variables), document.content).read_sections("services")
+    images = {part: section.read_text("image") or "" for part, section in services.items()}
+    return find_tools(images, [part for part, section in services.items() if _has_docker_socket_mount(section)])
 
 
 def _has_docker_socket_mount(service: Section) -> bool:
     mounts = (
         mount if isinstance(mount, str) else mount.read_text("source") or "" for mount in service.read_entries("volumes")
     )
-    return any("docker.sock" in mount for mount in mounts)
+    return any("docker.sock" in mount.partition(":")[0] for mount in mounts)

@@ -18,7 +18,7 @@ def expand(root: Table, content: Mapping[str, Any]) -> Expansion:
 
 
 def complete(root: Table, inventory: Inventory) -> Inventory:
-    """Return the inventory with each app written out as TOML sections, and warn in `root` of links that cannot work. An
+    """Return the inventory with each app judged and written out as TOML, and warn in `root` of links that cannot work. An
     inventory with mistakes or without apps is returned unchanged.
 
     This runs after the owner's keys for the services of the apps have been read.
@@ -26,6 +26,7 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     if not apps_of(inventory) or root.findings.mistakes:
         return inventory
     from picluster.apps.compose.inventory_text import format_app_sections  # noqa: PLC0415  as above
+    from picluster.apps.doubts import list_app_needs  # noqa: PLC0415  as above
     from picluster.services.containers.name_server import GATEWAY  # noqa: PLC0415  as above
     from picluster.services.links.calls import list_links  # noqa: PLC0415  as above
     from picluster.services.links.peers import get_network  # noqa: PLC0415  as above
@@ -41,7 +42,7 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
         replace(setting, sections=format_app_sections(setting)) if isinstance(setting, AppSource) else setting
         for setting in inventory.settings
     )
-    return replace(inventory, settings=tuple(settings))
+    return replace(inventory, settings=(*settings, *list_app_needs(inventory, root.findings.source)))
 
 
 PART = Section(

@@ -21,9 +21,11 @@ def choose_subnet(
     return inventory.subnet or next(home_networks, None)
 
 
-def list_unused_addresses(inventory: Inventory, subnet: IPv4Network | IPv6Network) -> Sequence[IPv4Address]:
-    """Return some high addresses that the inventory does not use. Other machines may have them."""
+def list_unused_addresses(
+    inventory: Inventory, subnet: IPv4Network | IPv6Network, taken: Iterable[str] = ()
+) -> Sequence[IPv4Address]:
+    """Return some high addresses that are neither in the inventory nor `taken`. Other machines may have them."""
     floating = [address.address for address in inventory.configuration.addresses]
     of_nodes = (address for node in inventory.nodes for address in (node.address, node.new_address))
-    taken_addresses = {str(address) for address in (inventory.gateway, *floating, *of_nodes) if address}
+    taken_addresses = {str(address) for address in (inventory.gateway, *floating, *of_nodes, *taken) if address}
     return suggest_floating_addresses(str(subnet), tuple(taken_addresses), CANDIDATE_ADDRESS_COUNT)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 
+from picluster.core.frozen import frozen_dataclass
 from picluster.core.measures import MEGABYTE
-from picluster.core.model.containers import COMMON_DEVICES, STICKS, Container, Volume, is_within
+from picluster.core.model.containers import COMMON_DEVICES, Container, Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import RunMode, Service
@@ -14,8 +16,30 @@ from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 
 APP_SURVIVES = "can fail over"
+BUILT_IN_DEVICE = re.compile(
+    r"/dev/(?:(?:dri|dma_heap|snd|mapper)(?:/.*)?|bus(?:/usb)?/?|video[1-9]\d|vc\w+(?:-cma)?|rpivid.*|(?:gpio|i2c-|spidev)[\w.]*"
+    r"|mem|kvm|uinput|uhid|rfkill|ppp|hwrng|(?:loop|watchdog|vhost|cec|fb|mmcblk)[\w-]*)"
+)
+"""Devices of the board or the kernel, which all Pis of one model and set-up have alike."""
+CONTAINER_GATEWAY = "10.88.0.1"
 SPARE_MB = 1_000
 """The least space that a program needs for its data, if it demands some free space besides."""
+
+
+@frozen_dataclass
+class AppNeeds:
+    """What an app expects beyond its Compose file, and may not find. Only the controller's inventory has this."""
+
+    app: str
+    conflict: str = ""
+    """The reason why it may not run beside another app."""
+    missing_files: tuple[str, ...] = ()
+    """The files without which `up` refuses it, relative to the inventory."""
+    doubts: tuple[str, ...] = ()
+
+
+def find_app_needs(inventory: Inventory, app: str) -> AppNeeds:
+    return next((one for one in inventory.settings if isinstance(one, AppNeeds) and one.app == app), AppNeeds(app))
 
 
 def list_possible_hosts(inventory: Inventory, service: Service) -> list[str]:
@@ -54,15 +78,16 @@ def describe_survival(inventory: Inventory, name: str, services: Sequence[Servic
 
     Only a rehearsal can promise more of an app.
     """
-    if objection := _find_worst_problem(inventory, name, services):
-        return f"! {name} {objection}."
     app = apps_of(inventory).get(name)
+    if objection := _find_worst_problem(inventory, name, services):
+        return f"! {name} {'. Also, '.join((objection, *find_app_needs(inventory, name).doubts))}."
     lost_s = find_loss_s(services) if with_loss else 0
     loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
     needed_paths = [path for service in services for path in _list_needed_paths(service)]
     condition = f", if each of its Pis has {' and '.join(dict.fromkeys(needed_paths))}" if needed_paths else ""
     doubts = [*_warn_of_written_shares(services), *([app.heaviest[1]] if app and app.heaviest else ())]
-    doubt = f", but {', and '.join(doubts)}" if doubts else ""
+    doubts += find_app_needs(inventory, name).doubts
+    doubt = f", but {'. Also, '.join(doubts)}" if doubts else ""
     return f"✓ {name} {APP_SURVIVES if app else 'survives a dead Pi'}{loss}{condition}{doubt}."
 
 
@@ -79,13 +104,20 @@ def _warn_of_written_shares(services: Iterable[Service]) -> Iterator[str]:
 
 def _list_needed_paths(service: Service) -> Iterator[str]:
     """Yield the devices and shares that a node must have for the service. A container's `COMMON_DEVICES` are left out."""
-    yield from service.devices
-    if container := service.container:
-        sources = [mount.source for mount in container.mounts]
-        sources += [mount.source for mount in container.unmanaged_mounts]
-        sources += [device.source for device in container.devices]
-        yield from (path for path in sources if path.startswith("/dev/") and path.split("/")[2] not in COMMON_DEVICES)
-        yield from container.shares
+    container = service.container
+    if container is None:
+        yield from service.devices
+        return
+    sources = [*service.devices, *(mount.source for mount in container.mounts)]
+    sources += [mount.source for mount in container.unmanaged_mounts]
+    sources += [device.source for device in container.devices]
+    yield from (path for path in sources if path.startswith("/dev/") and path.split("/")[2] not in COMMON_DEVICES)
+    yield from container.shares
+
+
+def is_attached_device(path: str) -> bool:
+    """Tell whether a path leads to hardware that somebody has connected to one Pi, such as a stick, a camera or a HAT."""
+    return path.startswith("/dev/") and path.split("/")[2] not in COMMON_DEVICES and not BUILT_IN_DEVICE.fullmatch(path)
 
 
 def describe_survival_of_all(inventory: Inventory) -> list[str]:
@@ -105,15 +137,20 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
     app = apps_of(inventory).get(name)
     weight, note = app.heaviest if app and app.heaviest else (None, "")
     cause = note if weight is Weight.DOES_NOT_WORK else _find_space_shortage(services)
+    cause = find_app_needs(inventory, name).conflict or cause
     if cause:
         return f"does not work on these Pis: {cause}"
+    if paths := find_app_needs(inventory, name).missing_files:
+        return f"does not start yet: it needs {join_first_few(paths)}. Create what is missing"
     cause = note if weight is Weight.LOSES_DATA else _find_failover_obstacle(inventory, services)
     if cause:
         return f"does not survive a dead Pi: {cause}"
     if app and not is_reached(inventory, services):
         shared_networks = sorted({network for network, _ in app.hosts if not network.startswith(f"{app.project}_")})
         proxy = f"add the proxy of its network {' or '.join(shared_networks)}, " if shared_networks else ""
-        return f"has no port and no site, so nobody can reach it. If it should answer, {proxy}publish a port or add a site"
+        has_ports = any(service.container and service.container.network.unmanaged_ports for service in services)
+        lack = "no port and no site in your network" if has_ports else "no port and no site"
+        return f"has {lack}, so nobody can reach it. If it should answer, {proxy}publish a port or add a site"
     return ""
 
 
@@ -142,7 +179,7 @@ def _is_reachable_by_clients(service: Service) -> bool:
         return service.is_used_by_clients
     published = service.container.network.unmanaged_ports
     is_tunnel = find_known_image(service.container.image).role is ImageRole.TUNNEL
-    return is_tunnel or any(not ports.is_loopback for ports in published)
+    return is_tunnel or any(not ports.is_loopback and ports.at != CONTAINER_GATEWAY for ports in published)
 
 
 def _may_call(caller: Service, callee: Service) -> bool:
@@ -158,9 +195,12 @@ def _may_call(caller: Service, callee: Service) -> bool:
     names = {name for network_name, name in callee.container.network.links.names if network_name in networks}
     is_neighbour = bool(names) or any(host.address == callee.container.network.address for host in network.hosts)
     known = find_known_image(caller.container.image)
+    gateway_ports = {ports.number for ports in callee.container.network.unmanaged_ports if ports.at == CONTAINER_GATEWAY}
+    if gateway_ports and caller.address == callee.address and caller.app != callee.app:
+        is_neighbour = is_neighbour or known.may_be_proxy or known.role is ImageRole.TUNNEL
     may_forward = caller.address == callee.address or known.may_be_proxy or known.role is ImageRole.TUNNEL
     return (is_neighbour and may_forward and _is_reachable_by_clients(caller)) or any(
-        host in names for host, _ in network.links.calls
+        host in names or port in gateway_ports for host, port in network.links.calls
     )
 
 
@@ -174,7 +214,7 @@ def _find_failover_obstacle(inventory: Inventory, services: Sequence[Service]) -
     for service in services:
         if len(homes := list_possible_hosts(inventory, service)) < 2:
             return _explain_single_host(inventory, service, homes)
-        if sticks := [path for path in service.devices if path.startswith(STICKS)]:
+        if sticks := list(filter(is_attached_device, _list_needed_paths(service))):
             return f"it runs only where {sticks[0]} is plugged in. That has to be one of {', '.join(homes)}"
         if service.container and not service.volumes and is_database_without_storage(service.container):
             return f"the database {service.name} has no volume, so it would start empty. Give it one"

@@ -10,9 +10,11 @@ from pathlib import Path
 from picluster.apps.commands.app_plan import AppFacts, PlannedApp, check_answers, find_new_warnings, plan_app
 from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
 from picluster.apps.commands.import_services import build_conversion_report, describe_conversion_notes
+from picluster.apps.commands.shared_notes import describe_notes_of_one_app
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.project import ComposeProject, find_compose_file
-from picluster.apps.mounts.decisions import add_mount_doubts, describe_mounts
+from picluster.apps.docker_tools import has_only_tools
+from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.recipes.commands.keep_choice import describe_keep, find_ssd_nodes
 from picluster.apps.routes.decisions import describe_route_decisions, qualify_verdict
 from picluster.core.console.dialogue import confirm, show_lines, show_next_steps
@@ -24,7 +26,7 @@ from picluster.inventory import load
 from picluster.inventory.apps import apps_of, services_named
 from picluster.inventory.commands.inventory_option import format_up_command
 from picluster.inventory.files import read_document
-from picluster.inventory.survival import can_survive_node_failure, describe_survival
+from picluster.inventory.survival import can_survive_node_failure, describe_survival, find_app_needs
 from picluster.services.links.calls import list_distant_partners
 
 
@@ -76,7 +78,7 @@ def add_app(
         *describe_keep(services if planned.is_keep_chosen else ()),
         *describe_mounts(decision for decision in planned.folders.decisions if decision.needs_attention),
         *describe_route_decisions(planned.sites.decisions),
-        *planned.notes,
+        *describe_notes_of_one_app(planned),
         *(
             [
                 f"Unlike with Docker, {Difference.OWN_FILES.description}.",
@@ -85,12 +87,11 @@ def add_app(
             if backup_file
             else []
         ),
-        qualify_verdict(
-            add_mount_doubts(describe_survival(after, name, services), planned.folders.decisions), planned.sites.decisions
-        ),
+        qualify_verdict(planned.add_doubts(describe_survival(after, name, services)), planned.sites.decisions),
     )
     if backup_file:
-        show_next_steps(*_describe_next_steps(path, name, planned.data_bytes, has_volume=bool(apps_of(after)[name].volume)))
+        removal = [f"Take it out again: picluster services remove {name}"]
+        show_next_steps(*(removal if has_only_tools(project) else _describe_next_steps(path, planned)))
     return 0
 
 
@@ -116,8 +117,12 @@ def _offer_shared_address(planned: PlannedApp) -> str:
     return ""
 
 
-def _describe_next_steps(path: Path, name: str, data_bytes: int | None, *, has_volume: bool) -> Iterator[str]:
-    """`data_bytes` is 0 if no data is on this machine, and None if only root can measure it."""
+def _describe_next_steps(path: Path, planned: PlannedApp) -> Iterator[str]:
+    name = planned.name
+    has_volume = bool(apps_of(planned.after)[name].volume)
+    data_bytes = planned.data_bytes
+    if planned.obstacle or find_app_needs(planned.after, name).missing_files:
+        yield "Fix that, and run: picluster check"
     yield f"To bring it to the Pis, now and after each edit: {format_up_command(path)}"
     if has_volume and data_bytes == 0:
         yield f"If it has data on another machine: picluster services copy {name} --from USER@HOST:FOLDER"

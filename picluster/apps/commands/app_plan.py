@@ -16,9 +16,10 @@ from picluster.apps.commands.disk_choice import measure_folder
 from picluster.apps.commands.import_services import append_checked_sections, find_earlier_import
 from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.conversion import ConvertedProject, propose_stack_name
-from picluster.apps.compose.draft import ConversionTarget, join_name_parts
+from picluster.apps.compose.draft import ConversionTarget, ServiceDraft, join_name_parts
 from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.mounts import DOCKER_VOLUMES
+from picluster.apps.compose.network import list_external_networks
 from picluster.apps.compose.ports import ADD_A_SITE
 from picluster.apps.compose.project import ComposeProject, ProjectFolder
 from picluster.apps.compose.saving_warnings import warn_of_late_saving
@@ -31,20 +32,23 @@ from picluster.apps.recipes.commands.answers import collect_answers
 from picluster.apps.recipes.commands.keep_choice import choose_keep
 from picluster.apps.recipes.question import FREE_ADDRESS, NODES, RecipeQuestion, list_member_names
 from picluster.apps.recipes.recipe import SSD_KEEP_S, ServiceRecipe
+from picluster.apps.routes.decisions import append_doubt
 from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.containers import STICKS, is_within
+from picluster.core.model.containers import is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.portable.console import has_keyboard
 from picluster.core.portable.node_files import format_relative_path
+from picluster.core.texts.amounts import join_first_few
+from picluster.discovery.system.free_address import find_free_floating_address
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory import load
-from picluster.inventory.apps import AppSource, apps_of, part_name, services_named
-from picluster.inventory.images.known_images import find_known_image, program_of
+from picluster.inventory.apps import AppSource, Weight, apps_of, part_name, services_named
+from picluster.inventory.images.known_images import ImageRole, find_known_image, program_of
 from picluster.inventory.loader import list_inventory_warnings
-from picluster.inventory.survival import is_reached
+from picluster.inventory.survival import find_app_needs, is_attached_device, is_reached
 from picluster.inventory.toml.editor import TomlEditor
 from picluster.inventory.toml.writer import write_section
 from picluster.provision.secrets import locate_secrets
@@ -85,6 +89,8 @@ class AppFacts:
     read_file: Callable[[str, str], str] | None = None
     """A function that takes a service of the Compose file and a path in its container, and returns the text there."""
     folders: OldFolders = field(default_factory=OldFolders)
+    taken_addresses: frozenset[str] = frozenset()
+    """The floating addresses of the apps before it, which the inventory may lack."""
 
 
 @frozen_dataclass
@@ -107,6 +113,41 @@ class PlannedApp:
     folders: FolderPlan
     is_keep_chosen: bool = False
     """Whether `keep` follows from the storage of its nodes, and not from the owner's word."""
+    external_networks: frozenset[str] = frozenset()
+
+    @property
+    def obstacle(self) -> str:
+        """The reason why the app cannot work on the Pis; empty if there is none."""
+        weight, note = apps_of(self.after)[self.name].heaviest or (None, "")
+        return note if weight is Weight.DOES_NOT_WORK else ""
+
+    def add_doubts(self, verdict: str) -> str:
+        """Return the verdict with what holds only while the app is new, so that `check` cannot tell."""
+        doubts = [decision.doubt for decision in self.folders.decisions if decision.doubt][:1]
+        if "from" not in self.keys:
+            doubts += [
+                f"a new {draft.name} can be set up only at port {port}. Publish that, or bring its data"
+                for draft in self.imported.services
+                if (port := find_known_image(draft.image).setup_port) and not _find_open_port(draft, port, self.after)
+            ]
+            if parts := self._list_parts_without_proxy():
+                doubts.append(f"no port, site or proxy leads to {join_first_few(parts)}")
+        return append_doubt(verdict, ". Also, ".join(doubts)) if doubts and verdict.startswith("✓") else verdict
+
+    def _list_parts_without_proxy(self) -> list[str]:
+        """Return the programs that expose a port to a network outside their project, in which no other app is."""
+        other_apps = (app for app in apps_of(self.after).values() if app.name != self.name)
+        used_networks = {network for app in other_apps for network, _ in app.hosts}
+        open_services = {service.name for service in services_named(self.after, self.name) if service.is_used_by_clients}
+        return [
+            part
+            for part, draft in zip(self.imported.names, self.imported.services, strict=True)
+            if self.imported.exposed[part]
+            and draft.name not in open_services
+            and find_known_image(draft.image).role is ImageRole.APP
+            and draft.networks & self.external_networks
+            and not draft.networks & used_networks
+        ]
 
 
 def check_answers(preset_answers: Mapping[str, str]) -> None:
@@ -135,15 +176,20 @@ def plan_app(
     replaced = {} if facts.origin else _find_replaced_services(inventory, project, name, path)
     main = next((part for part, service in replaced.items() if service.name == name != part_name(name, part)), "")
     settled = _locate_imported_data(without_shares, replaced)
-    named_shares = _parse_shares_answer(presets)
-    named_address = presets.get("address", "")
-    new_app = NewApp(name, facts.project, str(project.folder), without_shares, named_address, named_shares, settled)
+    new_app = NewApp(
+        name,
+        facts.project,
+        str(project.folder),
+        without_shares,
+        presets.get("address", ""),
+        _parse_shares_answer(presets),
+        settled,
+    )
     folders = plan_folders(new_app, inventory, facts.folders)
     clashes = find_mount_point_clashes(name, without_shares.exports, apps_of(inventory).values())
     shares = [*folders.shares, *(clash.free_place for clash in clashes)]
     imported = project.convert_to_services(replace(target, main=main, shares=shares), path)
     places = _locate_imported_data(imported, replaced) | folders.volumes
-    remaining_text = _remove_services(text, replaced.values())
     keys: dict[str, object] = {"compose": _make_relative_compose_path(project, path)}
     keys |= {"from": facts.origin} if facts.origin else {}
     address = next((service.address for service in replaced.values() if service.address), "")
@@ -159,24 +205,29 @@ def plan_app(
     extras = {"shares": shares, "volumes": places, "folders": renamed, "main": main, "leave_out": list(project.left_out)}
     keys |= {key: value for key, value in extras.items() if value}
     sections = _format_sections(name, keys, facts.images)
-    new_text = append_checked_sections(remaining_text, str(path), sections)
+    new_text = append_checked_sections(_remove_services(text, replaced.values()), str(path), sections)
     routes = read_routes(whole_project.convert_to_services(target, path).labelled) if facts.routes is None else facts.routes
-    plan = SitePlan(path, new_text, routes, facts.machine_address, dict(facts.site_secrets))
+    plan = SitePlan(
+        path, new_text, routes, facts.machine_address, dict(facts.site_secrets), taken_addresses=facts.taken_addresses
+    )
     fetch_ports = partial(_fetch_exposed_ports, imported, facts, path)
     sites = AppSites(name, imported, presets, asks and has_keyboard(), fetch_ports, plan, facts.project)
     without_sites = _load_with_usable_address(new_text, path, name)
     sites.add_to_plan(is_reached=is_reached(without_sites, services_named(without_sites, name)))
     notes = [*tool_notes, *sites.list_warnings(is_proxy_known=bool(facts.origin))]
     notes += () if facts.origin else _describe_local_data(inventory, imported, replaced, places)
-    notes += (*warn_of_much_data(data_bytes or 0), *_list_image_notes(name, imported))
+    notes += (*warn_of_much_data(data_bytes or 0), *_list_image_notes(name, imported, is_new=not facts.origin))
     notes += warn_of_late_saving(name, project, imported, ProjectFolder(path.parent), facts.read_file)
     after = load(plan.text, str(path))
+    if conflict := find_app_needs(after, name).conflict:
+        raise PiclusterError(conflict)
     notes += (*(() if facts.origin else describe_links(after, name)), *warn_of_open_links(after, name))
     seed_notes = _list_seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*_drop_cured_notes(imported.changed, apps_of(after)[name]), *seed_notes))
-    is_keep_chosen = "keep" not in presets and not _find_earlier_keep(replaced)
-    return PlannedApp(
-        name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders, is_keep_chosen
+    planned = PlannedApp(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders)
+    networks = list_external_networks(project.merged_document, project.variables)
+    return replace(
+        planned, is_keep_chosen="keep" not in presets and not _find_earlier_keep(replaced), external_networks=networks
     )
 
 
@@ -187,11 +238,23 @@ def _find_replaced_services(inventory: Inventory, project: ComposeProject, name:
     return {}
 
 
-def _list_image_notes(app: str, imported: ConvertedProject) -> Iterator[str]:
+def _find_open_port(draft: ServiceDraft, container_port: int, inventory: Inventory | None = None) -> int:
+    """Return the number under which clients reach a TCP port of the container, also by a site in `inventory`; or 0."""
+    services = (service for service in (inventory.services if inventory else ()) if service.name == draft.name)
+    ports = (*draft.ports, *(port for service in services for port in service.ports))
+    numbers = (port.number for port in ports if (port.inside, port.protocol) == (container_port, "tcp"))
+    return container_port if draft.host_network else next(numbers, 0)
+
+
+def _list_image_notes(app: str, imported: ConvertedProject, *, is_new: bool) -> Iterator[str]:
     for part, draft in zip(imported.names, imported.services, strict=True):
         known = find_known_image(draft.image)
-        if known.note and known.note_if_set in ("", *draft.environment):
+        if not known.note or known.note_if_set not in ("", *draft.environment):
+            continue
+        if not known.setup_port:
             yield f"! {app}/{part} {known.note}."
+        elif is_new and (port := _find_open_port(draft, known.setup_port)):
+            yield f"! {app}/{part} {known.note.replace(f'port {known.setup_port}', f'port {port}')}."
 
 
 def _drop_cured_notes(notes: Iterable[Mistake], app: AppSource) -> Iterator[Mistake]:
@@ -321,6 +384,8 @@ def _propose_app_name(project: ComposeProject, inventory: Inventory) -> str:
     """
     name = propose_stack_name(project.merged_document, project.folder.name)
     is_imported = any(service.name == name and not service.app for service in inventory.services)
+    if "$" in str(project.merged_document.content.get("name")) and len(project.parts) > 1 and not is_imported:
+        name = join_name_parts(project.merged_document.project_name, "")
     return join_name_parts(project.folder.name, "") if name in GENERIC_SERVICE_NAMES and not is_imported else name
 
 
@@ -382,6 +447,10 @@ def _propose_address_and_nodes(
     if folders.node:
         answers["nodes"] = folders.node
     answers |= preset_answers
+    if facts.taken_addresses and "address" not in answers:
+        answers["address"] = find_free_floating_address(inventory, facts.taken_addresses)
+        if not answers["address"]:
+            raise PiclusterError("no floating address is free. Add the app alone, with --set address=…")
     floating = inventory.configuration.find_address(answers.get("address", ""))
     if floating and folders.node and folders.node not in (floating.homes or floating.candidate_names):
         problem = f"it needs a folder of {folders.node}, where the apps at the address {floating.name} do not run"
@@ -397,7 +466,7 @@ def _choose_address_and_nodes(
     An app at an existing address that is limited to certain nodes gets these, unless `nodes` is preset. Of `preset_answers`,
     only `address` and `nodes` are used.
     """
-    sticks = [device for service in imported.services for device in service.devices if device.startswith(STICKS)]
+    sticks = [device for service in imported.services for device in service.devices if is_attached_device(device)]
     which_nodes = (
         f"Pi that has {sticks[0]}, and one for a copy of its data" if sticks else "Pis that run it and keep its data"
     )

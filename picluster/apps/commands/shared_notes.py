@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from picluster.apps.commands.app_plan import PlannedApp
 from picluster.apps.commands.app_sites import has_guards, warn_of_unread_proxy
@@ -76,6 +76,12 @@ class GroupedNotes:
                 yield heading
             for note in notes:
                 yield from _describe_note(note)
+
+
+def describe_notes_of_one_app(app: PlannedApp) -> Iterator[str]:
+    """Yield the app's further notes, with one warning for all sites of a kind."""
+    notes = GroupedNotes([replace(app, imported=replace(app.imported, left=(), changed=()))], verbose=False)
+    return notes.describe_own_notes(app.name)
 
 
 def _describe_note(note: _Note) -> Iterator[str]:

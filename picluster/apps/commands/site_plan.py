@@ -51,6 +51,8 @@ class SitePlan:
     """The files of users that have to be written with the text."""
     sections: str = ""
     decisions: list[RouteDecision] = field(default_factory=list)
+    taken_addresses: frozenset[str] = frozenset()
+    """Floating addresses that `text` lacks, and that the front door may not get."""
 
     def add_sites(self, new_sites: Sequence[tuple[Route, Keys]]) -> None:
         """Plan a site for each route, or record why it gets none. Its keys say where it leads: `service` and `port`, or
@@ -254,7 +256,7 @@ class SitePlan:
         yield ""
         inventory = load(self.text, str(self.path))
         name = "sites" if inventory.configuration.find_address(FRONT_DOOR_ADDRESS_NAME) else FRONT_DOOR_ADDRESS_NAME
-        if not self._read_sites() and (address := find_free_floating_address(inventory)):
+        if not self._read_sites() and (address := find_free_floating_address(inventory, self.taken_addresses)):
             yield write_section(("addresses", name), {"address": address}) + write_section(("sites",), {"address": name})
 
 

@@ -18,6 +18,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
 from picluster.inventory.toml.positions import KeyPath
 
+PROJECT_VARIABLE = "COMPOSE_PROJECT_NAME"
 LONGEST_DOCUMENT = 1 << 18
 """The most characters that a Compose file may have. Longer files take PyYAML seconds."""
 IMPLICIT_TAGS = ("tag:yaml.org,2002:null", "tag:yaml.org,2002:merge")
@@ -117,6 +118,8 @@ class Document:
     """The files that were merged into its content."""
     included_variables: Mapping[KeyPath, Mapping[str, str]] = field(default_factory=dict, repr=False)
     """The variables of an included file, by each service, config and secret of that file."""
+    project_name: str = ""
+    """The name that Compose gives the project; empty unless the files were merged."""
 
     def locate_key(self, path: KeyPath) -> tuple[str, int | None]:
         """Return the file name and the line of a key. Among merged files, the one that has most of the key's path

@@ -5,9 +5,11 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Protocol
 
-from picluster.apps.compose.document import Document, Replacement
+from picluster.apps.compose.document import PROJECT_VARIABLE, Document, Replacement
+from picluster.apps.compose.draft import normalize_project_name
 from picluster.apps.compose.variables import interpolate_variables
 from picluster.core.frozen import replace
 from picluster.errors import InventoryError, Mistake
@@ -30,8 +32,17 @@ MOST_VALUES = 100_000
 Content = dict[Any, Any]
 
 
+class _Named(Protocol):
+    @property
+    def name(self) -> str: ...
+
+
 class ProjectReader(Protocol):
     """Reads a project's files by paths relative to the first Compose file's folder. Both methods raise PiclusterError."""
+
+    @property
+    def folder(self) -> _Named:
+        """The folder of the first Compose file."""
 
     def read_document(self, path: str) -> Document:
         """Read and parse the Compose file at this path."""
@@ -47,11 +58,23 @@ def merge_compose_files(paths: Sequence[str], reader: ProjectReader, variables: 
     interpolated yet.
     """
     merger = _Merger(reader)
-    content = merger.merge_files(paths, ".", variables, 0)
+    documents = [merger.read_document(path) for path in paths]
+    name = _find_project_name(documents, variables, reader.folder.name)
+    content = merger.merge_documents(documents, ".", {**variables, PROJECT_VARIABLE: name}, 0)
     first, *others = merger.documents
     if not isinstance(content.get("services"), dict) or not content["services"]:
         raise _make_error(first, ("services",), "it has no services", "Name the file that `docker compose` reads")
-    return replace(first, content=content, others=tuple(others), included_variables=merger.included_variables)
+    return replace(
+        first, content=content, others=tuple(others), included_variables=merger.included_variables, project_name=name
+    )
+
+
+def _find_project_name(documents: Sequence[Document], variables: Mapping[str, str], folder: str) -> str:
+    written_names = [str(document.content["name"]) for document in documents if document.content.get("name")]
+    with suppress(ValueError):  # the conversion reports it
+        if name := variables.get(PROJECT_VARIABLE) or interpolate_variables("".join(written_names[-1:]), variables, []):
+            return name
+    return normalize_project_name(folder)
 
 
 class _Merger:
@@ -63,7 +86,9 @@ class _Merger:
         self.documents: list[Document] = []
         self.included_variables: dict[KeyPath, Mapping[str, str]] = {}
 
-    def merge_files(self, paths: Sequence[str], folder: str, variables: Mapping[str, str], depth: int) -> Content:
+    def merge_documents(
+        self, documents: Sequence[Document], folder: str, variables: Mapping[str, str], depth: int
+    ) -> Content:
         """Return the merged content of the files, with `extends` and `include` resolved. Their relative paths start at
         `folder`.
 
@@ -71,8 +96,7 @@ class _Merger:
         `include`; deeper, in the whole files.
         """
         content: Content = {}
-        for path in paths:
-            document = self._read_document(path)
+        for document in documents:
             file_content: Content = dict(document.content)
             if isinstance(services := file_content.get("services"), dict):
                 file_content["services"] = {
@@ -89,7 +113,7 @@ class _Merger:
                 return self._map_strings(content, document, lambda text: text)  # type: ignore[no-any-return]
         return content
 
-    def _read_document(self, path: str) -> Document:
+    def read_document(self, path: str) -> Document:
         """Read one Compose file and add it to the list of files read. Raises InventoryError if there are too many."""
         self.documents.append(self._reader.read_document(posixpath.normpath(path)))
         if len(self.documents) > MOST_FILES:
@@ -118,7 +142,7 @@ class _Merger:
         reference = reference if isinstance(reference, dict) else {"service": reference}
         base_name = str(reference.get("service"))
         file = str(reference.get("file") or "")
-        source = self._read_document(posixpath.join(folder, file)) if file else document
+        source = self.read_document(posixpath.join(folder, file)) if file else document
         if not isinstance(base_services := source.content.get("services"), dict) or base_name not in base_services:
             raise _make_error(
                 document, place, f"{source.source} has no service {quote_value(base_name)}", "Name one of its services"
@@ -150,7 +174,8 @@ class _Merger:
             project_folder = project_folder or posixpath.dirname(paths[0]) or "."
             env_files = [posixpath.join(folder, str(path)) for path in _convert_to_list(entry.get("env_file"))]
             file_variables = self._reader.read_variables(env_files or [f"{project_folder}/.env"], required=bool(env_files))
-            included = self.merge_files(paths, project_folder, {**file_variables, **variables}, depth + 1)
+            documents = [self.read_document(path) for path in paths]
+            included = self.merge_documents(documents, project_folder, {**file_variables, **variables}, depth + 1)
             for kind in RESOURCES:
                 if isinstance(included_resources := included.get(kind), dict):
                     local_resources = content[kind] if isinstance(content.get(kind), dict) else {}

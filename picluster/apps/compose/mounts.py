@@ -16,6 +16,7 @@ from picluster.core.model.containers import (
     is_within,
 )
 from picluster.inventory.apps import Weight
+from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.service_spec import MountSpec
 from picluster.inventory.toml.positions import KeyPath
 from picluster.inventory.value_reader import quote_value
@@ -60,6 +61,7 @@ FILE_NAME = re.compile(
     r"|(?:.*/)?(?:[A-Z][a-z]+file|crontab|authorized_keys|known_hosts|htpasswd|id_(?:rsa|ecdsa|ed25519))"
 )
 """Names that are taken for files, and not folders, if nothing of that name exists."""
+SETTINGS_FILE_NAME = re.compile(r".*/(?:[^/]+\.(?:ya?ml|toml|json|ini|conf)|[A-Z][a-z]+file)")
 DATA_FILE_NAME = re.compile(r".*\.(?:db|sqlite3?|log|dat|bolt|rdb|json|xml|csv)")
 """Names of files in which programs keep data."""
 NEVER_WRITTEN = re.compile(r".*\.(?:sh|sql|py|js|lua|pem|crt|key|cert?|pub|html?|css|template)")
@@ -124,6 +126,10 @@ def _read_long_syntax(entry: Section, draft: ServiceDraft, stack: Stack, path: K
     elif kind in ("bind", "volume"):
         bind = entry.read_section("bind")
         bind.skip("create_host_path", "selinux", "recursive")
+        if bind.peek().read_text("recursive") not in (None, "enabled"):
+            stack.notes.add_difference(
+                bind.path_of("recursive"), "mounts below it are mounted too", "Mount a folder without any"
+            )
         propagation = bind.read_text("propagation")
         if kind == "bind" and not source.startswith(("/", ".", "~")):
             source = f"./{source}"
@@ -149,14 +155,7 @@ def _add_mount(
     if not is_path(target) or target == "/":
         stack.notes.add_mistake(path, f"{quote_value(target)} is not a path in the container", 'Write "./config:/config"')
         return
-    if unknown := [option for option in options if option not in (*IGNORED_OPTIONS, *PROPAGATION, "ro", "U")]:
-        stack.notes.add_unsupported(
-            path, f"picluster does not know {quote_value(unknown[0])}", "Look whether the service works without"
-        )
-    if "nocopy" in options and "ro" not in options:
-        stack.notes.add_difference(
-            path, "an empty volume gets the image's files in spite of nocopy", "Put a file into it first"
-        )
+    _note_lost_options(stack, path, source, options)
     read_only = "ro" in options
     if (subpath or source.startswith(("/", ".", "~"))) and not read_only:
         draft.written_paths.append((path, "" if subpath else source, target))
@@ -186,6 +185,20 @@ def _add_mount(
     else:
         folder = posixpath.normpath(f"/{subpath}").lstrip("/")
         draft.mounts.append(MountSpec(_register_docker_volume(stack, source, target, path), folder, target, read_only))
+
+
+def _note_lost_options(stack: Stack, path: KeyPath, source: str, options: tuple[str, ...]) -> None:
+    if unknown := [option for option in options if option not in (*IGNORED_OPTIONS, *PROPAGATION, "ro", "U")]:
+        stack.notes.add_unsupported(
+            path, f"picluster does not know {quote_value(unknown[0])}", "Look whether the service works without"
+        )
+    if "nocopy" in options and "ro" not in options:
+        stack.notes.add_difference(
+            path, "an empty volume gets the image's files in spite of nocopy", "Put a file into it first"
+        )
+    if not source.startswith("/") and (propagation := sorted(set(options) & set(PROPAGATION) - {"private", "rprivate"})):
+        problem = f"{propagation[0]} has no effect in a volume, so others do not see what is mounted there"
+        stack.notes.add_unsupported(path, problem, "Write an absolute path, which is then not copied", Weight.DOUBTFUL)
 
 
 def _is_share(path: str, stack: Stack) -> bool:
@@ -240,12 +253,15 @@ def _add_relative_mount(draft: ServiceDraft, stack: Stack, path: KeyPath, fields
     is_folder = is_file is False or (is_file is None and not _looks_like_file(source, target))
     is_binary = bool(is_file) and stack.files.read_text(source) is None
     is_in_app_folder = stack.target.is_app and source[0] not in "/~"
+    if is_file is False and SETTINGS_FILE_NAME.fullmatch(target):
+        fix = "If Docker has created it for a missing file, put that file in its place"
+        stack.notes.add_difference(path, f"{source} is a folder, but is mounted as {target}", fix, Weight.DOUBTFUL)
     if is_folder or (is_in_app_folder and (is_binary or (DATA_FILE_NAME.fullmatch(source) and not read_only))):
         _add_data_mount(draft, stack, path, fields)
     elif is_file is None:
         draft.files[target] = stack.register_mounted_file(source)
         fix = f"Put the file at {draft.files[target]} beside the inventory. If it is a folder, create it first"
-        stack.notes.add_unsupported(path, f"there is no {source}", fix, Weight.DOUBTFUL)
+        stack.notes.add_unsupported(path, f"there is no {source}", fix)
     elif is_binary:
         weight = Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
         stack.notes.add_unsupported(
@@ -299,8 +315,7 @@ def _add_absolute_mount(
     notes = stack.notes
     node_mount = MountSpec("", source, target, read_only)
     if source in DOCKER_SOCKETS:
-        fix = f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE_SOCKET_COMMAND}`'
-        notes.add_unsupported(path, Difference.NO_SOCKET.description, fix)
+        notes.add_unsupported(path, Difference.NO_SOCKET.description, _advise_on_socket(draft.image, target))
         stack.without_socket.append(draft.name)
     elif _is_share(source, stack) and is_path(source) and not set(options) & set(PROPAGATION):
         _add_share_mount(draft, node_mount)
@@ -342,6 +357,12 @@ def _add_absolute_mount(
         draft.mounts.append(
             MountSpec(stack.register_volume(source, posixpath.basename(source), source), "", target, read_only)
         )
+
+
+def _advise_on_socket(image: str, target: str) -> str:
+    if instead := find_known_image(image).instead:
+        return f"Use {instead} instead"
+    return f'If it needs one, add "/run/podman/podman.sock:{target}" to its volumes, and run `{ENABLE_SOCKET_COMMAND}`'
 
 
 def _warn_of_node_folder(stack: Stack, path: KeyPath, source: str, *, read_only: bool) -> None:

@@ -11,18 +11,27 @@ A container of an app gets only the names of those that share a network with it,
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from ipaddress import IPv4Address, IPv4Network
 from itertools import combinations, product
 
+from picluster.apps.compose.document import Document
 from picluster.apps.compose.draft import ServiceDraft, Stack, normalize_project_name
-from picluster.apps.compose.section import Section
+from picluster.apps.compose.section import ConversionNotes, Section
 from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     Network,
     NetworkMode,
 )
+from picluster.inventory.apps import Weight
+from picluster.inventory.toml.positions import KeyPath
+from picluster.services.containers.name_server import CONTAINERS, GATEWAY
 
 DOCKER_ADDRESS = re.compile(r"(?<![\d.])172\.(?:1[6-9]|2\d|3[01])\.\d{1,3}\.\d{1,3}(?:/\d\d?)?")
+ANY_ADDRESS = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?:/\d\d?)?")
+NEW_NETWORK = f"Here containers are in {CONTAINERS}, and their node is {GATEWAY}"
+PORT_ADDRESS_OPTION = "com.docker.network.bridge.host_binding_ipv4"
 ANY_NETWORK = ""
 """Among `ConversionTarget.neighbours`, it stands for any network that the file declares."""
 LAN_DRIVERS = ("macvlan", "ipvlan")
@@ -36,7 +45,7 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
     declared networks or such an address sets `stack.is_solitary`, and gets an address only in an app without network
     changes.
     """
-    docker_names, lan_networks = _read_declared_networks(top, stack)
+    docker_names, lan_networks, external_networks = _read_declared_networks(top, stack)
     with_own_network = [
         name
         for name, section in services.items()
@@ -55,17 +64,7 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
         )
         for key, network in networks.items():
             aliases += network.read_texts("aliases")
-            if "ipv6_address" in network:
-                stack.notes.add_unsupported(
-                    network.path_of("ipv6_address"), "containers have IPv4 only", "Use the floating address"
-                )
-            if (old_address := network.read_text("ipv4_address")) and key in lan_networks:
-                stack.notes.add_difference(
-                    network.path_of("ipv4_address"), f"it was at {old_address}", "Take that as its floating address"
-                )
-            elif old_address:
-                stack.new_addresses[old_address] = address
-            network.skip(*network.keys)
+            _read_endpoint(network, address, stack, is_lan=key in lan_networks, is_external=key in external_networks)
         stack.aliases[name] = tuple(dict.fromkeys(aliases))
         stack.is_solitary = len(services) == 1 and not stack.new_addresses and not stack.networks
         if not stack.is_solitary or (stack.target.is_app and not stack.target.has_network_changes):
@@ -80,22 +79,98 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
         stack.notes.add_difference(("networks",), problem, "Protect them with passwords")
 
 
-def _read_declared_networks(top: Section, stack: Stack) -> tuple[dict[str, str], set[str]]:
-    """Read the top-level `networks` into `stack`. Return Docker's name for each key, and the keys with macvlan or ipvlan."""
+def _read_endpoint(network: Section, new_address: str, stack: Stack, *, is_lan: bool, is_external: bool) -> None:
+    """Read a service's settings for one of its networks. `new_address` is the container's address on the Pis."""
+    network.skip("ipv6_address")
+    network.mark_unneeded("priority", "gw_priority")  # a container has one interface
+    if "ipv6_address" in network:
+        stack.notes.add_unsupported(network.path_of("ipv6_address"), "containers have IPv4 only", "Use the floating address")
+    old_address = network.read_text("ipv4_address")
+    place = network.path_of("ipv4_address")
+    home = stack.target.home
+    is_at_home = is_external and home is not None and _is_in_networks(old_address or "", [home])
+    if old_address and (is_lan or is_at_home):
+        fix = "Take that as its floating address, publish its ports, and delete ipv4_address"
+        stack.notes.add_difference(place, f"it was at {old_address}", fix, Weight.DOUBTFUL)
+    elif old_address and is_external:
+        stack.notes.add_difference(place, f"other apps no longer reach it at {old_address}", "Let them use its name")
+    elif old_address and not _is_address_used(old_address, stack):
+        fix = "If the programs' own settings have that address, write the container's name there. Then delete ipv4_address"
+        stack.notes.add_difference(place, f"no container is at {old_address} any more", fix, Weight.DOUBTFUL)
+    is_home_certain = is_at_home and home is not None and home.prefixlen > 16  # without a subnet, the /16 is a guess
+    if old_address and not is_lan and not is_home_certain:
+        stack.new_addresses[old_address] = new_address
+
+
+def _is_address_used(address: str, stack: Stack) -> bool:
+    """Tell whether the Compose file itself shows what a fixed address is for, or no other container could use it."""
+    texts = f"{stack.notes.document.content['services']} {list(stack.notes.variables.values())}"
+    return len(stack.service_names) == 1 or len(re.findall(rf"(?<![\d.]){re.escape(address)}(?!\d)", texts)) > 1
+
+
+def _is_in_networks(text: str, networks: Iterable[IPv4Network]) -> bool:
+    with suppress(ValueError):
+        return any(IPv4Address(text.partition("/")[0]) in network for network in networks)
+    return False
+
+
+def _note_network_options(network: Section) -> None:
+    """Note the options of a declared network that have no effect here. Descriptions and Swarm's are passed over."""
+    network.skip("external", "attachable", "labels", "enable_ipv4", "enable_ipv6", "ipam", "driver_opts")
+    if network.peek().read_flag("enable_ipv6"):
+        network.notes.add_difference(network.path_of("enable_ipv6"), "containers have IPv4 only", "For IPv6, use a site")
+    for option in network.peek().read_pairs("driver_opts"):
+        if option not in ("parent", PORT_ADDRESS_OPTION) and not option.endswith(".bridge.name"):
+            place = (*network.path_of("driver_opts"), option)
+            network.notes.add_difference(place, "all containers of a Pi are in one bridge", "This option has no effect")
+
+
+def _peek_networks(document: Document, variables: Mapping[str, str]) -> dict[str, Section]:
+    top = Section(ConversionNotes(document, variables), {"networks": document.content.get("networks")})
+    return top.read_sections("networks")
+
+
+def list_external_networks(document: Document, variables: Mapping[str, str]) -> frozenset[str]:
+    """Return Docker's names of the networks that the file expects another to create."""
+    networks = _peek_networks(document, variables).items()
+    return frozenset(network.read_text("name") or key for key, network in networks if network.read_flag("external"))
+
+
+def find_port_address(service: str, stack: Stack) -> str:
+    """Return the host's address that a network of the service sets for ports without one, or ""."""
+    services = stack.notes.document.content["services"]
+    keys = services.get(service) if isinstance(services, dict) else None
+    joined = (keys.get("networks") if isinstance(keys, dict) else None) or ["default"]
+    networks = (
+        network
+        for key, network in _peek_networks(stack.notes.document, stack.notes.variables).items()
+        if isinstance(joined, list | dict) and key in joined
+    )
+    return next(filter(None, (network.read_pairs("driver_opts").get(PORT_ADDRESS_OPTION) for network in networks)), "")
+
+
+def _read_declared_networks(top: Section, stack: Stack) -> tuple[dict[str, str], set[str], set[str]]:
+    """Read the top-level `networks` into `stack`. Return Docker's name for each key, the keys with macvlan or ipvlan, and
+    the external ones."""
     docker_names = {"default": f"{stack.project}_default"}
     lan_networks = set[str]()
+    external_networks = set[str]()
     for key, network in top.read_sections("networks").items():
         is_external = network.is_section("external") or network.read_flag("external")
         legacy_name = network.read_section("external").read_text("name") if network.is_section("external") else ""
         docker_names[key] = network.read_text("name") or legacy_name or (key if is_external else f"{stack.project}_{key}")
         stack.networks.add(docker_names[key])
+        external_networks.update([key] * is_external)
         if is_external and not stack.target.neighbours and not stack.target.is_app:
             fix = "Give both the same floating address, or write the other's address and a port instead"
             stack.notes.add_unsupported(network.path, "containers of other compose files have no names here", fix)
-        if network.read_text("driver") in LAN_DRIVERS:
+        if (driver := network.read_text("driver")) in LAN_DRIVERS:
             problem = "containers get no addresses of their own in your home"
             lan_networks.add(key)
             stack.notes.add_unsupported(network.path_of("driver"), problem, "Use the floating address")
+        elif driver not in (None, "bridge", "overlay", "default"):
+            problem = f"picluster has no network driver {driver}"
+            stack.notes.add_unsupported(network.path_of("driver"), problem, "It is an ordinary network now", Weight.DOUBTFUL)
         if network.read_flag("internal") and stack.target.is_app:
             stack.internal_networks.add(docker_names[key])
         elif network.read_flag("internal"):
@@ -104,8 +179,8 @@ def _read_declared_networks(top: Section, stack: Stack) -> tuple[dict[str, str],
                 "the containers can reach the internet",
                 "If that is acceptable, delete the key internal",
             )
-        network.skip(*network.keys)
-    return docker_names, lan_networks
+        _note_network_options(network)
+    return docker_names, lan_networks, external_networks
 
 
 def map_host_addresses(stack: Stack) -> dict[tuple[str, str], str]:
@@ -153,16 +228,45 @@ def join_networks(services: Mapping[str, ServiceDraft], stack: Stack) -> None:
             )
 
 
+def _list_address_settings(draft: ServiceDraft) -> dict[KeyPath, str]:
+    """Return the settings in which a container may have addresses, by their keys below the service."""
+    return {
+        **{("environment", name): value for name, value in draft.environment.items()},
+        ("command",): " ".join(draft.container.command),
+        ("dns",): " ".join(draft.network.dns_servers),
+        ("extra_hosts",): " ".join(host.address for host in draft.network.hosts),
+    }
+
+
+def note_declared_addresses(section: Section, draft: ServiceDraft, stack: Stack) -> None:
+    """Note each address of a network's `ipam` that is no container's, and so not translated: mostly the gateway.
+
+    Docker's usual networks are left to `note_docker_addresses`.
+    """
+    subnets = []
+    for network in (
+        network
+        for network in _peek_networks(stack.notes.document, stack.notes.variables).values()
+        if network.read_text("driver") not in LAN_DRIVERS
+    ):
+        for pool in (pool for pool in network.read_section("ipam").read_entries("config") if isinstance(pool, Section)):
+            with suppress(ValueError):  # it is for IPv6
+                subnets.append(IPv4Network(pool.read_text("subnet") or "", strict=False))
+    for place, text in _list_address_settings(draft).items() if subnets else ():
+        for address in ANY_ADDRESS.findall(text):
+            is_handled = address in stack.new_addresses or DOCKER_ADDRESS.match(address) or address.startswith("10.88.")
+            if _is_in_networks(address, subnets) and not is_handled:
+                problem = f"{address} is in a network of Docker"
+                weight = None if "/" in address else Weight.DOUBTFUL
+                section.notes.add_difference((*section.path, *place), problem, NEW_NETWORK, weight)
+
+
 def note_docker_addresses(section: Section, draft: ServiceDraft) -> None:
-    """Record a note for each variable with an address of Docker's networks, 172.16.0.0/12, which the Pis do not use."""
-    for name, value in draft.environment.items():
-        if match := DOCKER_ADDRESS.search(value):
+    """Record a note for each setting with an address of Docker's networks, 172.16.0.0/12, which the Pis do not use."""
+    for place, text in _list_address_settings(draft).items():
+        if match := DOCKER_ADDRESS.search(text):
             problem = f"{match[0]} looks like an address in a network of Docker"
-            section.notes.add_difference(
-                (*section.path_of("environment"), name),
-                problem,
-                "Here containers are in 10.88.0.0/16, and their node is 10.88.0.1",
-            )
+            section.notes.add_difference((*section.path, *place), problem, NEW_NETWORK)
 
 
 def add_hosts(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:

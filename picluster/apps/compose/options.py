@@ -134,7 +134,10 @@ def _read_namespace(section: Section, key: str) -> str:
     mode = _read_text(section, key)
     if OTHER_CONTAINER.fullmatch(mode):
         section.notes.add_unsupported(
-            section.path_of(key), "picluster cannot share this namespace between containers", "Look whether it works without"
+            section.path_of(key),
+            "picluster cannot share this namespace between containers",
+            "Look whether it works without",
+            Weight.DOUBTFUL,
         )
         return ""
     return mode

@@ -8,12 +8,14 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address, ip_netw
 
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import ServiceDraft, Stack
+from picluster.apps.compose.network import find_port_address
 from picluster.apps.compose.section import Section
 from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     Port,
     PortRange,
 )
+from picluster.inventory.apps import Weight
 from picluster.inventory.toml.positions import KeyPath
 from picluster.services.containers.name_server import GATEWAY
 from picluster.services.containers.option_reader import parse_port_numbers
@@ -103,6 +105,7 @@ def _add_port(stack: Stack, draft: ServiceDraft, path: KeyPath, fields: tuple[st
 def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports: PortRange) -> None:
     """Add the ports to the draft, no more open than the host's address has made them under Docker."""
     target = stack.target
+    host = host or find_port_address(path[1], stack)
     address = _parse_host_address(host)
     loopback = str(address) if address and address.is_loopback else ""
     is_private = address is not None and _is_beside_the_home(address, target.home)
@@ -118,6 +121,9 @@ def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports:
             fix = f"For other machines, remove {host} from it"
         callers = "containers on the same Pi" if is_private else "programs on the Pi itself"
         stack.notes.add_difference(path, f"it is open only to {callers}, and not at the floating address", fix)
+        if is_private and address not in DOCKER_NETWORKS:
+            doubt = f"devices that reached port {ports.number} at {host} no longer do. {fix}"
+            stack.notes.verdict_warnings.append((Weight.DOUBTFUL, doubt))
         ports = replace(ports, at=loopback or GATEWAY)
     elif ports.protocol == "udp" and ports.number in DISCOVERY_PORTS and target.is_app:
         stack.notes.add_documented_difference(path, Difference.NO_BROADCASTS)

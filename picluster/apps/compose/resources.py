@@ -50,16 +50,21 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
     section.skip(*UNSUPPORTED_LIMITS)
     draft.log_allowance_mb = _read_log_allowance_leniently(section)
     deploy = section.read_section("deploy")
-    deploy.mark_unneeded(
-        "restart_policy", "mode", "update_config", "rollback_config", "endpoint_mode", "labels", "placement"
-    )
+    deploy.mark_unneeded("mode", "update_config", "rollback_config", "endpoint_mode", "placement")
+    deploy.skip("labels", "restart_policy")  # `read_lifecycle` has the policy
+    if any(label.startswith(("traefik.http", "caddy")) for label in deploy.peek().read_pairs("labels")):
+        fix = "Move them to the service's labels before you add the app, or write a site"
+        section.notes.add_unsupported(deploy.path_of("labels"), "Swarm's labels become no sites", fix, Weight.DOUBTFUL)
+    else:
+        deploy.mark_unneeded("labels")
     resources = deploy.read_section("resources")
     reservations = resources.read_section("reservations")
     _read_limits(section, LIMITS, draft)
     _read_limits(resources.read_section("limits"), DEPLOY_LIMITS, draft)
     _read_memory_reservation(section, "mem_reservation", draft)
     _read_memory_reservation(reservations, "memory", draft)
-    reservations.skip("cpus", "devices")
+    reservations.mark_unneeded("cpus")
+    reservations.skip("devices")
     if "devices" in reservations:
         section.notes.add_unsupported(
             reservations.path_of("devices"),

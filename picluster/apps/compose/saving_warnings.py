@@ -13,6 +13,9 @@ from picluster.apps.late_saving import ProgramSettings, describe_late_saving
 from picluster.core.model.containers import is_within
 from picluster.inventory.images.known_images import find_known_image
 
+CACHE_USERS = ("authentik", "nextcloud", "paperless-ngx")
+"""Known images that keep only caches, locks and queued tasks in Redis."""
+
 
 def warn_of_late_saving(
     app: str,
@@ -40,10 +43,12 @@ def warn_of_late_saving(
         source = f"{origins[mount.volume]}/{mount.path}/{path.removeprefix(mount.target)}"
         return ProjectFolder(project.folder).read_text(posixpath.normpath(source)) or ""
 
+    needs_only_a_cache = any(find_known_image(draft.image).section in CACHE_USERS for draft in imported.services)
     named_volumes = {volume.name for volume in imported.volumes if volume.origin}
     for part, draft in zip(imported.names, imported.services, strict=True):
-        if find_known_image(draft.image).section == "redis" and named_volumes.isdisjoint(one.volume for one in draft.mounts):
-            continue  # it is a cache, since the file gives it no place for data
+        has_no_data = named_volumes.isdisjoint(one.volume for one in draft.mounts)
+        if find_known_image(draft.image).section == "redis" and (has_no_data or needs_only_a_cache):
+            continue
         reader = partial(read_file, part) if read_file else partial(read_mounted_file, draft)
         program = ProgramSettings(draft.image, draft.plain_command, draft.environment | draft.passwords, reader)
         if warning := describe_late_saving(program):

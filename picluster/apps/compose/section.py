@@ -7,10 +7,10 @@ is missing or of the wrong kind; a wrong kind is noted as a mistake or a warning
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from picluster.apps.compose.differences import Difference
-from picluster.apps.compose.document import Document
+from picluster.apps.compose.document import PROJECT_VARIABLE, Document
 from picluster.apps.compose.variables import RequiredError, interpolate_variables
 from picluster.core.frozen import replace
 from picluster.errors import InventoryError, Mistake
@@ -36,6 +36,8 @@ class ConversionNotes:
         self._note_unset = self.add_unsupported if is_app else self.add_difference
         self.document = document
         self.variables = {**HOME_FOLDERS, **variables}
+        if document.project_name:
+            self.variables[PROJECT_VARIABLE] = variables.get(PROJECT_VARIABLE) or document.project_name
         self.mistakes: list[Mistake] = []
         """The errors that have to be mended before anything is imported."""
         self.unsupported: list[Mistake] = []
@@ -95,7 +97,9 @@ class ConversionNotes:
                 path, f"{name} is a folder of the machine that runs Compose", f"Write the path, or {name}=… into .env"
             )
         for name in unset_names:
-            self._note_unset(path, f"{name} has no value, so it is empty", self._advise_on_unset_variable(name))
+            self._note_unset(
+                path, f"{name} has no value, so it is empty", self._advise_on_unset_variable(name), Weight.DOUBTFUL
+            )
             self._unset_variables.setdefault(format_key_path(path), name)
         return interpolated
 
@@ -227,6 +231,10 @@ class Section:
             )
         return self._add_subsection(value if isinstance(value, dict) else {}, self.path_of(key))
 
+    def peek(self) -> Section:
+        """Return a copy whose reading records nothing, for keys that earlier releases passed over without a mistake."""
+        return Section(ConversionNotes(self.notes.document, self.notes.variables), dict(self._content.items()), self.path)
+
     def read_sections(self, key: str) -> dict[str, Section]:
         """Return the sections below the key, by name. A list of names gives empty sections, and a single value a warning."""
         value = self._read_raw_value(key)
@@ -261,12 +269,12 @@ class Section:
         self.notes.unneeded_keys.update(dict.fromkeys(key for key in keys if key in self))
         self._read_keys.update(keys)
 
-    def report_unread_keys(self, reasons: Reasons) -> None:
+    def report_unread_keys(self, reasons: Reasons, harmless_keys: Collection[str] = ()) -> None:
         """Note each unread key of this section and its subsections as not carried over, once, unless it begins with `x-`.
-        `reasons` explains the known keys of this section."""
+        `reasons` explains the known keys of this section. All but `harmless_keys` cast a doubt on the app."""
         for key in [key for key in self._content if key not in self._read_keys and not key.startswith("x-")]:
             problem, fix = reasons.get(key) or _explain_unknown_key(key, (*self._read_keys, *reasons))
-            self.notes.add_unsupported(self.path_of(key), problem, fix)
+            self.notes.add_unsupported(self.path_of(key), problem, fix, None if key in harmless_keys else Weight.DOUBTFUL)
         self._read_keys.update(self._content)
         for subsection in self._sections:
             subsection.report_unread_keys({})

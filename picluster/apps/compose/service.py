@@ -13,11 +13,13 @@ from picluster.apps.compose.durations_and_modes import parse_file_mode
 from picluster.apps.compose.environment import has_password, has_secret, is_secret, read_environment, replace_fixed_addresses
 from picluster.apps.compose.health_check import read_health_check
 from picluster.apps.compose.mounts import read_mounts
+from picluster.apps.compose.network import note_declared_addresses
 from picluster.apps.compose.options import read_options
 from picluster.apps.compose.ports import read_ports
 from picluster.apps.compose.resources import read_resources
 from picluster.apps.compose.section import Reasons, Section
 from picluster.apps.compose.start_order import read_lifecycle
+from picluster.apps.labels import list_unread_labels
 from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     WORDS_FILE,
@@ -28,18 +30,15 @@ from picluster.core.model.containers import (
     NetworkMode,
     PodmanOption,
 )
+from picluster.inventory.apps import Weight
 from picluster.inventory.survival import is_database_without_storage
 from picluster.inventory.value_reader import quote_value
 from picluster.services.containers.image_facts import read_image_facts
-from picluster.services.containers.inventory import IMAGE, is_argument
+from picluster.services.containers.inventory import IMAGE, expand_image_reference, is_argument
 from picluster.services.containers.option_reader import parse_device
 from picluster.services.containers.podman_command import format_podman_options
 
 UNSUPPORTED_KEYS: Reasons = {
-    "build": (
-        "picluster builds no images",
-        "Build it for the Pis' processor, and push it to a registry from which they fetch it",
-    ),
     "external_links": (
         "its aliases are unknown here",
         "Put both into one external network, and use the container's own name",
@@ -105,8 +104,7 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     later.
     """
     draft.container = Container(stack.target.part_images.get(name, section.read_text("image") or ""))
-    if name in stack.target.part_images:
-        section.mark_unneeded("build")
+    _note_local_image(name, section, draft, stack)
     if not IMAGE.fullmatch(draft.image):
         section.notes.add_mistake(
             section.path_of("image"), f"{quote_value(draft.image)} is not an image", 'Write one such as "redis:8"'
@@ -129,12 +127,39 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     if stack.target.is_app:
         _hide_passwords(section, draft, stack)
     _note_database_without_volume(section, draft, stack)
+    note_declared_addresses(section, draft, stack)
     if "DOCKER_MODS" in draft.environment:  # images of linuxserver.io install these at the start
         section.notes.add_documented_difference(
             section.path_of("environment"), Difference.OWN_FILES, "So its mods are fetched at each start"
         )
     section.skip("volumes_from")  # it is handled after all services are read
-    section.report_unread_keys(UNSUPPORTED_KEYS)
+    _note_unread_labels(section, draft)
+    section.report_unread_keys(UNSUPPORTED_KEYS, harmless_keys=("domainname", "cgroup_parent"))
+
+
+def _note_unread_labels(section: Section, draft: ServiceDraft) -> None:
+    """Note each program that the labels address, once for the whole file."""
+    for program, advice, weight in list_unread_labels(dict(draft.container.labels)):
+        problem = f"nothing reads the labels for {program}"
+        if all(note.wrong != problem for note in section.notes.differences):
+            section.notes.add_difference(section.path_of("labels"), problem, advice, weight)
+
+
+def _note_local_image(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
+    """Note an image that Compose would build, or take only from the machine itself, unless `up` has found it."""
+    is_built = "build" in section
+    section.skip("build")
+    if name in stack.target.part_images or expand_image_reference(draft.image) in stack.target.images:
+        section.mark_unneeded("build")
+    elif is_built or section.peek().read_text("pull_policy") == "never":
+        has_owner = "/" in draft.image and not draft.image.startswith("localhost/")
+        new_name = "" if has_owner else f" as REGISTRY/{name}:1. Write that as image"
+        section.notes.add_unsupported(
+            section.path_of("build" if is_built else "pull_policy"),
+            f"picluster builds no images, so a registry has to have {draft.image}",
+            f"Build it for the Pis' processor, and push it{new_name}",
+            Weight.DOES_NOT_WORK if is_built and not has_owner else Weight.DOUBTFUL,
+        )
 
 
 def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
@@ -321,7 +346,10 @@ def read_devices(section: Section, draft: ServiceDraft) -> None:
             device = replace(device, permissions="")
         if not device.source.startswith("/dev/") or ".." in device.source:
             section.notes.add_unsupported(
-                section.path_of("devices"), f"{device.source} is not a path of a device", "Write one below /dev"
+                section.path_of("devices"),
+                f"{device.source} is not a path of a device",
+                "Write one below /dev",
+                Weight.DOUBTFUL,
             )
             continue
         draft.devices.append(device.source)

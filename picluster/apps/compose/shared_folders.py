@@ -12,6 +12,7 @@ from picluster.core.model.containers import (
     image_folder,
     is_within,
 )
+from picluster.inventory.apps import Weight
 from picluster.inventory.service_spec import MountSpec
 from picluster.inventory.value_reader import quote_value
 from picluster.services.containers.image_facts import read_image_facts
@@ -55,7 +56,9 @@ def add_volumes_from(section: Section, draft: ServiceDraft, services: Mapping[st
         name, _, mode = text.removeprefix("service:").partition(":")
         if (other := services.get(name)) is None:
             problem = f"{quote_value(text)} is no service that is imported with it"
-            stack.notes.add_unsupported(section.path_of("volumes_from"), problem, "Name its volumes here too")
+            stack.notes.add_unsupported(
+                section.path_of("volumes_from"), problem, "Name its volumes here too", Weight.DOUBTFUL
+            )
             continue
         taken_targets = {*draft.files, *draft.secrets, *(mount.target for mount in draft.mounts)}
         mounts = [mount for mount in other.mounts if mount.target not in taken_targets]

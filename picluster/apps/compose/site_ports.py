@@ -33,9 +33,9 @@ def read_labelled_containers(
     for name, section in sections.items():
         labels = {key: value or "" for key, value in section.read_pairs("labels").items()}
         variables = services[name].environment
-        containers.append(
-            LabelledContainer("", name, name, labels, variables, network_owner=stack.network_owners.get(name, ""))
-        )
+        owner = stack.network_owners.get(name, "")
+        open_ports = tuple(port for port in services[name].ports if port.number not in services[name].private_ports)
+        containers.append(LabelledContainer("", name, name, labels, variables, published=open_ports, network_owner=owner))
     if not stack.target.is_app:
         _publish_route_ports(containers, services, stack)
     return tuple(containers)

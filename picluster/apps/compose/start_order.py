@@ -20,6 +20,7 @@ COMPLETED = "service_completed_successfully"
 CONDITIONS = ("service_started", HEALTHY, COMPLETED)
 SETUP_JOB_NAME = re.compile(r"(?:^|[^a-z])(?:init|migrat[a-z]+|setup|seed|bootstrap)(?:$|[^a-z])")
 """Names of services that probably exit by themselves."""
+LONGEST_STOP_S = 600
 ONESHOT_S = 1_800
 """The time limit of a container that runs once. Compose sets none, and a migration can take long on a Pi."""
 ONESHOT_ADVICE = "If it exits when its work is done, add oneshot = true to it in the inventory"
@@ -39,6 +40,9 @@ def read_dependencies(services: Mapping[str, Section], converted_services: Mappi
         ]
         for other, dependency in section.read_sections("depends_on").items():
             dependency.skip("restart")
+            if dependency.peek().read_flag("restart"):
+                problem = f"it is not restarted when you restart {other} alone"
+                stack.notes.add_difference(dependency.path_of("restart"), problem, "Restart the whole app")
             condition = dependency.read_text("condition") or CONDITIONS[0]
             is_required = dependency.read_text("required") != "false"
             if condition not in CONDITIONS:
@@ -91,13 +95,18 @@ def read_lifecycle(name: str, section: Section, draft: ServiceDraft, stack: Stac
             section.notes.add_mistake(section.path_of("stop_grace_period"), "this is not a time", 'Write "30s"')
         else:
             stop_s = round(grace_s) + STOPPING_S
-            draft.stop_s = min(600, stop_s + (stop_s == STOP_S))  # exactly STOP_S would mean Docker's default time
+            if stop_s > LONGEST_STOP_S:
+                problem = f"a stop may take at most {LONGEST_STOP_S} s"
+                section.notes.add_difference(section.path_of("stop_grace_period"), problem, "It is killed after that")
+            draft.stop_s = min(
+                LONGEST_STOP_S, stop_s + (stop_s == STOP_S)
+            )  # exactly STOP_S would mean Docker's default time
 
 
 def _read_restart_policy(name: str, section: Section, draft: ServiceDraft, stack: Stack) -> None:
     """Set the draft's restart policy from the key `restart`. Without it, servers always restart and others after a
     failure."""
-    written_policy = (section.read_text("restart") or "").lower()
+    written_policy = _read_swarm_policy(section) or (section.read_text("restart") or "").lower()
     policy = {"unless-stopped": "always", "false": "no", "on-failure:0": "on-failure"}.get(written_policy, written_policy)
     if written_policy and not RESTART.fullmatch(policy):
         fix = suggest_option(written_policy, ("no", "always", "unless-stopped", "on-failure"))
@@ -111,8 +120,17 @@ def _read_restart_policy(name: str, section: Section, draft: ServiceDraft, stack
             section.notes.add_documented_difference(section.path, Difference.NO_RESTART_KEY)
     if policy != "always":
         draft.restart = policy
-        if written_policy and not draft.ports:
+        if written_policy and not draft.ports and not draft.host_network:
             section.notes.add_documented_difference(section.path_of("restart"), Difference.JOBS_RUN_AGAIN)
+
+
+def _read_swarm_policy(section: Section) -> str:
+    """Return `deploy.restart_policy`, which Compose prefers, as a value of `restart`; or "" if there is none."""
+    deploy = section.peek().read_section("deploy").read_section("restart_policy")
+    condition = deploy.read_text("condition") or ""
+    attempts = deploy.read_text("max_attempts") or ""
+    on_failure = f"on-failure:{attempts}" if RESTART.fullmatch(f"on-failure:{attempts}") else "on-failure"
+    return {"none": "no", "any": "always", "on-failure": on_failure}.get(condition, "")
 
 
 def _is_likely_to_exit(name: str, section: Section, stack: Stack) -> bool:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import enum
 from collections.abc import Iterable, Iterator
 
-from picluster.apps.routes.decisions import append_doubt
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.texts.layout import format_table
@@ -63,11 +62,6 @@ def describe_mounts(decisions: Iterable[MountDecision]) -> Iterator[str]:
     for line, mount in zip(format_table(rows, indent="  "), mounts, strict=True):
         yield line
         yield from (f"    ! {warning}" for warning in mount.warnings)
-
-
-def add_mount_doubts(verdict: str, decisions: Iterable[MountDecision]) -> str:
-    doubts = [decision.doubt for decision in decisions if decision.doubt]
-    return append_doubt(verdict, doubts[0]) if doubts and verdict.startswith("✓") else verdict
 
 
 def warn_of_staying_folder(app: str, path: str, machine: str, node: str) -> tuple[str, ...]:

@@ -21,6 +21,10 @@ from picluster.inventory.site_users import LOCKED, SHA_CRYPT, find_hash_problem,
 
 REDIRECT_NAME = re.compile(r"redirect[-_]?(?:to[-_]?)?(?:https|ssl|scheme)|(?:https|ssl)[-_]?(?:redirect|only)|to[-_]?https")
 """These are the usual names of a redirect, where its definition cannot be seen."""
+WELL_KNOWN_PATHS = re.compile(
+    r"\^?(?:https?\??://(?:\(\.[*+]\)|\(\[\^/\][*+]\)|[\w.\\-]+))?/\\?\.well-known/(?:[^|()]|\([^()]*\))*"
+)
+"""An expression that matches only below /.well-known (RFC 8615), as Nextcloud's does. Such a redirect guards nothing."""
 HARMLESS_HEADER_OPTION = re.compile(
     r"(?:customresponseheaders|accesscontrol|sts|contentsecuritypolicy|sslproxyheaders).*|customrequestheaders\.x-forwarded-proto"
     r"|forcestsheader|framedeny|customframeoptionsvalue|contenttypenosniff|browserxssfilter|custombrowserxssvalue|sslredirect"
@@ -89,6 +93,8 @@ class Middlewares:
                 return _read_ip_allow_list(options)
             case "redirectscheme" if options.get("scheme") == "https":
                 return Access(redirects_to_https=True)
+            case "redirectregex" | "replacepathregex" if WELL_KNOWN_PATHS.fullmatch(options.get("regex", "")):
+                return Access(lost_effects=(f"the middleware {name}, by which clients find services at /.well-known",))
             case "headers":
                 _refuse_unknown_options(options, *filter(HARMLESS_HEADER_OPTION.fullmatch, options))
             case "compress" | "buffering" | "retry":

@@ -46,6 +46,8 @@ class Router:
     has_tls: bool = False
     is_active: bool = True
     """Whether Traefik uses the router. It ignores those of a stopped container."""
+    is_needless: bool = False
+    """Whether it only passes on to a port that its container publishes itself."""
 
 
 @frozen_dataclass
@@ -188,6 +190,8 @@ def _list_tcp_and_udp_routers(source: _Source) -> Iterator[Router]:
     for protocol in ("tcp", "udp"):
         services = group_options(source.settings, protocol, "services")
         ports = " or ".join(options[PORT] for options in services.values() if PORT in options)
+        published = source.container.published if source.container else ()
+        open_ports = {str(port.inside) for port in published if port.protocol == protocol and port.number and not port.at}
         objection = f"only routes for HTTP become sites. Publish {f'port {ports}' if ports else 'its port'} instead"
         if source.container is None:
             objection = "only routes for HTTP become sites. A site with listen can forward plain TCP"
@@ -195,7 +199,9 @@ def _list_tcp_and_udp_routers(source: _Source) -> Iterator[Router]:
             title = f"the {protocol.upper()} router {name} of {source.container.name if source.container else 'a file'}"
             entry_points = tuple(split_list(options.get("entrypoints", "").lower()))
             route = Route(title, projects=source.projects).close(objection)
-            yield Router(route, protocol, entry_points=entry_points, has_tls=has_option(options, "tls"))
+            has_tls = has_option(options, "tls")
+            is_needless = ports in open_ports and not has_tls and "middlewares" not in options
+            yield Router(route, protocol, entry_points=entry_points, has_tls=has_tls, is_needless=is_needless)
 
 
 def _find_label_objection(source: _Source) -> str:

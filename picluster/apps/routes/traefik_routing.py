@@ -60,7 +60,7 @@ def read_traefik_routes(
             routes.append(replace(_find_route(name, path, tables, routers), name=name, path=path))
     for router in routers:
         is_nameless = not router.matches or any(ANY_HOST in match.host for match in router.matches)
-        if is_nameless and (router.has_tls or not router.route.access.redirects_to_https):
+        if is_nameless and not router.is_needless and (router.has_tls or not router.route.access.redirects_to_https):
             routes.append(router.route.close("its rule is for any name, and a site has one"))
     objection = next((traefik.objection for traefik in traefiks if traefik.objection), "")
     return [route.close(objection) for route in routes]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from ipaddress import IPv4Address
 
 from picluster.core.address_choice import choose_subnet, list_unused_addresses
@@ -12,12 +13,12 @@ PROBE_S = 0.6
 """The seconds to wait for machines that use a candidate address."""
 
 
-def find_free_floating_address(inventory: Inventory) -> str:
+def find_free_floating_address(inventory: Inventory, taken: Collection[str] = ()) -> str:
     """Return a high address of the subnet that the inventory does not use, or "" if there is none or the subnet is unknown.
-    If this machine is in that subnet, it probes the network and skips addresses that answer."""
+    If this machine is in that subnet, it probes the network and skips addresses that answer, as it does `taken`."""
     if (subnet := choose_subnet(inventory, own_networks())) is None:
         return ""
-    candidates = list_unused_addresses(inventory, subnet)
+    candidates = list_unused_addresses(inventory, subnet, taken)
     local_uplink = find_uplink()
     occupied_addresses = frozenset[IPv4Address]()
     if local_uplink is not None and local_uplink.address.network == subnet:

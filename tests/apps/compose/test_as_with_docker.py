@@ -189,7 +189,11 @@ def test_a_device_under_volumes_is_a_condition_for_failover(tmp_path, path, ties
     desk = desk_with(tmp_path, f"ports: [80], volumes: ['{path}:/dev/inner']")
     assert desk.mounts("news-web")["/dev/inner"] == path
     assert desk.services()["news-web"].devices == ((path,) if ties_it else ())
-    condition = f"only where {path} is plugged in" if "by-id" in path else f"if each of its Pis has {path}"
+    condition = (
+        f"only where {path} is plugged in"
+        if not path.startswith(("/dev/dri", "/dev/bus"))
+        else f"if each of its Pis has {path}"
+    )
     assert (condition in describe_survival_of_all(read_inventory(desk.path))[0]) is is_named
 
 

@@ -1,5 +1,7 @@
 """Which files Compose reads, and how a later one changes an earlier one (docs.docker.com/reference/compose-file/merge)."""
 
+from pathlib import Path
+
 import pytest
 
 from picluster.apps.compose.document import parse_document
@@ -11,6 +13,8 @@ from tests.support.tables import cases
 
 
 class Files(dict):
+    folder = Path("project")
+
     def read_document(self, path):
         return parse_document(self[path], path, is_part=True)
 

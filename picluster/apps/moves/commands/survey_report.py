@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from picluster.apps.commands.app_plan import PlannedApp, find_new_warnings
 from picluster.apps.commands.shared_notes import GroupedNotes
-from picluster.apps.mounts.decisions import add_mount_doubts, describe_mounts
+from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.moves.commands.survey import Candidate, Proposal
 from picluster.apps.recipes.commands.keep_choice import describe_keep
 from picluster.apps.routes.decisions import RouteOutcome, describe_route_decisions, qualify_verdict
@@ -121,7 +121,7 @@ def _quote_sections(sections: str) -> list[str]:
 def _describe_verdict(app: PlannedApp, proposal: Proposal, *, with_loss: bool) -> str:
     services = services_named(proposal.inventory, app.name)
     verdict = describe_survival(proposal.inventory, app.name, services, with_loss=with_loss)
-    verdict = add_mount_doubts(verdict, app.folders.decisions)
+    verdict = app.add_doubts(verdict)
     if app.name in proposal.apps_leaving_data and can_survive_node_failure(proposal.inventory, app.name, services):
         verdict = f"! {app.name} would lose the files outside its mounts, in the move and at each restart on the Pis."
     return proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.decisions))

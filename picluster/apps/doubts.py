@@ -1,0 +1,157 @@
+"""Finds what an app needs beyond its Compose file and lacks in this inventory: a file, a host, an address or a timer."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from ipaddress import IPv4Address
+
+from picluster.apps.compose.network import DOCKER_ADDRESS
+from picluster.apps.labels import list_scheduled_jobs
+from picluster.core.model.containers import Container, is_within
+from picluster.core.model.inventory import Inventory
+from picluster.core.model.services import Service
+from picluster.inventory.apps import AppSource, Weight, apps_of
+from picluster.inventory.images.known_images import ImageRole, find_known_image
+from picluster.inventory.survival import AppNeeds
+from picluster.services.containers.name_server import GATEWAY
+from picluster.services.install.service_files import list_missing_files
+from picluster.services.links.peers import DOCKER_GATEWAY, get_links, get_network
+
+HOME_ADDRESS = re.compile(r"(?<![\d.])(?:192\.168|10\.(?!88\.)\d{1,3})\.\d{1,3}\.\d{1,3}(?![\d.]|/\d)")
+OWN_NAME_VARIABLE = re.compile(
+    r"TRUSTED_(?:DOMAINS|ORIGINS)|ALLOWED_HOSTS|ADVERTISE|PUBLISHED|(?:VIRTUAL|LETSENCRYPT|OVERWRITE|WG)_?HOST"
+    r"|(?:^|_)(?:SERVER|HOST|LAN|LOCAL)_?IP(?:V4)?$|(?:^|_)(?:APP|ROOT|SITE|PUBLIC|EXTERNAL)_UR[LI]$"
+    r"|^(?:BASE_URL|DOMAIN|HOST|HOSTNAME|ORIGIN|SERVERURL|URL)$",
+    re.IGNORECASE,
+)
+"""Variables in which a program is told under which name or address clients reach it."""
+TUNNEL_VARIABLE = re.compile(r"SUBNET|CIDR|WIREGUARD|^WG|VPN", re.IGNORECASE)
+HOST_VARIABLE = re.compile(r"HOST(?:NAME)?$|SERVER$|ADDR(?:ESS)?$", re.IGNORECASE)
+HOST_VALUE = re.compile(r"([a-z][\w-]*)(?::\d+)?")
+URL_VALUE = re.compile(r"[a-z][\w+:]*://(?:[^/\s]*@)?([a-z][\w-]*)(?::\d+)?(?:[/?].*)?")
+NO_HOSTS = ("localhost", "true", "false", "yes", "no", "on", "off", "none", "null", "auto")
+DATABASE_FOLDER = re.compile(r"/(?:var/lib|bitnami|data/db|opt/couchdb/data)(?:/.*)?")
+
+
+def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
+    """Yield the needs of each app. `source` is the inventory's path."""
+    apps = apps_of(inventory)
+    parts: dict[str, list[Service]] = {name: [] for name in apps}
+    for service in (service for service in inventory.services if service.app in apps):
+        parts[service.app].append(service)
+    hosts = {host for app in apps.values() for host in app.hosts}
+    second_servers = _find_second_servers(inventory)
+    for name, app in apps.items():
+        doubts = [text for weight, text in second_servers.get(name, ()) if weight is Weight.DOUBTFUL]
+        for service in parts[name]:
+            doubts += _list_lost_jobs(app, service)
+            if not app.origin:  # `add --from` has judged these by what Docker runs
+                doubts += _list_lost_addresses(app, service, inventory)
+                doubts += _list_unknown_hosts(app, service, hosts)
+        obstacles = (text for weight, text in second_servers.get(name, ()) if weight is Weight.DOES_NOT_WORK)
+        yield AppNeeds(name, next(obstacles, ""), _list_missing_files(app, source), tuple(dict.fromkeys(doubts)))
+
+
+def _find_second_servers(inventory: Inventory) -> dict[str, list[tuple[Weight, str]]]:
+    """Return by app the containers that an earlier app runs too, on the same data, as if one file includes the other."""
+    first_services: dict[tuple[object, ...], Service] = {}
+    findings: dict[str, list[tuple[Weight, str]]] = {}
+    for service in inventory.services:
+        if not (service.app and (container := service.container)):
+            continue
+        folders = (*(volume.path for volume in service.volumes), *container.shares)
+        mounts = [
+            one for one in container.mounts if not one.read_only and any(is_within(one.source, path) for path in folders)
+        ]
+        known = find_known_image(container.image)
+        databases = [one for one in mounts if known.role is ImageRole.DATABASE and DATABASE_FOLDER.fullmatch(one.target)]
+        keys: list[tuple[object, ...]] = [(known.section, mount.source) for mount in databases]
+        for key in keys or [(container.image, container.entrypoint, container.command, *mounts)] * bool(mounts):
+            if (first := first_services.setdefault(key, service)).app != service.app:
+                weight = Weight.DOES_NOT_WORK if databases else Weight.DOUBTFUL
+                problem = f"{service.name} and {first.name} would run the same program on the same files"
+                fix = "If one Compose file includes the other, add only the one that includes it"
+                findings.setdefault(service.app, []).append((weight, f"{problem}. {fix}"))
+    return findings
+
+
+def _list_missing_files(app: AppSource, source: str) -> tuple[str, ...]:
+    files = [path for spec in app.specs for _, path in spec.files if path not in app.files]
+    secrets = [name for spec in app.specs for _, name in spec.secrets if name not in app.secrets]
+    return list_missing_files(source, files, secrets)
+
+
+def _list_lost_jobs(app: AppSource, service: Service) -> Iterator[str]:
+    timers = {timer.name for timer in app.timers}
+    for job in list_scheduled_jobs(dict(service.container.labels) if service.container else {}):
+        if job not in timers:
+            yield f"nothing runs the job {job} of its labels. Write it as [apps.{app.name}.timers.{job}]"
+
+
+def _read_variables(app: AppSource, service: Service) -> dict[str, str]:
+    """Return the container's variables with the secret ones, of which messages may quote only a host."""
+    secret_lines = app.secrets.get(f"{service.name}.env", "").splitlines()
+    variables = dict(service.container.environment) if service.container else {}
+    return variables | dict(line.partition("=")[::2] for line in secret_lines)
+
+
+def _list_lost_addresses(app: AppSource, service: Service, inventory: Inventory) -> Iterator[str]:
+    """Yield a doubt for each address in the container's settings that meant its Docker host, or a network there."""
+    container = service.container or Container("")
+    variables = _read_variables(app, service)
+    old_address = get_links(service).old_address
+    settings = {name: value for name, value in variables.items() if not TUNNEL_VARIABLE.search(name)}
+    settings |= {"command": " ".join(container.command), "dns": " ".join(container.network.dns_servers)}
+    settings |= {"extra_hosts": " ".join(host.address for host in container.network.hosts)}
+    for name, text in settings.items():
+        for address in DOCKER_ADDRESS.findall(text):
+            is_translated = address == DOCKER_GATEWAY and old_address
+            if "/" not in address and not is_translated and not _is_at_home(address, inventory):
+                yield f"{name} has {address}, which only Docker's machine had. Write a floating address instead"
+    if old_address:
+        return
+    floating_addresses = {str(floating.address) for floating in inventory.configuration.addresses}
+    own_address = inventory.configuration.find_address(service.address or "")
+    for name, value in variables.items() if own_address else ():
+        addresses = HOME_ADDRESS.findall(value) if OWN_NAME_VARIABLE.search(name) else ()
+        if addresses and floating_addresses.isdisjoint(addresses):
+            yield f"{name} has {addresses[0]}. If clients reached the app there, write {own_address and own_address.address}"
+    yield from _list_calls_to_the_machine(service, " ".join(settings.values()), inventory)
+
+
+def _is_at_home(address: str, inventory: Inventory) -> bool:
+    with suppress(ValueError):
+        return inventory.subnet is not None and IPv4Address(address) in inventory.subnet
+    return False
+
+
+def _list_calls_to_the_machine(service: Service, settings: str, inventory: Inventory) -> Iterator[str]:
+    """Yield a doubt if the container looks for programs at `host-gateway`, and they are not known to be on its Pi."""
+    for host in (host for host in get_network(service).hosts if host.address == GATEWAY):
+        neighbours = inventory.services_of(service.address or "")
+        if called_ports := set(map(int, re.findall(rf"{re.escape(host.name)}:(\d{{1,5}})\b", settings))):
+            is_answered = called_ports <= {number for other in neighbours for number in _list_node_ports(other)}
+        else:
+            is_answered = any(_list_node_ports(other) for other in neighbours if other is not service)
+        if not is_answered:
+            yield f"{host.name} is now whichever Pi runs it. Call other apps at their floating addresses"
+
+
+def _list_node_ports(service: Service) -> list[int]:
+    """Return the ports that containers on the service's node reach at their gateway."""
+    numbers = [port.number for port in service.ports if not port.at]
+    return numbers + [ports.number for ports in get_network(service).unmanaged_ports if not ports.is_loopback]
+
+
+def _list_unknown_hosts(app: AppSource, service: Service, hosts: set[tuple[str, str]]) -> Iterator[str]:
+    """Yield a doubt if a variable names a container that no app has. `hosts` has the networks and names of all."""
+    shared_networks = sorted({network for network, _ in app.hosts if not network.startswith(f"{app.project}_")})
+    own_names = {*NO_HOSTS, *(name for _, name in app.hosts), *(host.name for host in get_network(service).hosts)}
+    for variable, value in _read_variables(app, service).items() if shared_networks else ():
+        match = URL_VALUE.fullmatch(value) or (HOST_VARIABLE.search(variable) and HOST_VALUE.fullmatch(value))
+        if not match or match[1] in own_names or OWN_NAME_VARIABLE.search(variable):
+            continue
+        if not any((network, match[1]) in hosts for network in shared_networks):
+            yield f"{variable} names {match[1]}, which no app has in {' or '.join(shared_networks)}. Add that app too"

@@ -1,0 +1,192 @@
+"""A plain check mark means that the app will run and that clients reach it. Each doubt ends with its cure."""
+
+import json
+
+import pytest
+
+from picluster.cli.main import main
+from tests.apps.compose.folder import HOME
+from tests.apps.compose.test_apps import APP, Desk
+
+PLAIN = "✓ news can fail over."
+WEB = "image: a, ports: [80]"
+FRONT = "\nnetworks: {front: {external: true}}"
+JOB = "labels: {ofelia.job-exec.tidy.schedule: '@hourly'}"
+GATEWAY = "extra_hosts: ['host.docker.internal:host-gateway']"
+OTHER = '[apps.other]\ncompose = "other/compose.yml"\naddress = "news"\n'
+
+
+@pytest.fixture
+def desk(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("picluster.discovery.system.free_address.find_uplink", lambda: None)
+    return Desk(tmp_path)
+
+
+def write_service(desk, keys, more="", app="news"):
+    return desk.write({f"{app}/compose.yml": f"services: {{{app}: {{{keys}}}}}{more}"})
+
+
+def judge(capsys):
+    assert main(["check"]) == 0
+    return next(line for line in capsys.readouterr().out.splitlines() if line[1:].startswith(" news "))
+
+
+@pytest.mark.parametrize(
+    ("keys", "more", "mark", "words"),
+    [
+        ("image: my_bot, build: ., ports: [80]", "", "!", "a registry has to have my_bot"),
+        ("image: ghcr.io/me/bot, build: ., ports: [80]", "", "✓", "a registry has to have ghcr.io/me/bot"),
+        (f"{WEB}, pull_policy: never", "", "✓", "a registry has to have a"),
+        (f"{WEB}, volumes: ['./a.conf:/a.conf:ro']", "", "!", "does not start yet: it needs news/a.conf"),
+        (f"{WEB}, secrets: [key]", "\nsecrets: {key: {external: true}}", "!", "it needs home.secrets/news-key"),
+        (f"{WEB}, environment: ['MODE=$MODE']", "", "✓", "MODE has no value"),
+        (f"{WEB}, environment: [MODE]", "", "✓", "MODE has no value"),
+        (f"{WEB}, post_start: [{{command: a}}]", "", "✓", "runs nothing in containers"),
+        *(
+            (f"{WEB}, devices: [/dev/{name}]", "", "!", "is plugged in")
+            for name in ("ttyUSB0", "ttyAMA0", "zigbee", "video0")
+        ),
+        (f"{WEB}, volumes: ['/dev/bus/usb/001/004:/dev/stick']", "", "!", "is plugged in"),
+        ("image: a, ports: ['100.64.0.3:80:80']", "", "!", "nobody can reach it"),
+        ("image: a, ports: ['172.17.0.1:80:80']", "", "!", "nobody can reach it"),
+        ("image: a, ports: ['10.8.0.1:80:80', 81]", "", "✓", "at 10.8.0.1 no longer do"),
+        (f"{WEB}, networks: {{front: {{ipv4_address: 192.168.1.53}}}}", FRONT, "✓", "it was at 192.168.1.53"),
+        (f"{WEB}, dns: [172.18.0.1]", "", "✓", "dns has 172.18.0.1"),
+        (f"{WEB}, extra_hosts: ['db:172.20.0.1']", "", "✓", "extra_hosts has 172.20.0.1"),
+        (f"{WEB}, environment: {{URL_OF_DB: 'pg://me:sesame@172.17.0.1/a'}}", "", "✓", "URL_OF_DB has 172.17.0.1"),
+        (f"{WEB}, dns: [10.5.0.1]", "\nnetworks: {default: {ipam: {config: [{subnet: 10.5.0.0/24}]}}}", "✓", "10.5.0.1"),
+        (f"{WEB}, environment: {{NEXTCLOUD_TRUSTED_DOMAINS: 192.168.1.10}}", "", "✓", "there, write 192.168.1.60"),
+        (f"{WEB}, {GATEWAY}, environment: {{UPSTREAM: 'host.docker.internal:81'}}", "", "✓", "whichever Pi runs it"),
+        (f"{WEB}, networks: [front], environment: {{DB_HOST: postgres}}", FRONT, "✓", "DB_HOST names postgres"),
+        (f"{WEB}, {JOB}", "", "✓", "[apps.news.timers.tidy]"),
+        (f"{WEB}, {JOB}, devices: [/dev/ttyUSB0]", "", "!", "[apps.news.timers.tidy]"),
+    ],
+)
+def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, more, mark, words):
+    write_service(desk, keys, more)
+    verdict = judge(capsys)
+    assert (verdict[0], words in verdict, "sesame" in verdict) == (mark, True, False), verdict
+
+
+@pytest.mark.parametrize(
+    ("keys", "more", "inventory", "files"),
+    [
+        (f"{WEB}, devices: [/dev/net/tun]", "", "", {}),
+        (
+            f"{WEB}, environment: {{TRUSTED_PROXIES: 172.16.0.0/12, MQTT_HOST: 192.168.1.9, DOMAIN: 192.168.1.60}}",
+            "",
+            "",
+            {},
+        ),
+        (f"{WEB}, {GATEWAY}, environment: {{SELF: 'host.docker.internal:80'}}", "", "", {}),
+        (f"{WEB}, dns: [172.17.0.1]", "", 'old_address = "192.168.1.10"\n', {}),
+        (f"{WEB}, {JOB}", "", '[apps.news.timers.tidy]\nschedule = "@hourly"\ncommand = ["tidy"]\n', {}),
+        (f"{WEB}, secrets: [key]", "\nsecrets: {key: {file: key}}", "", {"home.secrets/news-key": "sesame"}),
+        ("image: my_bot, build: ., ports: [80]", "", '[apps.news.services.news]\nimage = "ghcr.io/me/bot:1"\n', {}),
+        (
+            f"{WEB}, networks: [front], environment: {{DB_HOST: postgres}}",
+            FRONT,
+            OTHER,
+            {"other/compose.yml": "services: {postgres: {image: b, networks: [front]}}" + FRONT},
+        ),
+        (
+            "image: a, ports: ['172.17.0.1:81:80']",
+            "",
+            OTHER,
+            {"other/compose.yml": "services: {proxy: {image: caddy, ports: [80]}}"},
+        ),
+    ],
+)
+def test_no_doubt_is_raised_without_a_cause(desk, capsys, keys, more, inventory, files):
+    write_service(desk, keys, more).keys(inventory).write(files)
+    assert judge(capsys) == PLAIN
+
+
+@pytest.mark.parametrize(
+    ("head", "variable", "name"), [("", "", "news"), ("name: paper\n", "", "paper"), ("", "set", "set")]
+)
+@pytest.mark.parametrize("is_included", [False, True])
+def test_compose_sets_the_name_of_the_project(desk, head, variable, name, is_included):
+    text = "services: {news: {image: a, environment: {NAME: $COMPOSE_PROJECT_NAME}}}"
+    desk.write({"news/part.yml": text, "news/compose.yml": head + ("include: [part.yml]" if is_included else text)})
+    desk.write({"news/.env": f"COMPOSE_PROJECT_NAME={variable}" * bool(variable)})
+    assert desk.services()["news"].container.environment == (("NAME", name),)
+
+
+def test_a_second_server_for_one_database_is_refused(desk, capsys):
+    write_service(desk, "image: postgres, volumes: ['/srv/db:/var/lib/postgresql/data']")
+    desk.write({"gate/compose.yml": "include: [../news/compose.yml]\nservices: {gate: {image: a, ports: [80]}}"})
+    assert main(["services", "add", "./gate", "--yes"]) == 2
+    assert "would run the same program on the same files" in " ".join(capsys.readouterr().err.split())
+    assert desk.path.read_text() == HOME + APP
+
+
+@pytest.mark.parametrize(
+    ("socket", "step"), [("docker.sock", "services remove tool"), ("podman/podman.sock", "picluster up")]
+)
+def test_up_is_not_advised_for_a_mere_tool_for_docker(desk, capsys, socket, step):
+    write_service(desk, f"image: portainer-ce, ports: [80], volumes: ['/run/{socket}:/var/run/docker.sock']", app="tool")
+    assert main(["services", "add", "./tool", "--yes"]) == 0
+    output = " ".join("".join(capsys.readouterr()).split())
+    assert [words for words in ("services remove tool", "picluster up", "podman.sock") if words in output] == [step]
+
+
+@pytest.mark.parametrize(
+    ("port", "words"), [("3001:3000", "set it up at port 3001"), ("53:53", "but a new dns can be set up")]
+)
+def test_a_setup_page_is_named_where_it_is_open(desk, capsys, port, words):
+    write_service(desk, f"image: adguard/adguardhome, ports: ['{port}']", app="dns")
+    assert main(["services", "add", "./dns", "--yes"]) == 0
+    assert words in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.parametrize(
+    ("regex", "is_site"),
+    [
+        ("https://(.*)/.well-known/(card|cal)dav", True),
+        (r"^/\.well-known/ca(l|rd)dav", True),
+        ("https://(.*)/admin", False),
+        ("/.well-known/caldav|/admin", False),
+    ],
+)
+def test_only_a_redirect_below_well_known_is_no_guard(desk, regex, is_site):
+    labels = ["routers.a.rule=Host(`a.home`)", "routers.a.middlewares=m", f"middlewares.m.redirectregex.regex={regex}"]
+    write_service(desk, f"{WEB}, labels: {json.dumps([f'traefik.http.{label}' for label in labels])}", app="cloud")
+    assert main(["services", "add", "./cloud", "--yes"]) == 0
+    assert ('[sites."a.home"]' in desk.path.read_text()) is is_site
+
+
+@pytest.mark.parametrize(("port", "is_warned"), [("53:53/udp", False), ("53:53", True), ("127.0.0.1:53:53/udp", True)])
+def test_a_router_for_a_published_port_needs_no_warning(desk, capsys, port, is_warned):
+    labels = "traefik.udp.routers.a.entrypoints: dns, traefik.udp.services.a.loadbalancer.server.port: 53"
+    write_service(desk, f"image: a, ports: ['{port}'], labels: {{{labels}}}", app="dns")
+    assert main(["services", "add", "./dns", "--yes"]) == 0
+    assert ("Publish port 53" in " ".join(capsys.readouterr().out.split())) is is_warned
+
+
+def test_the_sites_of_one_app_share_a_warning(desk, capsys):
+    write_service(desk, f"{WEB}, labels: ['traefik.http.routers.a.rule=Host(`a.home`) || Host(`b.home`)']", app="wiki")
+    assert main(["services", "add", "./wiki", "--yes"]) == 0
+    assert "! a.home, b.home will be open to everybody" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("variables", "is_doubted"), [("{}", True), ("{UPSTREAM: 10.5.0.3}", False)])
+def test_a_fixed_address_that_the_file_does_not_use_may_be_in_other_settings(desk, capsys, variables, is_doubted):
+    resolver = "image: b, networks: {default: {ipv4_address: 10.5.0.3}}"
+    desk.write({"news/compose.yml": f"services: {{news: {{{WEB}, environment: {variables}}}, dns: {{{resolver}}}}}"})
+    assert ("no container is at 10.5.0.3" in judge(capsys)) is is_doubted
+
+
+@pytest.mark.parametrize("has_proxy", [False, True])
+def test_one_open_port_does_not_hide_programs_that_wait_for_a_proxy(desk, capsys, has_proxy):
+    write_service(desk, "image: caddy, ports: [80], networks: [front]" if has_proxy else WEB, FRONT)
+    services = "torrent: {image: a, ports: [6881]}, player: {image: b, expose: [8096], networks: [front]}"
+    desk.write({"media/compose.yml": f"services: {{{services}}}{FRONT}"})
+    assert main(["services", "add", "./media", "--yes"]) == 0
+    assert ("but no port, site or proxy leads to player" in capsys.readouterr().out) is not has_proxy
+
+
+def test_a_folder_in_the_place_of_a_file_is_doubted(desk, capsys):
+    write_service(desk, f"{WEB}, volumes: ['./settings:/etc/caddy/Caddyfile']").write({"news/settings/other": ""})
+    assert "settings is a folder, but is mounted as /etc/caddy/Caddyfile" in judge(capsys)
