@@ -8,7 +8,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
-from picluster.apps.commands.app_plan import AppFacts, PlannedApp, check_answers, plan_app
+from picluster.apps.commands.app_batch import AppBatch
+from picluster.apps.commands.app_plan import AppFacts, PlannedApp, check_answers
 from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
 from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
@@ -21,10 +22,8 @@ from picluster.apps.routes.reading import read_routes
 from picluster.apps.routes.route import Route
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import Inventory
-from picluster.core.placement import estimate_loads, rank_nodes
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory import load
-from picluster.inventory.apps import Weight, apps_of
 from picluster.inventory.images.known_images import read_known_images
 
 
@@ -93,15 +92,25 @@ class Survey:
         A project that turns out to stay changes the plan for the others, so that plan is then made again. The answers of
         `--set` count only if `project_names` has a single name. The inventory is not written.
         """
+        try:
+            return self._plan_together(project_names, is_exact=False)
+        except InventoryError:  # two apps clash in a way that their footprints do not show
+            return self._plan_together(project_names, is_exact=True)
+
+    def _plan_together(self, project_names: Sequence[str], *, is_exact: bool) -> Proposal:
+        """Raises InventoryError if the apps do not fit into one inventory, which `is_exact` rules out."""
         candidates: dict[str, Candidate] = {}
         moving_names = list(project_names)
+        answers = self._answers if len(project_names) == 1 else {}
         while True:
-            answers = self._answers if len(project_names) == 1 else {}
-            candidates.update(zip(moving_names, self._convert_projects(moving_names, answers), strict=True))
+            batch = AppBatch(self.path, self.text, self._memory_mb, is_exact=is_exact)
+            candidates.update(zip(moving_names, self._convert_projects(moving_names, answers, batch), strict=True))
             if all(candidates[name].added for name in moving_names):
                 break
             moving_names = [name for name in moving_names if candidates[name].added]
-        sites = self._plan_sites([candidate.added.sites for candidate in candidates.values() if candidate.added])
+        load(batch.text, str(self.path))
+        plans = [candidate.added.sites for candidate in candidates.values() if candidate.added]
+        sites = self._plan_sites(batch.text, plans)
         return Proposal(list(candidates.values()), sites, sites.text)
 
     def ask_about_disks(self, project_names: Sequence[str]) -> bool:
@@ -125,15 +134,13 @@ class Survey:
         """Return what is known of the folders, if these projects are added together."""
         raise NotImplementedError
 
-    def _convert_projects(self, project_names: Sequence[str], answers: Mapping[str, str]) -> Iterator[Candidate]:
-        """Yield a candidate for each project: the app that it would become, or the reason why it becomes none.
+    def _convert_projects(
+        self, project_names: Sequence[str], answers: Mapping[str, str], batch: AppBatch
+    ) -> Iterator[Candidate]:
+        """Add each project to the batch, and yield the app that it would become, or the reason why it becomes none.
 
-        Each app is added to an inventory text that has the apps before it. The inventory file is not written. `answers` are
-        the values of `--set`, which apply to each of the projects. The owner is not asked.
+        `answers` are the values of `--set`, which apply to each of the projects. The owner is not asked.
         """
-        text = self.text
-        inventory = self.inventory
-        secrets: Mapping[Path, str] = {}
         folders = self._disk_choice.apply(self._survey_folders(project_names))
         for project_name in project_names:
             name = join_name_parts(project_name, "")
@@ -141,37 +148,28 @@ class Survey:
                 project, known_facts = self._open_project(project_name)
                 known_facts = replace(
                     known_facts,
-                    nodes=rank_nodes(estimate_loads(inventory, self._memory_mb))[:2],
                     ssd_nodes=self._ssd_nodes,
                     project=project_name,
                     routes=self._routes,
                     machine_address=self._machine_address,
-                    site_secrets=secrets,
                     folders=folders,
                 )
                 check_answers(answers)
-                added = plan_app(project, text, self.path, {**answers, "name": name}, known_facts, asks=False)
+                added = batch.add(project, {**answers, "name": name}, known_facts)
             except PiclusterError as error:
                 yield Candidate(name, why_not=str(error.mistakes[0] if isinstance(error, InventoryError) else error))
-                continue
-            weight, note = apps_of(added.after)[name].heaviest or (None, "")
-            if weight is Weight.DOES_NOT_WORK:
-                yield Candidate(name, why_not=note)
-                continue
-            yield Candidate(name, added)
-            text = added.text
-            inventory = added.after
-            secrets = added.sites.secrets
+            else:
+                yield Candidate(name, why_not=added.obstacle) if added.obstacle else Candidate(name, added)
 
-    def _plan_sites(self, plans: Sequence[SitePlan]) -> SitePlan:
+    def _plan_sites(self, text: str, plans: Sequence[SitePlan]) -> SitePlan:
         """Return one plan that merges the apps' site plans, with sites for the routes whose targets stay with Docker.
 
         The plan has one decision for each route.
         """
         decisions = {decision.route.key: decision for plan in plans for decision in plan.decisions}
-        plan = SitePlan(self.path, self.text, self._routes, self._machine_address, decisions=list(decisions.values()))
+        plan = SitePlan(self.path, text, self._routes, self._machine_address, decisions=list(decisions.values()))
         if plans:
-            plan = replace(plan, text=plans[-1].text, secrets=dict(plans[-1].secrets))
+            plan = replace(plan, secrets=dict(plans[-1].secrets))
         staying_routes = [route for route in self._routes if route.key not in decisions]
         plan.add_staying_routes(
             [route.close("--set site does not name it") for route in staying_routes]
