@@ -281,7 +281,7 @@ class Agent:
     def _greet_observers(self, now_ns: int) -> None:
         """Send the service reports and a heartbeat to new observers. The heartbeat comes last, since it ends their wait."""
         if observers := self._greetings.take_observers_to_greet(now_ns):
-            if self.services.reporter.needs_publishing and not self.messenger.list_live_peers(now_ns).isdisjoint(observers):
+            if self._publisher.is_needed(now_ns) and not self.messenger.list_live_peers(now_ns).isdisjoint(observers):
                 self._publisher.publish_states(now_ns)
             now_ns = self.ports.clock.now_ns()  # otherwise the time until here would count as part of the round trip
             self.messenger.send_heartbeats(now_ns, self._build_heartbeat(now_ns), observers)
@@ -485,7 +485,7 @@ class Agent:
         self._effects.retry_address_removals()
         self._apply_pending_settings(now_ns)
         self.services.repeat_requests(now_ns)
-        if self.services.reporter.needs_publishing and now_ns >= self._publisher.due_ns:
+        if now_ns >= self._publisher.due_ns and self._publisher.is_needed(now_ns):
             self._publisher.publish_states(now_ns)
         self._waiting_clients.update_queues(now_ns)
         self._connections.share_connections(now_ns)

@@ -42,6 +42,11 @@ class ServicePublisher:
         self._has_sent_data_report = False
         """Whether peers have had a report on data, which an empty one has to replace."""
 
+    def is_needed(self, now_ns: int) -> bool:
+        """Return whether there is anything to publish: services, or a failed part of the companion."""
+        companion = self._data.get_companion_status(now_ns)
+        return self._services.reporter.needs_publishing or bool(companion and companion.failures)
+
     def publish_states(self, now_ns: int) -> None:
         """Send the state of this node's services and data to all peers, and emit events for its changes.
 

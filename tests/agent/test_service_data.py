@@ -17,6 +17,7 @@ from picluster.backup.worker import report_backups
 from picluster.core.model.messages import DataReport, DataReports, Services
 from picluster.core.model.services import Rehearsal, RehearsalOutcome, ServiceReport, ServiceState
 from picluster.core.model.snapshot import BackupState
+from picluster.core.model.vitals import CompanionStatus, PartFailure
 from picluster.failover.wire.fragments import split_into_fragments
 from tests.agent.hosting.test_data_handovers import COPIED
 from tests.agent.support.workbench import SECOND, Bench, inventory
@@ -122,3 +123,17 @@ def test_a_backup_is_not_called_fresh_while_the_only_node_with_its_repository_is
 def test_a_copy_on_a_node_that_is_down_is_not_called_fresh(nodes, absent, age_s):
     service = replace(HOME, volumes=(replace(HOME.volumes[0], nodes=tuple(nodes.split())),))
     assert build_data_view(INVENTORY, service, {"pi1": DataReport("home", 40, 0)}, ["pi1"], [absent]).copy_age_s == age_s
+
+
+def test_failed_parts_reach_peers_in_a_cluster_without_services_and_do_not_linger_there():
+    failures = (PartFailure("LEDs", "GPIO 17 is in use"),)
+    bench = Bench().holding()
+    peer = bench.puppets["pi2"]
+    bench.agent.data.receive_companion_status(bench.clock.ns, CompanionStatus(failures=failures))
+    for fragment in split_into_fragments(DataReports(failed_parts=failures)):
+        peer.say(fragment)
+    bench.run(2_000)
+    assert peer.messenger.links["pi1"].data.failed_parts == failures
+    assert [node.failed_parts for node in bench.agent.build_snapshot("").nodes] == [failures, failures, ()]
+    bench.run(10_000)
+    assert [node.failed_parts for node in bench.agent.build_snapshot("").nodes] == [failures, (), ()]

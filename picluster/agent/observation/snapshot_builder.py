@@ -38,6 +38,8 @@ from picluster.core.texts.maintenance import describe_maintenance
 from picluster.failover.ranking import rank_candidates
 from picluster.inventory.app_parts import find_side_parts
 
+FAILURES_KEPT_NS = 10 * NS_PER_S
+"""A node without services stops sending reports once no part of its companion fails."""
 ARRIVAL_US = 3_000_000
 """An agent that runs for less than this may not have received any heartbeats yet."""
 
@@ -214,7 +216,7 @@ class _SnapshotBuilder:
                 report.service for report in peer_report.services.reports if is_live and _is_unhealthy(report)
             ),
             card_mb_a_day=peer_report.data.card_mb_a_day if is_live else None,
-            failed_parts=peer_report.data.failed_parts if is_live else (),
+            failed_parts=peer_report.data.failed_parts if is_live and peer_report.data_age_ns < FAILURES_KEPT_NS else (),
             free_memory_mb=peer_report.data.free_memory_mb if is_live else None,
             order_storage=peer_report.services.order_storage if is_live else None,
         )
