@@ -34,6 +34,7 @@ from picluster.core.portable.host import LINUX, NAME
 from picluster.core.system.clock import BootClock
 from picluster.core.system.sd_notify import Supervisor
 from picluster.core.system.signals import Signals
+from picluster.discovery.fresh_card import sanitize_model, sanitize_serial
 from picluster.errors import PiclusterError
 from picluster.failover.system.boot_state import FileBootRecord
 
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
 
 INSTALLED_CONFIGURATION_DIR = Path("/etc/picluster")
 SERIAL_FILE = Path("/proc/device-tree/serial-number")
+MODEL_FILE = Path("/proc/device-tree/model")
 
 
 def run_agent(path: Path, *, urgent: bool = False) -> None:
@@ -124,7 +126,8 @@ def open_ports(settings: AgentConfiguration, identity: Identity, cleanup: ExitSt
     boot = FileBootRecord(settings.run_dir, clock)
     datagrams = open_datagrams(settings.node.port, settings.hosts, settings.switch)
     cleanup.callback(datagrams.close)
-    beacon = open_beacon(settings.inventory, identity, datagrams.port, settings.hosts)
+    board = (sanitize_model(_read_board_property(MODEL_FILE)), sanitize_serial(_read_board_property(SERIAL_FILE)))
+    beacon = open_beacon(settings.inventory, identity, datagrams.port, settings.hosts, board)
     cleanup.callback(beacon.close)
     keeper, make_gate = open_keeper(settings, clock)
     cleanup.callback(keeper.close)  # before the beacon, which takes half a second
@@ -176,6 +179,11 @@ def open_keeper(settings: AgentConfiguration, clock: Clock) -> tuple[AddressKeep
     return KernelAddressKeeper(clock, gate=partial(Gate, known=generation)), partial(load_service_gate(), generation)
 
 
+def _read_board_property(file: Path) -> str:
+    """Return a text of the device tree; empty on a machine that has none."""
+    return file.read_text(encoding="ascii", errors="replace").strip("\0\n ") if file.exists() else ""
+
+
 def check_board(settings: AgentConfiguration, serial_file: Path = SERIAL_FILE) -> None:
     """Raise PiclusterError if this board's serial number is not that in the inventory: its card was copied or swapped. Does
     nothing if the inventory or the board gives no serial number.
@@ -185,7 +193,7 @@ def check_board(settings: AgentConfiguration, serial_file: Path = SERIAL_FILE) -
     expected = settings.node.serial
     if expected is None or not serial_file.exists():
         return
-    serial = serial_file.read_text(encoding="ascii", errors="replace").strip("\0\n ")
+    serial = _read_board_property(serial_file)
     if serial.lstrip("0").lower() != expected.lstrip("0").lower():
         raise PiclusterError(
             f"this board's serial number is {serial}, and the inventory expects {expected} for {settings.node.name}: the "

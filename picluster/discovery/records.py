@@ -54,6 +54,9 @@ class Announcement:
     incarnation: int
     """One run of the agent: random, 64 bits; the same number as in its datagrams."""
     port: int
+    model: str = ""
+    serial: str = ""
+    """These two are the board's, for `picluster discover`; empty where it has none."""
 
     @property
     def label(self) -> str:
@@ -80,6 +83,7 @@ class Announcement:
                 "role": self.role.value,
                 "version": self.version,
                 "run": f"{self.incarnation:016x}",
+                **{key: value for key, value in (("model", self.model), ("serial", self.serial)) if value},
             }
         )
 

@@ -50,11 +50,15 @@ def open_datagrams(port: int, hosts: Sequence[str], switch: int | None) -> Datag
     return RelayedDatagrams(port, switch)
 
 
-def open_beacon(inventory: Inventory, identity: Identity, port: int, hosts: Sequence[str]) -> ZeroconfBeacon:
+def open_beacon(
+    inventory: Inventory, identity: Identity, port: int, hosts: Sequence[str], board: tuple[str, str] = ("", "")
+) -> ZeroconfBeacon:
     """Return the mDNS beacon that announces this agent or observer, without floating addresses, and finds the others.
 
-    `hosts` are the local IP addresses on whose interfaces it works.
+    `hosts` are the local IP addresses on whose interfaces it works. `board` is the model and the serial number.
     """
-    announcement = Announcement(inventory.cluster, identity.node, identity.role, __version__, identity.incarnation, port)
+    announcement = Announcement(
+        inventory.cluster, identity.node, identity.role, __version__, identity.incarnation, port, *board
+    )
     floating_ips = [floating.address for floating in inventory.configuration.addresses]
     return ZeroconfBeacon(announcement, interfaces=hosts, leave_out=floating_ips)

@@ -140,7 +140,9 @@ def _parse_service(service: MdnsService) -> Host | None:
     if service.kind == AGENT:
         agent = parse_agent_records(service.text, service.port, addresses)
         # An observer can run on any machine, and its host name is made up for one run.
-        return None if agent is None or agent.role is Role.OBSERVER else Host("", addresses, agent=agent, announced=True)
+        if agent is None or agent.role is Role.OBSERVER:
+            return None
+        return Host("", addresses, "", *_read_model_and_serial(service), agent=agent, announced=True)
     name = service.host.lower().removesuffix(".local")
     if not LABEL.fullmatch(name):
         return None
@@ -149,10 +151,12 @@ def _parse_service(service: MdnsService) -> Host | None:
         model_and_serial = ("", "") if card is None else (card.model, card.serial)
         return Host(name, addresses, "", *model_and_serial, card=card, announced=True)
     mac = MAC.search(service.instance)
+    return Host(name, addresses, mac[1].lower() if mac else "", *_read_model_and_serial(service), announced=True)
+
+
+def _read_model_and_serial(service: MdnsService) -> tuple[str, str]:
     pairs = decode_text(service.text) or {}
-    model = sanitize_model(pairs.get("model", ""))
-    serial = sanitize_serial(pairs.get("serial", ""))
-    return Host(name, addresses, mac[1].lower() if mac else "", model, serial, announced=True)
+    return sanitize_model(pairs.get("model", "")), sanitize_serial(pairs.get("serial", ""))
 
 
 def _is_usable_address(host: str) -> bool:

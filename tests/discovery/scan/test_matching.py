@@ -11,6 +11,7 @@ from picluster.controller.setup.proposal import select_fresh_pis
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.local_network import MdnsService, Neighbour
 from picluster.discovery.fresh_card import FreshCard
+from picluster.discovery.records import Announcement
 from picluster.discovery.scan.hosts import Affiliation, is_pi, merge_into_hosts
 from picluster.discovery.scan.matching import Sign, classify_hosts, find_missing_board_settings
 from tests.discovery.scan.scene import INVENTORY, agent, card, found_of, heard, workstation
@@ -117,6 +118,12 @@ def test_a_pi_may_say_nothing_but_the_name_that_all_are_born_with() -> None:
 def offered(*services: MdnsService, inventory: Inventory = INVENTORY) -> list[tuple[str, dict[str, str]]]:
     found = found_of(*services, inventory=inventory)
     return [(one.node, dict(one.settings)) for one in find_missing_board_settings(found, inventory)]
+
+
+def test_the_serial_number_of_a_member_is_offered() -> None:
+    said = Announcement("home", "pi4", Role.MEMBER, "0.8.0", 7, 7654, "Raspberry Pi 5", "10000000abcdef04")
+    member = replace(agent("home", "pi4", "192.168.1.24"), text=said.text)
+    assert offered(member) == [("pi4", {"serial": "10000000abcdef04"})]
 
 
 def test_serial_number_and_mac_are_offered_where_the_inventory_has_none() -> None:
