@@ -60,7 +60,7 @@ class ServicePublisher:
         for event in self._services.changes.take_new_events(now_ns, why_late, reports):
             self._emit(event)
         self._member.maintained = self._services.orders.maintained
-        self._carry_out(self._member.set_unable(now_ns, self._services.reporter.find_unservable_addresses(now_ns, reports)))
+        self._carry_out(self._member.set_unable(now_ns, *self._services.reporter.judge_addresses(now_ns, reports)))
         data_reports = self.build_data_reports(now_ns)
         # The data goes first, since `status` waits only for the services.
         if data_reports != DataReports() or self._has_sent_data_report:

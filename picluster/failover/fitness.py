@@ -3,8 +3,9 @@
     problems     of the whole node, such as no link, or clients that do not reach it     it holds nothing
     obstacles    of single addresses: none of its interfaces could carry them            it holds the others
     unable       of single addresses: their services do not run there, or not well       others are preferred
+    doubted      of single addresses: their services may fail there                      it ranks before the unable
 
-`picluster.agent` finds the first two, `picluster.agent.hosting.service_reporter` the last.
+`picluster.agent` finds the first two, `picluster.agent.hosting.service_reporter` the others.
 """
 
 from __future__ import annotations
@@ -24,6 +25,9 @@ class Fitness:
         """The reasons why no interface can carry an address, by address."""
         self.unable: dict[str, str] = {}
         """The reasons why the services of an address do not run well here, by address."""
+        self.failed: Collection[str] = ()
+        """Those of `unable` for which the node lacks nothing."""
+        self.doubted: Collection[str] = ()
         self._addresses: Collection[str] = ()
 
     @property

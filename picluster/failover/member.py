@@ -361,12 +361,16 @@ class Member:
             self._emit_event(EventKind.FITNESS, Severity.INFO, "fit to hold addresses again", "")
         return self._take_effects()
 
-    def set_unable(self, now_ns: int, unable: Mapping[str, str]) -> list[Effect]:
+    def set_unable(
+        self, now_ns: int, unable: Mapping[str, str], failed: Collection[str] = (), doubted: Collection[str] = ()
+    ) -> list[Effect]:
         """Record the addresses whose services do not run well here, with the reasons. A held one is handed over to a node
         where they would run well; it stays if there is none. `unable` has the reason by the address's name, and replaces the
-        earlier record."""
+        earlier record. `failed` and `doubted` are as in `PeerView`."""
         self._expire_leases(now_ns)
         self.fitness.unable = dict(unable)
+        self.fitness.failed = failed
+        self.fitness.doubted = doubted
         self._triggers.move_to_healthier_peers(now_ns)
         return self._take_effects()
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from picluster.core.model.inventory import FloatingAddress
-from picluster.core.model.membership import PeerView
+from picluster.core.model.membership import PeerView, Prospect
 
 
 def list_eligible_candidates(
@@ -41,7 +41,7 @@ def rank_candidates(
     load: Mapping[str, int],
     without: Mapping[str, str],
 ) -> dict[str, list[str]]:
-    """Return the candidates of each vacant address, best first. They are sorted by healthy services, then by having the
+    """Return the candidates of each vacant address, best first. They are sorted by `Prospect`, then by having the
     services' data, then by a link without loss, then by higher priority, then by fewer addresses, then by name. So if the
     services are well nowhere, as right after the first `up`, the address waits for them on the node with their first data.
     `peers` has the state of the living nodes by name; a candidate that is not in it is left out.
@@ -56,7 +56,7 @@ def rank_candidates(
         names = list_eligible_candidates(floating, peers, {without.get(floating.name, "")})
         names.sort(
             key=lambda name: (
-                floating.name in peers[name].unable,
+                peers[name].get_prospect(floating.name),
                 not floating.is_home(name),
                 floating.name in peers[name].unable and name != floating.first_home,
                 peers[name].lossy,
@@ -83,7 +83,7 @@ def find_preferred_holder(
         for name in list_eligible_candidates(floating, peers, {holder})
         if (floating.priority_of(name) or 0) > holder_priority
         and peers[name].well_since_ns <= well_before_ns
-        and floating.name not in peers[name].unable
+        and peers[name].get_prospect(floating.name) is Prospect.ABLE
         and not peers[name].lossy
     ]
     return min(better_candidates, key=lambda name: (-(floating.priority_of(name) or 0), name), default=None)

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from picluster.core.measures import NS_PER_MS
 from picluster.core.model.inventory import Configuration, FloatingAddress
-from picluster.core.model.membership import PeerView
+from picluster.core.model.membership import PeerView, Prospect
 from picluster.failover import ranking
 from picluster.failover.candidacy import Candidacy
 from picluster.failover.fitness import Fitness
@@ -79,12 +79,15 @@ class Succession:
     def choose_successor_among(self, now_ns: int, floating: FloatingAddress, nodes: Collection[str]) -> str:
         """Return the best of these nodes that could run the address's services, or an empty string if none could."""
         peers = self._member.peers
-        able_peers = {name: peer for name, peer in peers.items() if name in nodes and floating.name not in peer.unable}
+        able_peers = {
+            name: peer for name, peer in peers.items() if name in nodes and peer.get_prospect(floating.name) is Prospect.ABLE
+        }
         names = ranking.rank_candidates([floating], able_peers, self._count_held_addresses(now_ns), {})[floating.name]
         return names[0] if names and floating.is_home(names[0]) else ""
 
     def choose_healthier_successor(self, now_ns: int, candidacy: Candidacy) -> str:
-        """Return the peer that should get a held address because its services run badly here and would run well there.
+        """Return the peer that should get a held address because its services run badly here and have a better
+        prospect there. It does not go where they have failed.
 
         An empty string means that the address stays for now.
         """
@@ -92,10 +95,12 @@ class Succession:
         address = candidacy.floating.name
         # An address cannot bounce back to a node that is not one of its homes, so it may leave such a node at once.
         stay_ns = SHORTEST_STAY_NS if candidacy.floating.is_home(member.me.node) else 0
-        if address not in member.fitness.unable or now_ns < candidacy.lease.taken_ns + stay_ns:
+        is_well = address not in member.fitness.unable and address not in member.fitness.doubted
+        if is_well or now_ns < candidacy.lease.taken_ns + stay_ns:
             return ""
         successor = self.choose_successor(now_ns, candidacy)
-        if not successor or address in member.peers[successor].unable:
+        worst_accepted = Prospect.DOUBTED if address in member.fitness.unable else Prospect.ABLE
+        if not successor or member.peers[successor].get_prospect(address) > worst_accepted:
             return ""
         # A node that has just booted lacks the newest data, which only the holder of the address can send.
         peer = member.peers[successor]
@@ -120,8 +125,17 @@ class Succession:
     def _view_all_nodes(self) -> dict[str, PeerView]:
         """Return the views of the live peers together with one of this node itself, by node name."""
         member = self._member
-        unable = frozenset((*member.fitness.unable, *member.fitness.obstacles))
-        own_view = PeerView(member.fit, member.standby, frozenset(), well_since_ns=0, unable=unable, lossy=member.lossy)
+        fitness = member.fitness
+        own_view = PeerView(
+            member.fit,
+            member.standby,
+            frozenset(),
+            well_since_ns=0,
+            unable=frozenset((*fitness.unable, *fitness.obstacles)),
+            lossy=member.lossy,
+            failed=frozenset(fitness.failed).difference(fitness.obstacles),
+            doubted=frozenset(fitness.doubted),
+        )
         return {**member.peers, member.me.node: own_view}
 
     def _count_held_addresses(self, now_ns: int) -> dict[str, int]:

@@ -79,3 +79,16 @@ def test_an_address_whose_services_have_never_run_waits_at_their_first_data() ->
     unable = replace(WELL, unable=frozenset({"web"}))
     assert ranking.rank_candidates([new], dict.fromkeys(EVERYBODY, unable), {"pi3": 2}, {})["web"] == ["pi3", "pi2", "pi1"]
     assert ranking.rank_candidates([new], EVERYBODY, {"pi3": 2}, {})["web"] == ["pi2", "pi3", "pi1"]
+
+
+def test_a_node_that_may_fail_goes_before_one_that_will_fail() -> None:
+    web = frozenset({"web"})
+    peers = {
+        "pi1": replace(WELL, unable=web),
+        "pi2": replace(WELL, unable=web, failed=web),
+        "pi3": replace(WELL, doubted=web),
+        "pi4": replace(WELL, lossy=True),
+    }
+    address = floating("web", pi1=400, pi2=300, pi3=200, pi4=100)
+    assert ranking.rank_candidates([address], peers, {}, {})["web"] == ["pi4", "pi3", "pi2", "pi1"]
+    assert ranking.find_preferred_holder(address, "pi4", peers, 1) is None, "a failback risks nothing"

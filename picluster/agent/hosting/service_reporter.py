@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import NamedTuple
 
 from picluster.agent.hosting.kept_orders import KeptOrders
 from picluster.agent.hosting.local_rehearsals import LocalRehearsals
@@ -11,14 +12,25 @@ from picluster.agent.hosting.service_catalog import ServiceCatalog
 from picluster.agent.hosting.service_leases import ServiceLeases
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.agent.hosting.user_orders import UserOrders
-from picluster.core.conditions.reasons import NEW_VOLUME, Code, Reason
+from picluster.core.conditions.judgements import Effect, judge_reasons
+from picluster.core.conditions.reasons import NEW_VOLUME, Code
 from picluster.core.frozen import replace
 from picluster.core.model import messages
+from picluster.core.model.membership import Prospect
 from picluster.core.model.services import RunMode, Service, ServiceReport, ServiceState
 
 TRANSITIONAL_STATES = (ServiceState.STOPPED, ServiceState.STARTING, ServiceState.STOPPING)
 SETUP_NS = 300_000_000_000
 """How long after an edit the executor and the replicator may not know a service yet. `up` may still have to start them."""
+
+
+class AddressProspects(NamedTuple):
+    """The addresses whose services do not, or may not, run well on this node. The fields are those of `PeerView`."""
+
+    unable: dict[str, str]
+    """The reason for each address."""
+    failed: tuple[str, ...] = ()
+    doubted: tuple[str, ...] = ()
 
 
 class ServiceReporter:
@@ -115,49 +127,71 @@ class ServiceReporter:
         maintenance = self._orders.maintenance.list_orders(now_ns)
         reports = reports or self.build_reports(now_ns)
         timed_reports = tuple(replace(report, start_ms=self._leases.start_ms.get(report.service)) for report in reports)
+        prospects = self.judge_addresses(now_ns, reports)
         return messages.Services(
             timed_reports,
-            tuple(self.find_unservable_addresses(now_ns, reports)),
+            tuple(prospects.unable),
             tuple(self._kept_orders),
             maintenance,
             self._kept_orders.get_storage_state(),
+            failed=prospects.failed,
+            doubted=prospects.doubted,
         )
 
-    def find_unservable_addresses(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> dict[str, str]:
-        """Return the addresses that other nodes should take because their services do not work here, each with the reason.
+    def judge_addresses(self, now_ns: int, reports: Sequence[ServiceReport] = ()) -> AddressProspects:
+        """Return the addresses that would be better on other nodes. Each has the prospect of its worst service.
 
         In maintenance, held addresses stay, and no others should come.
         """
         if self._setup_end_ns is None:
             self._setup_end_ns = now_ns + SETUP_NS
         if self._orders.maintained:
-            return dict.fromkeys(
-                self._catalog.list_candidate_addresses() - self._leases.held_addresses,
-                f"{self._catalog.node} is in maintenance",
-            )
+            addresses = self._catalog.list_candidate_addresses() - self._leases.held_addresses
+            return AddressProspects(dict.fromkeys(addresses, f"{self._catalog.node} is in maintenance"))
         reasons = dict[str, str]()
-        failed_rehearsals = self._rehearsals.list_apps_left_to_others(now_ns)
+        prospects = dict[str, Prospect]()
         for report, service in zip(reports or self.build_reports(now_ns), self._catalog.local_services, strict=True):
-            if self._kept_orders.is_stopped(service.name) or self._catalog.is_updating(now_ns, service.name):
+            is_exempt = self._kept_orders.is_stopped(service.name) or self._catalog.is_updating(now_ns, service.name)
+            if is_exempt or not service.address:
                 continue
-            is_able = report.can_run or self._may_wait_here(now_ns, service, report)
-            if (moves := self._catalog.get_app_moves(service.name)) and report.state is not ServiceState.MISSING:
-                is_able = not moves.failure or moves.failure.service != service.name
-            is_held = service.address in self._leases.held_addresses
-            if service.address and (self._states.is_unready(service, report, is_held=is_held) or not is_able):
+            prospect = self._judge_prospect(now_ns, service, report)
+            prospects[service.address] = max(prospect, prospects.get(service.address, prospect))
+            if prospect >= Prospect.FAILED:
                 reasons.setdefault(
                     service.address, f"{service.name} is {report.state.value}: {report.note}".removesuffix(": ")
                 )
-            elif service.address and not is_held and service.app_name in failed_rehearsals:
-                reasons.setdefault(service.address, f"{service.app_name}: {Reason(Code.REHEARSAL_FAILED)}")
-        return reasons
+        return AddressProspects(
+            reasons,
+            tuple(address for address, prospect in prospects.items() if prospect is Prospect.FAILED),
+            tuple(address for address, prospect in prospects.items() if prospect is Prospect.DOUBTED),
+        )
+
+    def _judge_prospect(self, now_ns: int, service: Service, report: ServiceReport) -> Prospect:
+        """On the holder, a doubt counts only once the start is late, so that a doubt alone moves nothing."""
+        effects = judge_reasons(report.reasons).effects if report.state is not ServiceState.RUNNING else Effect.NONE
+        has_doubt = Effect.DOUBT in effects
+        if report.state is ServiceState.MISSING:
+            if self._may_wait_here(now_ns, service, report):
+                return Prospect.ABLE
+            return Prospect.FAILED if has_doubt and Effect.OBSTACLE not in effects else Prospect.UNABLE
+        has_failed = report.state.is_trouble
+        if moves := self._catalog.get_app_moves(service.name):
+            has_failed = moves.failure is not None and moves.failure.service == service.name
+        is_held = service.address in self._leases.held_addresses
+        if has_failed or self._states.is_unready(service, report, is_held=is_held):
+            return Prospect.FAILED
+        if is_held:
+            has_doubt = has_doubt and report.state is ServiceState.STARTING and report.for_s > service.start_s
+        else:
+            has_doubt = has_doubt or service.app_name in self._rehearsals.list_apps_left_to_others(now_ns)
+        return Prospect.DOUBTED if has_doubt else Prospect.ABLE
 
     def _may_wait_here(self, now_ns: int, service: Service, report: ServiceReport) -> bool:
-        """Tell whether a service is still being set up, at an address that other processes are using here.
+        """Tell whether a missing service is still being set up, at an address that other processes are using here.
 
         Nodes get an edit one after the other. One that is ready first, or lacks the edit, must not draw those away.
         """
-        if report.state is not ServiceState.MISSING or service.address not in self._leases.held_addresses:
+        if service.address not in self._leases.held_addresses:
             return False
         wait = report.find_reason(Code.DATA_WAITS)
         is_unknown = report.find_reason(Code.NO_EXECUTOR, Code.COPY_UNCHECKED) and not self._states.is_executor_absent(

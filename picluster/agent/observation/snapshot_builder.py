@@ -493,4 +493,14 @@ def _build_peer_view(heartbeat: Heartbeat, services: Services) -> PeerView:
     """Return a node's fitness and addresses in the form by which the failover rules rank successors."""
     holds = frozenset(held.address for held in heartbeat.holds)
     unable = heartbeat.unable.union(services.unable)
-    return PeerView(heartbeat.fit, heartbeat.standby, holds, well_since_ns=0, unable=unable, lossy=heartbeat.lossy)
+    failed = frozenset(services.failed) - heartbeat.unable
+    return PeerView(
+        heartbeat.fit,
+        heartbeat.standby,
+        holds,
+        0,
+        unable,
+        heartbeat.lossy,
+        failed=failed,
+        doubted=frozenset(services.doubted),
+    )

@@ -2,7 +2,21 @@
 
 from __future__ import annotations
 
+import enum
+
 from picluster.core.frozen import frozen_dataclass
+
+
+class Prospect(enum.IntEnum):
+    """How an address's services would do on a node. The lowest value is the best."""
+
+    ABLE = enum.auto()
+    DOUBTED = enum.auto()
+    """The node has a warning, such as a damaged card or a failed rehearsal."""
+    FAILED = enum.auto()
+    """They have failed there, or do not run yet. Another attempt may succeed."""
+    UNABLE = enum.auto()
+    """The node lacks something that they need."""
 
 
 @frozen_dataclass
@@ -22,3 +36,12 @@ class PeerView:
     """Whether its own link loses packets."""
     has_reported: bool = True
     """Whether it has told the state of its services. Until then `unable` is incomplete."""
+    failed: frozenset[str] = frozenset()
+    """Those of `unable` for which it lacks nothing."""
+    doubted: frozenset[str] = frozenset()
+    """Other addresses, whose services may fail there."""
+
+    def get_prospect(self, address: str) -> Prospect:
+        if address in self.unable:
+            return Prospect.FAILED if address in self.failed else Prospect.UNABLE
+        return Prospect.DOUBTED if address in self.doubted else Prospect.ABLE

@@ -181,6 +181,10 @@ class Services:
     """Which nodes are in maintenance, as far as the sender knows."""
     order_storage: OrderStorage | None = None
     """Which orders the sender has stored, or None if it stores none, as before 0.6.0."""
+    failed: tuple[str, ...] = ()
+    """Those of `unable` for which the sender lacks nothing, so that another attempt may succeed. Sent from 0.8.0 on."""
+    doubted: tuple[str, ...] = ()
+    """Other addresses, whose services may fail on the sender. Sent from 0.8.0 on."""
 
 
 @frozen_dataclass

@@ -290,10 +290,16 @@ class PeerLink:
         if self.heartbeat is None or not self.is_heard(now_ns):
             return None
         holds = frozenset(held.address for held in self.heartbeat.holds)
-        unable = self.heartbeat.unable.union(self.services.unable)
-        has_reported = self.reported_unable is not None
         return PeerView(
-            self.heartbeat.fit, self.heartbeat.standby, holds, self.well_since_ns, unable, self.heartbeat.lossy, has_reported
+            self.heartbeat.fit,
+            self.heartbeat.standby,
+            holds,
+            self.well_since_ns,
+            self.heartbeat.unable.union(self.services.unable),
+            self.heartbeat.lossy,
+            has_reported=self.reported_unable is not None,
+            failed=frozenset(self.services.failed) - self.heartbeat.unable,
+            doubted=frozenset(self.services.doubted),
         )
 
     def make_hearing(self, now_ns: int) -> Hearing | None:

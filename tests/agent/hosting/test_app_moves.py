@@ -34,12 +34,12 @@ def inventory(**more):
 class Pi:
     """Also its systemd, and the sockets between its agent and its executor."""
 
-    def __init__(self, home, name):
+    def __init__(self, home, name, exists=bool):
         self.home, self.name, self.digest, self.version = home, name, "first", 10**6
         self.began, self.states, self.notes, self.to_executor, self.to_agent = {}, {}, {}, [], []
         processes = SimpleNamespace(pids=lambda part: frozenset({7} if part in self.began else ()), kill=pytest.fail)
         permits = SimpleNamespace(read=dict, write=lambda *_: None, note_start=lambda *_: None)
-        world = ExecutorDependencies(lambda: home.now_s * S, self, self, processes, permits, bool, 1_024, pytest.fail, str)
+        world = ExecutorDependencies(lambda: home.now_s * S, self, self, processes, permits, exists, 1_024, pytest.fail, str)
         notes = {"own_note": lambda note: self.notes.get(note, ""), "version": lambda _: (self.version, self.digest)}
         details = {"Result": "exit-code", "ExecMainStatus": str(REFUSED)}
         self.executor = Executor(replace(world, detail=lambda _unit, name: details.get(name, ""), **notes))
@@ -109,8 +109,8 @@ class Home:
                 self.holders, self.is_leaving = [*self.holders, other.name], False
             elif (
                 not self.is_leaving
-                and holder.services.reporter.find_unservable_addresses(now_ns)
-                and not other.services.reporter.find_unservable_addresses(now_ns)
+                and holder.services.reporter.judge_addresses(now_ns).unable
+                and not other.services.reporter.judge_addresses(now_ns).unable
             ):
                 self.is_leaving = holder.services.leases.stop_services("web")
         return self
@@ -157,7 +157,7 @@ def test_only_what_a_move_can_cure_moves_it(lives, holders, part, told):
     home = Home(lives).after(1_500)
     assert len(home.holders) == holders
     assert home.told(home.holders[-1], part).endswith(told)
-    assert all(not pi.services.reporter.find_unservable_addresses(home.now_s * S) for pi in home.pis.values()), (
+    assert all(not pi.services.reporter.judge_addresses(home.now_s * S).unable for pi in home.pis.values()), (
         "each could take over"
     )
 
@@ -236,7 +236,7 @@ def test_a_side_part_moves_its_app_only_once_and_only_if_the_takeover_has_broken
 def test_a_pi_on_which_it_has_failed_takes_it_back_if_no_other_has_its_data(runs_elsewhere):
     home = Home(fails("db", 1, on=["pi1"])).after(130)
     first = home.pis["pi1"]
-    assert (home.holders, list(first.services.reporter.find_unservable_addresses(home.now_s * S))) == (
+    assert (home.holders, list(first.services.reporter.judge_addresses(home.now_s * S).unable)) == (
         ["pi1", "pi2"],
         ["web"],
     )
@@ -247,4 +247,4 @@ def test_a_pi_on_which_it_has_failed_takes_it_back_if_no_other_has_its_data(runs
         first.services.receive_peer_summary(home.now_s * S, Services((lacking,), ("web",)))
         if runs_elsewhere:
             first.services.receive_peer_summary(home.now_s * S, Services((ServiceReport("db", ServiceState.RUNNING),)))
-    assert bool(first.services.reporter.find_unservable_addresses(home.now_s * S)) is runs_elsewhere
+    assert bool(first.services.reporter.judge_addresses(home.now_s * S).unable) is runs_elsewhere

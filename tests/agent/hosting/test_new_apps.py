@@ -20,7 +20,7 @@ def add_wiki(running):
 
 
 def stays(bench, later_s=0):
-    return not bench.agent.services.reporter.find_unservable_addresses(bench.clock.ns + later_s * 10**9)
+    return not bench.agent.services.reporter.judge_addresses(bench.clock.ns + later_s * 10**9).unable
 
 
 @pytest.mark.parametrize(("running", "is_staying"), [({"proxy"}, True), (set(), False)])

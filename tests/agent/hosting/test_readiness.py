@@ -71,8 +71,8 @@ def test_an_address_stays_while_an_update_is_tried():
     services.catalog.mark_updating("home", now_ns + 1_000_000_000)
     bench.executor.say(ServiceReport("home", ServiceState.FAILED))
     bench.step()
-    assert services.reporter.find_unservable_addresses(now_ns) == {}
-    assert "web" in services.reporter.find_unservable_addresses(now_ns + 1_000_000_000)
+    assert services.reporter.judge_addresses(now_ns).unable == {}
+    assert "web" in services.reporter.judge_addresses(now_ns + 1_000_000_000).unable
 
 
 def test_a_node_without_the_data_leaves_a_new_address_to_the_others_at_first():

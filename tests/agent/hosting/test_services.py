@@ -329,7 +329,7 @@ def test_a_stopped_copy_on_every_node_sends_no_address_away_and_starts_when_aske
     services.orders.give_order("home", stopped=True)
     bench.executor.say(ServiceReport("home", ServiceState.STOPPED))
     bench.run(10)
-    assert services.reporter.find_unservable_addresses(bench.clock.ns) == {}
+    assert services.reporter.judge_addresses(bench.clock.ns).unable == {}
     assert services.reporter.build_reports(bench.clock.ns)[0].note == "stopped by hand"
     services.orders.give_order("home", stopped=False)
     assert requests(bench, Restart) == [Restart("home")]
@@ -420,5 +420,5 @@ def test_a_service_that_still_runs_waits_for_an_executor_that_restarts_slowly(ru
     bench.executor.running = running
     bench.executor.present = False
     bench.run(silence_ms)
-    assert ("web" not in bench.agent.services.reporter.find_unservable_addresses(bench.clock.ns)) is stays
+    assert ("web" not in bench.agent.services.reporter.judge_addresses(bench.clock.ns).unable) is stays
     assert (not bench.told(EventKind.SERVICE_DOWN)) is stays

@@ -33,7 +33,7 @@ import pytest
 from picluster.agent.system.control import fetch_local_status
 from picluster.core.conditions.cluster import list_unsettled_conditions
 from picluster.core.conditions.condition import Condition, ConditionKind
-from picluster.core.conditions.judgements import Effect, judge_reasons
+from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.successors import predict_service_succession
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.errors import ControlError
@@ -320,9 +320,10 @@ class FreshStage:
 
 
 def _unsettled(cluster: ClusterSnapshot, movable: Sequence[str]) -> Iterator[str]:
+    lasting = (Code.NO_DEVICE, Code.NO_IMAGE, Code.LOW_MEMORY, Code.DATA_ONLY_ON, Code.PORTS_LEFT, Code.CARD_DAMAGED)
     for found in list_unsettled_conditions(cluster):
         is_by_design = found.kind is ConditionKind.NODE_NOT_READY and (
-            Effect.NEEDS_OWNER in judge_reasons(found.reasons).effects or _is_no_candidate(found, cluster)
+            found.find_reason(*lasting) or _is_no_candidate(found, cluster)
         )
         if not is_by_design:
             yield found.text
