@@ -213,6 +213,7 @@ class Witnessed(Request, do="witnessed"):
 
     nodes: tuple[str, ...] = ()
     unreached: tuple[str, ...] = ()
+    undecided: tuple[str, ...] = ()
 
 
 class DataKept(Request, do="data-kept"):

@@ -1,9 +1,11 @@
 """What other nodes say of a client's way to this node's services, and what this node says of theirs.
 
-The companions try these ways (`picluster.services.witness`). A way is blocked only if every witness says so.
+The companions try these ways (`picluster.services.witness`). A way is blocked only if every witness that can tell says so.
 """
 
 from __future__ import annotations
+
+from collections.abc import Iterable
 
 from picluster.agent.requests import Witnessed
 from picluster.core.conditions.reasons import Code, make_reason
@@ -25,8 +27,8 @@ class Reachability:
         self._node = node
         self._own = Witnessed()
         self._own_until_ns = 0
-        self._verdicts: dict[str, tuple[int, set[str]]] = {}
-        """Until when each witness is believed, and the ways to this node that it finds blocked."""
+        self._verdicts: dict[str, tuple[int, set[str], set[str]]] = {}
+        """Until when each witness is believed, and the ways to this node that it finds blocked or undecided."""
         self._blocked_ns: dict[str, int] = {}
         """Since when each way is blocked."""
 
@@ -40,19 +42,25 @@ class Reachability:
     def add_to_reports(self, now_ns: int, reports: DataReports) -> DataReports:
         if now_ns >= self._own_until_ns:
             return reports
-        return replace(reports, witnessed=self._own.nodes, unreached=self._own.unreached)
+        return replace(reports, witnessed=self._own.nodes, unreached=self._own.unreached, undecided=self._own.undecided)
 
     def receive_peer(self, now_ns: int, sender: str, reports: DataReports) -> bool:
         """Store what a peer says of this node, and return whether that changes which ways are blocked."""
         self._verdicts.pop(sender, None)
         if self._node in reports.witnessed:
-            places = (entry.partition("/") for entry in reports.unreached)
-            self._verdicts[sender] = now_ns + PEER_KEPT_NS, {way for node, _, way in places if node == self._node}
+            unreached = self._select_own_ways(reports.unreached)
+            self._verdicts[sender] = now_ns + PEER_KEPT_NS, unreached, self._select_own_ways(reports.undecided)
         return self._update_blocked_ways(now_ns)
 
+    def _select_own_ways(self, entries: Iterable[str]) -> set[str]:
+        return {way for node, _, way in (entry.partition("/") for entry in entries) if node == self._node}
+
     def _update_blocked_ways(self, now_ns: int) -> bool:
-        verdicts = [ways for until_ns, ways in self._verdicts.values() if now_ns < until_ns]
-        blocked = set.intersection(*verdicts) if verdicts else set()
+        verdicts = [
+            (unreached, undecided) for until_ns, unreached, undecided in self._verdicts.values() if now_ns < until_ns
+        ]
+        blamed = {way for unreached, _ in verdicts for way in unreached}
+        blocked = blamed.intersection(*(unreached | undecided for unreached, undecided in verdicts))
         is_changed = blocked != self._blocked_ns.keys()
         self._blocked_ns = {way: self._blocked_ns.get(way, now_ns) for way in blocked}
         return is_changed

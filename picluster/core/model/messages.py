@@ -224,6 +224,8 @@ class DataReports:
     """The nodes to whose services the sender has gone a client's way."""
     unreached: tuple[str, ...] = ()
     """Where that has failed, as `NODE/SERVICE`. The way to any container of a node is `NODE/`."""
+    undecided: tuple[str, ...] = ()
+    """The ways of which the sender cannot tell, in the same form. Agents before 0.8.0 take them for open."""
     failed_parts: tuple[PartFailure, ...] = ()
     """The parts of the sender's companion that do not work."""
 

@@ -10,7 +10,7 @@ Any answer of TCP shows that a packet gets through. Whether a program is well is
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from picluster.agent.hosting.reachability import CONTAINERS
@@ -27,8 +27,8 @@ FAILURES = 3
 """A way is blocked after so many silent tries in a row."""
 PRESENT_STATES = (NodeState.HOLDER, NodeState.READY, NodeState.STANDBY, NodeState.DEGRADED)
 Place = tuple[str, int]
-Knock = Callable[[Collection[Place]], set[Place]]
-"""Returns those of the places that answer."""
+Knock = Callable[[Collection[Place]], Mapping[Place, bool]]
+"""Returns whether each place answers. It leaves out those to which this node could send nothing."""
 
 
 class Way(NamedTuple):
@@ -96,11 +96,15 @@ class Witness:
         return any(count < FAILURES for count in self._failures.values())
 
     def try_ways(self, ways: Collection[Way]) -> Witnessed:
-        answered = self._knock({place for way in ways for place in way.places})
-        silent = [way for way in ways if answered.isdisjoint(way.places)]
+        """Probe the ways. A silent one is undecided if this node may be the cause: a probe did not leave it, or the control
+        port is silent too."""
+        answers = self._knock({place for way in ways for place in way.places})
+        unanswered = [way for way in ways if not any(map(answers.get, way.places))]
+        silent = [way for way in unanswered if way.places <= answers.keys()]
         controls = self._knock({(way.address, way.control_port) for way in silent})
-        blocked = [way for way in silent if (way.address, way.control_port) in controls]
+        blocked = [way for way in silent if controls.get((way.address, way.control_port))]
         self._failures = Counter({way.name: self._failures[way.name] + 1 for way in blocked})
-        nodes = {way.node for way in ways if way in blocked or way not in silent}
+        nodes = {way.node for way in ways if way in blocked or way not in unanswered}
         unreached = (name for name, count in self._failures.items() if count >= FAILURES)
-        return Witnessed(tuple(sorted(nodes)), tuple(sorted(unreached)))
+        undecided = {way.name for way in unanswered if way not in blocked and way.node in nodes}
+        return Witnessed(tuple(sorted(nodes)), tuple(sorted(unreached)), tuple(sorted(undecided)))

@@ -14,6 +14,7 @@ from picluster.inventory import load
 from picluster.services.witness.system.knocks import knock, silence_port
 from picluster.services.witness.ways import DECOY_PORT, FAILURES, Way, Witness, list_ways
 from tests.core.conditions.snapshots import MISSING, NAMES, RUNNING, SILENT, STARTING, STOPPED, UNWELL, cluster, once
+from tests.services.old_addresses.test_packet_rules import NODES, House
 
 HOME = """[cluster]
 name = "home"
@@ -60,10 +61,33 @@ def test_the_places_at_which_a_node_knocks(keys, view, nodes, places):
     ],
 )
 def test_a_way_is_blocked_only_if_it_stays_silent_while_its_node_answers(open_ports, verdict):
-    witness = Witness(lambda places: {place for place in places if place[1] in open_ports})
+    witness = Witness(lambda places: {place: place[1] in open_ports for place in places})
     *earlier, last = (witness.try_ways([WAY]) for _ in range(FAILURES))
     assert not any(report.unreached for report in earlier)
     assert last == verdict
+
+
+def test_a_witness_that_cannot_tell_leaves_the_verdict_to_the_others():
+    decoy = Way("pi1", "", "192.0.2.11", (DECOY_PORT,), 7654)
+    witness = Witness(lambda places: {place: True for place in places if place[1] in (DECOY_PORT, 7654)})
+    *_, verdict = (witness.try_ways([WAY, decoy]) for _ in range(FAILURES))
+    assert verdict == Witnessed(("pi1",), (), ("pi1/wiki",))
+    hardened = Reachability("pi2")
+    hardened.receive_own(0, verdict)
+    holder = Reachability("pi1")
+    assert not holder.receive_peer(0, "pi2", hardened.add_to_reports(0, DataReports()))
+    assert holder.receive_peer(0, "pi3", DataReports(witnessed=("pi1",), unreached=("pi1/wiki",)))
+
+
+@pytest.mark.needs("root", "nft", "ip")
+def test_a_knock_tells_its_own_firewall_from_that_of_the_other_pi(tmp_path):
+    rules = "tcp dport 1 drop; tcp dport 2 reject; tcp dport 3 reject with icmpx admin-prohibited"
+    with House(tmp_path) as house:
+        house.run("pi2", f"nft 'table inet own {{ chain out {{ type filter hook output priority 0; {rules}; }}; }}'")
+        house.run("pi1", "nft 'table inet own { chain in { type filter hook input priority 0; tcp dport 4 drop; }; }'")
+        with house.places["pi2"].enter():
+            answers = knock([(NODES["pi1"], port) for port in (1, 2, 3, 4, 22)])
+    assert {port: answer for (_, port), answer in answers.items()} == {4: False, 22: True}
 
 
 def judge(verdicts, state, after_ns=0):
@@ -91,7 +115,7 @@ def test_a_knock_gets_an_answer_and_makes_no_connection():
     with socket.create_server(("127.0.0.1", 0)) as program, socket.socket() as closed, silence_port(0) as silent:
         closed.bind(("127.0.0.1", 0))
         places = [("127.0.0.1", end.getsockname()[1]) for end in (program, closed, silent)]
-        assert knock(places) == set(places[:2])
+        assert knock(places) == dict(zip(places, (True, True, False), strict=True))
         program.setblocking(False)
         with pytest.raises(BlockingIOError):
             program.accept()

@@ -22,12 +22,16 @@ SYN_SENT = b"\2"
 SO_MEMINFO = 55
 MEMORY_COUNTERS = struct.Struct("9I")
 """The last one counts the dropped packets (linux/sock_diag.h)."""
+RETRANSMITTED = struct.Struct("36xI")
+"""`tcpi_retrans` of `struct tcp_info`. It counts a repeated segment only if the node's own firewall and routes have let that
+out (`tcp_retransmit_skb` in net/ipv4/tcp_output.c)."""
 WAITS_S = (0.01, 0.05, 0.2, 1.0)
 """The last look comes after the kernel has repeated the knock."""
 
 
-def knock(places: Collection[Place]) -> set[Place]:
-    """Return the places from which TCP answers at all, also with a refusal."""
+def knock(places: Collection[Place]) -> dict[Place, bool]:
+    """Return for each place whether TCP answers at all, also with a refusal. A place is left out if the knock did not leave
+    this node, as behind `ufw default deny outgoing`."""
     with ExitStack() as sockets:
         waiting = {}
         for place in places:
@@ -35,14 +39,18 @@ def knock(places: Collection[Place]) -> set[Place]:
             link.setblocking(False)
             if link.connect_ex(place) == errno.EINPROGRESS:
                 waiting[place] = link
-        answered: set[Place] = set()
+        answers: dict[Place, bool] = {}
         for wait_s in WAITS_S:
             if waiting:
                 time.sleep(wait_s)
                 outcomes = {place: _read_outcome(link) for place, link in waiting.items()}
-                answered |= {place for place, outcome in outcomes.items() if outcome}
+                answers |= {place: outcome for place, outcome in outcomes.items() if outcome is not None}
                 waiting = {place: link for place, link in waiting.items() if outcomes[place] is None}
-        return answered
+        return answers | {place: False for place, link in waiting.items() if _has_left_node(link)}
+
+
+def _has_left_node(link: socket.socket) -> bool:
+    return bool(RETRANSMITTED.unpack(link.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, RETRANSMITTED.size))[0])
 
 
 def silence_port(port: int) -> socket.socket:
