@@ -86,6 +86,8 @@ FOR_LONGER_TARGETS = {
 """What `make scenarios`, `make machines` and the rest of CI need besides."""
 FOR_EMULATED = {
     "arch-test": "arch-test",
+    "depmod": "kmod",
+    "fdtput": "device-tree-compiler",
     "qemu-aarch64-static": "qemu-user-static",
     "qemu-system-aarch64": "qemu-system-arm",
 }

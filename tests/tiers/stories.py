@@ -82,6 +82,7 @@ COVERED = {
     "provision/test_cards": "cards discovery",
     "provision/test_controllers": "controller/commands provision/trust",
     "provision/test_distributions": "provision services/install",
+    "provision/test_emulated_pi": "lights agent/companion",
     "provision/test_fresh": "lab/booted",
     "provision/test_inventory": "inventory/commands provision/trust",
     "provision/test_life": "controller failover",

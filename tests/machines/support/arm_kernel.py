@@ -73,32 +73,32 @@ IMAGE = "2G"
 ANSWER_S = 600.0
 
 
-def prepare():
+def prepare(packages=PACKAGES, modules=MODULES):
     """A directory with the kernel, and the files of the packages in `tree`. A test has it made before its play begins, which
     cannot fetch anything."""
-    made_of = crc32(repr((PACKAGES, MODULES, cache_directory_of().name)).encode())
+    made_of = crc32(repr((packages, modules, cache_directory_of().name)).encode())
     found = cache_directory_of().parent / f"arm64-kernel-{made_of:08x}"
     if not found.exists():
         with outside():
             root = ensure_root_system(print)
             with tempfile.TemporaryDirectory(dir=found.parent) as scratch:
-                _unpack(root, Path(scratch) / "all")
-                _select(Path(scratch) / "all", Path(scratch) / "kept")
+                _unpack(root, Path(scratch) / "all", packages)
+                _select(Path(scratch) / "all", Path(scratch) / "kept", modules)
                 (Path(scratch) / "kept").rename(found)
     return found
 
 
-def _unpack(root, target):
+def _unpack(root, target, packages):
     installed = re.findall(r"^Package: (.+)", (root / "var/lib/dpkg/status").read_text(), re.MULTILINE)
     command = ["unshare", "--mount", "mmdebstrap", "--quiet", "--variant=extract", "--architectures=arm64"]
-    command += [f"--include={','.join((*installed, *PACKAGES))}", code_name(LAB), target, root / "etc/apt/sources.list"]
+    command += [f"--include={','.join((*installed, *packages))}", code_name(LAB), target, root / "etc/apt/sources.list"]
     subprocess.run(command, stdin=subprocess.DEVNULL, check=True)
 
 
-def _select(whole, target):
+def _select(whole, target, wanted):
     [modules] = (whole / "usr/lib/modules").iterdir()
     for file in modules.rglob("*.ko.xz"):
-        if str(file.relative_to(modules / "kernel")).startswith(MODULES):
+        if str(file.relative_to(modules / "kernel")).startswith(wanted):
             file.with_suffix("").write_bytes(lzma.decompress(file.read_bytes()))
         file.unlink()
     shutil.rmtree(whole / "usr/share")
