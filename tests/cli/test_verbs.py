@@ -429,7 +429,7 @@ def told(answer: bytes, *words: str) -> tuple[object, subprocess.CompletedProces
                 agent.queue_reply(caller, answer)
             agent.flush()
         agent.close()
-    request, *later = asked
+    request, *later = asked[words[0] == "move" :]  # a move first asks where the address is
     assert later in ([], [{"do": "status"}] * (not json.loads(answer)["ok"]))
     return request, verb.result()
 

@@ -14,6 +14,7 @@ Exit code 0: the services answer on that node.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from picluster.agent.commands.agent_access import (
@@ -86,9 +87,12 @@ def move_address(
     from picluster.agent.clients.agents import Agents, list_held_addresses  # noqa: PLC0415  the help does not need it
 
     agents = Agents(lambda _node, request: ask(request))
-    status = agents.fetch_status()
-    is_there = status.node == to and address in list_held_addresses(status)
-    if is_there and address in (status.leaving or {}):
+    is_there = is_leaving = False
+    with suppress(PiclusterError):  # the answer to the move says more
+        status = agents.fetch_status()
+        is_there = status.node == to and address in list_held_addresses(status)
+        is_leaving = address in (status.leaving or {})
+    if is_there and is_leaving:
         raise PiclusterError(f"{address} is leaving {to} at this moment. Run this again when it has moved")
     if not is_there:
         agents.ask(None, Move(address, to, force))

@@ -6,6 +6,7 @@ import pytest
 
 from picluster.agent.clients.agents import Agents
 from picluster.agent.control import ControlServer
+from picluster.agent.reloads import Reloads
 from picluster.agent.requests import StartService, StopService
 from picluster.core.model.executor_messages import Hold, Restart
 from picluster.core.model.services import ServiceReport, ServiceState
@@ -49,7 +50,7 @@ class House(ThreeAgents):
                 card.stored = card.wanted
 
     def send(self, _node, request):
-        return ControlServer(self.agents[min({*NAMES} - self.off)], None, None)._handle_request(0, request)
+        return ControlServer(self.agents[min({*NAMES} - self.off)], None, Reloads(dict, dict))._handle_request(0, request)
 
     def order(self, *requests):
         for request in requests:
