@@ -37,6 +37,7 @@ class UnitStep(StrEnum):
     RESERVE_PORTS = "reserve-ports"
     AWAIT_PORT = "await-port"
     NETWORK_HOOK = "network-hook"
+    LAYER_HOOK = "layer-hook"
     RELOAD_NETWORK = "reload-network"
     START = "start"
     RUN_ONCE = "run-once"

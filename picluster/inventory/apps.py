@@ -16,6 +16,7 @@ from picluster.core.model.services import Service
 from picluster.core.timed_commands import TimedCommand
 from picluster.errors import Mistake
 from picluster.inventory.groups import group_of
+from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.toml.positions import KeyPath
 
@@ -113,7 +114,7 @@ class AppSource:
     """The paths of its only node that the key `volumes` names."""
     optional_files: OptionalFiles = OptionalFiles()
     disposable: tuple[str, ...] = ()
-    """The paths in its containers whose files may go at any start, as patterns."""
+    """Patterns of the directories that are left out of its containers' layers."""
 
     def docker_path_of(self, data: DataFolder) -> str:
         """Return the path of a data folder on the Docker host, resolved against the Compose file's folder."""
@@ -123,6 +124,23 @@ class AppSource:
 def apps_of(inventory: Inventory) -> dict[str, AppSource]:
     """Return the inventory's `[apps.NAME]` sections by name, with what was read from their Compose files."""
     return {app.name: app for app in inventory.settings if isinstance(app, AppSource)}
+
+
+def list_disposable_paths(inventory: Inventory, service: Service) -> tuple[str, ...]:
+    """Return the patterns of the directories that the owner or `known_images.toml` leaves out of a container's layer.
+
+    A path that ends with a slash is created before the start. Only `known_images.toml` has such paths.
+    """
+    app = apps_of(inventory).get(service.app)
+    own = (path.rstrip("/") for path in app.disposable) if app else ()
+    known = find_known_image(service.container.image).disposable if service.container else ()
+    return tuple(dict.fromkeys((*own, *known)))
+
+
+def has_own_backup(inventory: Inventory, service: Service) -> bool:
+    """A container without mounts has its layer in the backups of its app's other containers, if those have any."""
+    parts = (part for part in inventory.services if part.app == service.app)
+    return bool(service.mounted_volumes or (service.volumes and not any(part.mounted_volumes for part in parts)))
 
 
 def format_compose_comment(app: str, path: str) -> str:
@@ -188,7 +206,7 @@ def find_service_with_data(inventory: Inventory, name: str) -> str:
     """
     named_services = services_named(inventory, name)
     group = group_of(inventory.services, named_services[0].name).services if named_services else ()
-    names_with_volumes = [part.name for part in named_services if part.volumes] or [
-        other.name for other in group if other.volumes
+    names_with_volumes = [part.name for part in named_services if has_own_backup(inventory, part)] or [
+        other.name for other in group if has_own_backup(inventory, other)
     ]
     return name if name in names_with_volumes else min(names_with_volumes, default=name)

@@ -54,6 +54,8 @@ class ServiceSpec:
     door_ports: tuple[int, ...] = ()
     """Ports in the container that only the front door may reach."""
     mounts: tuple[MountSpec, ...] = ()
+    layer: MountSpec | None = None
+    """The directory for the container's layer."""
     seeds: tuple[Seed, ...] = ()
     packages: tuple[str, ...] = ()
     devices: tuple[str, ...] = ()

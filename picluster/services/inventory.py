@@ -54,10 +54,9 @@ def warn_of_services(_root: Table, sections: Mapping[str, Table], services: Sequ
 def _warn_of_useless_copies(section: Table, service: Service, services: Sequence[Service]) -> None:
     """Warn if the service's volume is copied, although another volume at its address ties it to one node."""
     volumes_at_address = (volume for other in services if other.address == service.address for volume in other.volumes)
-    if service.moving_volumes and (
-        pinned := next((volume for volume in volumes_at_address if len(volume.nodes) == 1), None)
-    ):
-        problem = f"{service.moving_volumes[0]} is copied, but {pinned.name} keeps {service.name} on {pinned.nodes[0]}"
+    copied = [volume.name for volume in service.mounted_volumes if volume.name in service.moving_volumes]
+    if copied and (pinned := next((volume for volume in volumes_at_address if len(volume.nodes) == 1), None)):
+        problem = f"{copied[0]} is copied, but {pinned.name} keeps {service.name} on {pinned.nodes[0]}"
         section.warn("volumes", problem, f'Give [volumes.{pinned.name}] the same nodes, and keep = "10 s"')
 
 
@@ -142,8 +141,8 @@ def adapt_addresses_to_services(
     copied_addresses = {service.address for service in services if service.moving_volumes}
     first_homes = {
         service.address: node
-        for service in services
-        for volume in service.volumes
+        for service in sorted(services, key=lambda service: bool(service.mounted_volumes))
+        for volume in service.mounted_volumes or service.volumes
         if volume.is_copied
         for node in volume.nodes[:1]
     }

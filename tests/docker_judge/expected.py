@@ -3,7 +3,6 @@
 from picluster.apps.compose.differences import Difference
 
 OTHERWISE = {
-    "own_files": ("gone", Difference.OWN_FILES),
     "runs_of_crashed": ("2", Difference.NO_RESTART_KEY),
     "new_folder": ("1000:1000 of-image", Difference.NEW_FOLDERS),
     "has_2_gib_free": ("no", Difference.FREE_SPACE),
@@ -19,8 +18,8 @@ OTHERWISE = {
 }
 UNREACHED = {("device", "broadcast"): Difference.NO_BROADCASTS, ("device", "IPv6"): Difference.NO_IPV6}
 """The callers and ways that get through only under Docker (`tests.machines.reach`)."""
-UNSEEN = {Difference.JOBS_RUN_AGAIN, Difference.SHARES}
-"""Docker has no takeover, and its machine no file server."""
+UNSEEN = {Difference.JOBS_RUN_AGAIN, Difference.SHARES, Difference.TEMPORARY_FILES}
+"""Docker has no takeover, and its machine no file server. `tests.machines.layers` compares the containers' files."""
 
 
 def expected(of_docker):

@@ -81,7 +81,7 @@ def add_app(
         *describe_notes_of_one_app(planned),
         *(
             [
-                f"Unlike with Docker, {Difference.OWN_FILES.description}.",
+                f"Unlike with Docker, {Difference.TEMPORARY_FILES.description}.",
                 "  For all differences, see: picluster docs compose",
             ]
             if backup_file

@@ -249,7 +249,7 @@ def _find_open_port(draft: ServiceDraft, container_port: int, inventory: Invento
 def _list_image_notes(app: str, imported: ConvertedProject, *, is_new: bool) -> Iterator[str]:
     for part, draft in zip(imported.names, imported.services, strict=True):
         known = find_known_image(draft.image)
-        if not known.note or known.note_if_set not in ("", *draft.environment):
+        if not known.note:
             continue
         if not known.setup_port:
             yield f"! {app}/{part} {known.note}."
@@ -555,7 +555,7 @@ def _warn_of_similar_import(inventory: Inventory, imported: ConvertedProject) ->
     containers = [
         (service, service.container.image) for service in inventory.services if service.container and not service.app
     ]
-    twins = [service for service, image in containers if program_of(image) in programs and service.volumes]
+    twins = [service for service, image in containers if program_of(image) in programs and service.mounted_volumes]
     if twins and programs <= {program_of(image) for _, image in containers}:
         yield f"It starts without the data of {twins[0].name}. If that was imported from this file, remove the app again,"
         yield "  and add it with --set name=… and the name of that import."

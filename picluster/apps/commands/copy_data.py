@@ -72,7 +72,7 @@ def run(options: CopyOptions) -> int:
         if options.yes or not has_keyboard() or not confirm(f"{risk}. Have you stopped it?", yes=options.yes):
             raise PiclusterError(f"{risk}. Run docker compose stop there, then add --stopped") from error
         old_folders = _find_old_folders(machine, app, folder, asks_docker=False)
-    volumes = {volume.name: volume for service in services for volume in service.volumes}
+    volumes = {volume.name: volume for service in services for volume in service.mounted_volumes}
     target_volumes = {volumes[data_folder.volume] for data_folder in old_folders}
     if (
         len(target_volumes) > 1

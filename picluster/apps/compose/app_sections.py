@@ -6,7 +6,7 @@ from __future__ import annotations
 import ipaddress
 import posixpath
 import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -16,7 +16,6 @@ from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.ports import describe_port_clashes
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside, read_images_beside
 from picluster.apps.compose.site_ports import find_home_network, select_door_ports
-from picluster.apps.database_files import list_log_folders
 from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
 from picluster.apps.mounts.folder_keys import (
     AppFolders,
@@ -27,6 +26,7 @@ from picluster.apps.mounts.folder_keys import (
     warn_of_single_node_folders,
     warn_of_split_folders,
 )
+from picluster.apps.mounts.layer_volumes import build_layer_volume_keys, can_keep_layer, place_layers
 from picluster.core.frozen import replace
 from picluster.core.model.containers import (
     Container,
@@ -34,7 +34,7 @@ from picluster.core.model.containers import (
     is_within,
 )
 from picluster.errors import InventoryError
-from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight
+from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight, part_name
 from picluster.inventory.images.known_images import find_known_image, program_of
 from picluster.inventory.section import Expansion
 from picluster.inventory.service_spec import ServiceSpec
@@ -73,6 +73,7 @@ class _Draft:
     folders: AppFolders
     system_zone: str
     """The time zone of the Pis; empty if the inventory names none."""
+    disposable: tuple[str, ...]
 
 
 class _ContainerAddresses:
@@ -105,11 +106,20 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
     origins: dict[KeyPath, KeyPath] = {}
     apps: list[AppSource] = []
     all_folders = [draft.folders for draft in drafts]
+    site_targets = list(_list_site_targets(content))
+    taken_volumes = {folder.volume for folders in all_folders for folder in folders.volume_folders}
+    taken_volumes.update(content["volumes"] if isinstance(content.get("volumes"), dict) else ())
     _link_drafts(drafts)
     for draft in drafts:
         _warn_of_unused_shares(draft)
         _warn_of_clashing_exports(draft, apps)
         sections = _collect_sections(draft, all_folders, _choose_default_nodes(draft, content))
+        specs = _add_layers(draft, list(_build_service_specs(draft, all_folders, site_targets)), taken_volumes)
+        for volume in {spec.layer.volume for spec in specs if spec.layer} - taken_volumes:
+            nodes = _list_possible_nodes(draft, content, all_folders, sections)
+            sections["volumes", volume] = build_layer_volume_keys(
+                volume, {"keep": DEFAULT_KEEP}, draft.keys, nodes, is_only_volume=not draft.folders.volume_folders
+            )
         for (kind, name), keys in sections.items():
             named_sections = expanded.get(kind, {})
             if isinstance(named_sections, dict) and name not in named_sections:
@@ -118,12 +128,7 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
                 fix = "Delete that section, or rename one of the two"
                 root.findings.add(draft.table.path, f"it needs the name of [{kind}.{name}]", fix)
             origins |= _map_mistake_locations((kind, name), draft)
-        app = _build_app_source(
-            draft,
-            sections,
-            tuple(_build_service_specs(draft, all_folders, list(_list_site_targets(content)))),
-            draft.folders.volume_folders,
-        )
+        app = _build_app_source(draft, sections, tuple(specs), draft.folders.volume_folders)
         doubt = warn_of_split_folders(draft.table, app, apps)
         apps.append(replace(app, heaviest=app.heaviest or doubt, node_folders=draft.folders.node_folders))
     for folders in all_folders:
@@ -187,7 +192,8 @@ def _read_app(
         address_name = name if build_address_keys(keys) else address
         folders = read_folders(table, keys, address_name, imported, shares)
         zone = str(system.get("time_zone", "")) if isinstance(system := content.get("system"), dict) else ""
-        return _Draft(name, table, keys, project, target, imported, address_name, ip_address, folders, zone)
+        disposable = _read_disposable_paths(table, keys)
+        return _Draft(name, table, keys, project, target, imported, address_name, ip_address, folders, zone, disposable)
     return None
 
 
@@ -395,13 +401,48 @@ def _build_service_specs(
         yield replace(
             service.build_spec(draft.address),
             app=draft.name,
-            mounts=(*mounts, *list_log_folders(service, mounts)),
+            mounts=tuple(mounts),
             seeds=tuple(_find_seeds(draft, service, all_folders)),
             door_ports=_find_door_ports(draft, part, service, sites) if draft.target.own_ports else (),
             priority=draft.table.read_integer("priority", 0, 100, 0) if "priority" in draft.keys else None,
             is_held="from" in draft.keys,
             is_rehearsed=None if draft.table.read_flag("rehearse", default=True) else False,
         )
+
+
+def _add_layers(draft: _Draft, specs: Sequence[ServiceSpec], taken_volumes: Collection[str]) -> list[ServiceSpec]:
+    """An app without a volume gets one under the usual name, so that its layers stay when it mounts its first folder."""
+    overrides = draft.keys["services"] if isinstance(draft.keys.get("services"), dict) else {}
+    names = [
+        service.name
+        for part, service in zip(draft.imported.names, draft.imported.services, strict=True)
+        if can_keep_layer(_preview_changes(service.container, overrides.get(part)), overrides.get(part))
+    ]
+    own_volume = str(draft.keys.get("volume", draft.name))
+    spare = part_name(draft.name, "layers") if own_volume in taken_volumes else own_volume
+    return place_layers(specs, () if "/" in draft.disposable else names, own_volume, spare)
+
+
+def _list_possible_nodes(
+    draft: _Draft, content: Mapping[str, Any], all_folders: Sequence[AppFolders], sections: Sections
+) -> list[str]:
+    """Return the candidates of the app's address that have its data. A volume for its layers rules out none of them."""
+    members = [
+        name for name, keys in content.get("nodes", {}).items() if isinstance(keys, dict) and keys.get("role") != "witness"
+    ]
+    owner = content["apps"].get(draft.address, {})
+    addresses = content.get("addresses")
+    keys = addresses.get(draft.address) if isinstance(addresses, dict) else None
+    if address_keys := "address" in owner and build_address_keys(owner):
+        keys = narrow_candidates(draft.address, address_keys, all_folders)
+    candidates = keys.get("candidates", members) if isinstance(keys, dict) else members
+    nodes = [node for node in candidates if node in members] if isinstance(candidates, list | dict) else members
+    volumes = content["volumes"] if isinstance(content.get("volumes"), dict) else {}
+    for name in {folder.volume for folder in draft.folders.volume_folders}:
+        keys = sections.get(("volumes", name), volumes.get(name))
+        if isinstance(keys, dict) and isinstance(keys.get("nodes"), list):
+            nodes = [node for node in nodes if node in keys["nodes"]] or nodes
+    return nodes
 
 
 def _find_door_ports(draft: _Draft, part: str, service: ServiceDraft, sites: Sequence[tuple[str, int]]) -> tuple[int, ...]:
@@ -479,12 +520,12 @@ def _build_app_source(
             service.name: service.log_allowance_mb for service in imported.services if service.log_allowance_mb is not None
         },
         optional_files=project.summarize_optional_files(imported),
-        disposable=_read_disposable_paths(draft),
+        disposable=draft.disposable,
     )
 
 
-def _read_disposable_paths(draft: _Draft) -> tuple[str, ...]:
-    if draft.keys.get("disposable", []) == []:
+def _read_disposable_paths(table: Table, keys: Mapping[str, Any]) -> tuple[str, ...]:
+    if keys.get("disposable", []) == []:
         return ()
-    paths = draft.table.read_strings("disposable", '["/app/thumbnails"]', lambda path: path.startswith("/"))
+    paths = table.read_strings("disposable", '["/app/thumbnails"]', lambda path: path.startswith("/"))
     return tuple(map(_normalize_absolute_path, paths))

@@ -9,9 +9,9 @@ from enum import Enum
 class Difference(Enum):
     """What happens here and why, and what the owner can do about it."""
 
-    OWN_FILES = (
-        "what a container writes outside of volumes is gone when it restarts, as it would be after a takeover",
-        "Mount a folder for what has to stay",
+    TEMPORARY_FILES = (
+        "/tmp, /var/tmp and /run are reset at each start, and are mount points",  # noqa: S108  this is no path
+        "Write what has to stay elsewhere",
     )
     NO_RESTART_KEY = (
         "without restart, a container starts again after a crash; one with ports also after any other end",

@@ -128,10 +128,6 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
         _hide_passwords(section, draft, stack)
     _note_database_without_volume(section, draft, stack)
     note_declared_addresses(section, draft, stack)
-    if "DOCKER_MODS" in draft.environment:  # images of linuxserver.io install these at the start
-        section.notes.add_documented_difference(
-            section.path_of("environment"), Difference.OWN_FILES, "So its mods are fetched at each start"
-        )
     section.skip("volumes_from")  # it is handled after all services are read
     _note_unread_labels(section, draft)
     section.report_unread_keys(UNSUPPORTED_KEYS, harmless_keys=("domainname", "cgroup_parent"))

@@ -37,6 +37,7 @@ from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import Service
 from picluster.provision.plan import EMPTY_VOLUME_NOTICE, Refusal
+from picluster.services.layers.places import LAYER_VOLUMES
 from picluster.volumes.install.volume_sizes import explain_resize_refusal
 from picluster.volumes.install.volume_space import COPIES
 
@@ -65,11 +66,13 @@ def judge_volumes(situation: EditSituation, successors: Mapping[Service, Service
     in_use = {place.key for service in situation.installed_services for place in map_mounted_folders(service).values()}
     moves = {target: origin for target, origin in moves.items() if target.key not in in_use}
     unclaimed = [name for name in removed if name not in {origin.key[0] for origin in moves.values()}]
+    unclaimed = [name for name in unclaimed if not is_within(removed[name].volume.path, LAYER_VOLUMES)]
     for volume in collect_used_volumes(situation.asked).values():
         home = homes[volume.name]
         arriving = {target: origin for target, origin in moves.items() if target.volume == volume}
         refusals = [*_refuse_foreign_mounts(situation, volume, home), *_refuse_duplicate_data(situation, volume, home)]
-        refusals += refuse_unclear_rename(situation, volume, [] if arriving else unclaimed) if home is None else ()
+        may_be_renamed = not arriving and not is_within(volume.path, LAYER_VOLUMES)
+        refusals += refuse_unclear_rename(situation, volume, unclaimed if may_be_renamed else []) if home is None else ()
         if refusals:
             yield from refusals
         elif home is None:
@@ -153,11 +156,23 @@ def _judge_new_volume(situation: EditSituation, volume: Volume) -> Iterator[Find
     Nothing is yielded if its first node is silent or not set up, or if the volume has been used before.
     """
     first = volume.nodes[0]
-    if first in situation.seen and situation.seen[first].inventory and not situation.latest_record(volume.name).turn:
+    if is_within(volume.path, LAYER_VOLUMES):
+        yield from _judge_new_layer_volume(situation, volume)
+    elif first in situation.seen and situation.seen[first].inventory and not situation.latest_record(volume.name).turn:
         has_data = situation.seen[first].has_data(volume.path)
         with_data = f"the new volume {volume.name} starts with what {first} has in {volume.path}"
         yield Notice(with_data if has_data else EMPTY_VOLUME_NOTICE.format(volume.name))
         yield from refuse_oversized_data(situation, volume, first, situation.seen[first].filled.get(volume.path, 0))
+
+
+def _judge_new_layer_volume(situation: EditSituation, volume: Volume) -> Iterator[Finding]:
+    """A new volume waits for all voters and all of its nodes, so an app that runs would stop while one is off."""
+    installed = {service.name for service in situation.installed_services}
+    apps = [user.app for user in list_requested_users(situation, volume) if user.name in installed]
+    if apps and not situation.latest_record(volume.name).turn:
+        nodes = tuple(dict.fromkeys((*volume.nodes, *situation.asked.configuration.voters)))
+        yield RequiredNodes(apps[0], f"giving {apps[0]} a volume for its files", nodes)
+        yield Notice(f"{apps[0]} gets a volume, and keeps the files outside its mounts from now on")
 
 
 # ── the data is in a plain directory ────────────────────────────────────────────────────────────────────────────────────

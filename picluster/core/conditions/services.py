@@ -55,12 +55,10 @@ CURES = {
     Code.CARD_DAMAGED: ("", ""),
     Code.UNREACHABLE: ("To see which", "picluster doctor"),
     Code.GUARDS_UNCONFIRMED: ("To bring it up to date", UP_COMMAND),
-    Code.DATA_OUTSIDE: ("Mount that folder in its Compose file, or name it in disposable in [apps.{whole}]", UP_COMMAND),
-    Code.LAYER_SET_ASIDE: (
-        "To get it back, mount that folder in its Compose file and run picluster up. To see or delete it",
-        "picluster services kept {whole}",
-    ),
-    Code.LAYER_UNKNOWN: ("See the cause on its Pi", "journalctl -u picluster-layers"),
+    # Only nodes with picluster 0.7.0 report these three.
+    Code.DATA_OUTSIDE: ("To keep those files, upgrade", UP_COMMAND),
+    Code.LAYER_SET_ASIDE: ("To restore or delete it", "picluster services kept {whole}"),
+    Code.LAYER_UNKNOWN: ("To keep those files, upgrade", UP_COMMAND),
     Code.DAMAGE_FOUND: ("Replace that card or disk soon", ""),
 }
 """The advice and command for each reason why a service is unwell. All other reasons point to the service's log."""

@@ -23,7 +23,8 @@ LOCAL_DATA = "/var/lib/picluster-containers"
 IMAGE_FOLDERS = "_images"
 """The folder in an app's volume for the volumes that only its images declare, by container and path."""
 DATABASE_FOLDERS = "_databases"
-"""The folder in an app's volume for the folders around databases that are mounted as single files."""
+"""Up to 0.7.0, the folders around databases that are mounted as single files were here in an app's volume. A start moves
+their files into the container's layer."""
 SEEDS = "/var/lib/picluster/seeds"
 READ_ONLY_SEED = "picluster.read-only"
 """A header of the archive of a `Seed`."""
@@ -110,6 +111,17 @@ class Mount:
     target: str
     """The path in the container."""
     read_only: bool = False
+
+
+@frozen_dataclass
+class Layer:
+    """Where a container keeps what it writes outside its mounts (`picluster.services.layers`)."""
+
+    volume: str
+    path: str
+    """Its directory on the node."""
+    settings: str
+    """A digest of the settings whose change replaces the layer."""
 
 
 @frozen_dataclass
@@ -347,6 +359,8 @@ class Container:
     annotations: tuple[tuple[str, str], ...] = ()
 
     mounts: tuple[Mount, ...] = ()
+    layer: Layer | None = None
+    """Without this, each start begins with the files of the image."""
     tmpfs: tuple[Tmpfs, ...] = ()
     unmanaged_mounts: tuple[UnmanagedMount, ...] = ()
     shares: tuple[str, ...] = ()
@@ -487,11 +501,6 @@ def health_file(service: str) -> str:
 def image_folder(app: str, service: str, path: str) -> str:
     """Return the folder, within the app's volume, for a VOLUME of the image that the Compose file does not mount."""
     return f"{IMAGE_FOLDERS}/{service.removeprefix(f'{app}-')}{path}"
-
-
-def database_folder(service: str, path: str) -> str:
-    """Return the folder, within a volume, that stands for a container's folder around a database. None is within another."""
-    return f"{DATABASE_FOLDERS}/{service}/{path.strip('/').replace('/', '--')}"
 
 
 def mounted_file_path(service: str, path: str) -> str:

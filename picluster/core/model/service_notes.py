@@ -34,11 +34,6 @@ def seed_note_name(service: str) -> str:
     return f"{service}.seeds"
 
 
-def layer_note_name(service: str) -> str:
-    """Return the name of the note on the data that the service's container has written outside its volumes."""
-    return f"{service}.layer"
-
-
 def ports_stamp_name(service: str) -> str:
     """Return the name of the stamp file that has a text while the service leaves its ports on this node to another
     program."""

@@ -9,7 +9,7 @@ from picluster.core.app_marks import AppMark
 from picluster.core.conditions.notes import ReportWithNote
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import frozen_dataclass, replace
-from picluster.core.model.containers import Container, Port, Seed, Volume
+from picluster.core.model.containers import Container, Layer, Port, Seed, Volume, is_within
 
 STOP_S = 20
 WATCH_S = 15
@@ -171,6 +171,24 @@ class Service:
     def answer_timeout_s(self) -> int:
         """How long the service may take to answer, once its unit is active."""
         return max(self.start_s, self.check.failures * self.check.every_s if self.check else 0)
+
+    @property
+    def layer(self) -> Layer | None:
+        return self.container.layer if self.container else None
+
+    def locate_layer_files(self) -> tuple[Volume, str]:
+        """Return the volume with its layer, which it must have, and the folder in it with the container's files."""
+        assert self.layer is not None
+        volume = next(volume for volume in self.volumes if volume.name == self.layer.volume)
+        return volume, f"{self.layer.path.removeprefix(f'{volume.path}/')}/current/files"
+
+    @property
+    def mounted_volumes(self) -> tuple[Volume, ...]:
+        """Its volumes, without one that has only its layer."""
+        if self.container is None or self.layer is None:
+            return self.volumes
+        sources = [mount.source for mount in self.container.mounts]
+        return tuple(volume for volume in self.volumes if any(is_within(source, volume.path) for source in sources))
 
     @property
     def moving_volumes(self) -> tuple[str, ...]:

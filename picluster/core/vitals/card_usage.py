@@ -10,7 +10,7 @@ from picluster.core.model.readable_sizes import format_size
 AS_ROOT = "picluster run -l {node} --root --"
 SENTENCES = {
     "container": "The container {name} has written {size} outside its volumes{where}. "
-    "Unless ps calls it data, this deletes it: picluster restart {name}",
+    "These files are temporary. To delete them: picluster restart {name}",
     "local-data": "The container {name} keeps {size} without a volume{where}. "
     "Delete files in /var/lib/picluster-containers/{name}: picluster ssh {node}",
     "volume": "The volume {name} takes {size}. Delete files in its app. "

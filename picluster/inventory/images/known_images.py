@@ -37,13 +37,13 @@ class KnownImage:
     role: ImageRole = ImageRole.APP
     instead: str = ""
     note: str = ""
-    note_if_set: str = ""
     port: int = 0
     start_s: int = 0
     watch_s: int = 0
     starting_page: Mapping[str, str] | None = None
     setup_port: int = 0
     free_mb: int = 0
+    disposable: Sequence[str] = ()
     two_part_majors_below: float = 1
     one_major_at_a_time: bool = False
     last_for_a_pi_4: Sequence[int] = ()

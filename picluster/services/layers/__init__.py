@@ -1,1 +1,4 @@
-"""What the containers of apps write outside their volumes, into their layers, which each start discards."""
+"""A container's writable layer: all that it writes outside its mounts. It is kept in a volume of its app.
+
+`picluster-step` mounts the layer, and replaces it when Compose would recreate the container. `places` describes its files.
+"""

@@ -1,18 +1,30 @@
-"""The files by which the parts of this package, and the script `picluster-step`, find each other."""
+"""Where layers are, and how the inventory of a node names them.
 
+    VOLUME/_layers/SERVICE/
+        current/files     the upper directory of an overlay (Documentation/filesystems/overlayfs.rst)
+        current/key       a link whose text is `ARCHITECTURE IMAGE-ID SETTINGS`; the layer is used only with these
+        old-NAME/         the layer that the last update has replaced. An undo or a rollback brings it back
+        other-NAME/       a layer of another architecture, or one from Docker for another image
+
+`SETTINGS` is a digest, or `any` until the first start of a layer that has come from Docker or from picluster 0.7.0.
+"""
+
+LAYER_FOLDERS = "_layers"
+LAYER_VOLUMES = "/var/lib/picluster-layers"
+"""The parent of the volumes of apps that mount no folder."""
+REPLACED_PREFIX = "old-"
+STORED_TARGET = "/.picluster-layer"
+"""The nodes' inventory has a layer as a mount at this path, which picluster 0.7.0 can read too."""
+TEMPORARY_PATHS = ("/tmp", "/run", "/var/tmp", "/var/run")  # noqa: S108  these are paths in containers
+"""These are in no layer. `picluster-step` has the same list."""
+DISPOSABLE = "/var/lib/picluster/disposable"
+"""For each container, further directories that are left out of its layer: one pattern on each line."""
 SET_ASIDE = "/var/lib/containers/picluster-layers"
-"""A folder for each container that has had data in its layer:
+"""For each container, the layers that only this node has:
 
-    NAME/has-data     the ID of the present container, while its layer has to be set aside before it is removed
-    NAME/DATE/        a layer that was set aside
-    NAME/DATE.json    the sizes of its files with data
-    NAME/DATE.brought the folders that were copied from there into a volume
-    NAME/DATE.partial is there if the layer had to be copied, and that has failed
-
-It is beside Podman's store, so that a layer only has to be renamed, also where containers have a disk of their own.
+    NAME/NUMBER_DATE/    a layer that picluster 0.7.0 has set aside
+    NAME/has-data        0.7.0 has found data in the layer of the present container
+    NAME/current/        its layer while it has a unit of 0.7.0. The first start by a later unit moves it into the volume
+    NAME/managed         Podman's own layer has none of its files any more
 """
 MARK = "has-data"
-LOOKS = "/run/picluster-layers"
-"""What is known of each running container from earlier looks."""
-DISPOSABLE = "/var/lib/picluster/disposable"
-"""The paths of each container that may go, as JSON."""

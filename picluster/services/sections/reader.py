@@ -14,6 +14,7 @@ from picluster.inventory.system import read_packages
 from picluster.inventory.value_reader import Table, quote_value
 from picluster.services.containers.inventory import is_argument
 from picluster.services.containers.option_reader import read_options, read_spelling
+from picluster.services.layers.places import STORED_TARGET
 
 CONTAINER_KEYS = (
     "command",
@@ -54,6 +55,7 @@ def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
         elif health and "image" not in section:
             section.add("check", "check.inside needs a container, and this service has no image", "Write command instead")
     ports_at = section.read_choice("ports_at", ("node", "address"), "address" if base.has_ports_at_address else "node")
+    mounts = [mount for mount in _read_mounts(section) if mount not in base.mounts]
     usual_restart = "" if container and container.oneshot else base.restart
     return ServiceSpec(
         base.name,
@@ -64,7 +66,8 @@ def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
         ports=tuple(_read_ports(section)) if "ports" in section else base.ports,
         has_ports_at_address=ports_at == "address",
         door_ports=base.door_ports or _read_door_ports(section),
-        mounts=(*base.mounts, *(mount for mount in _read_mounts(section) if mount not in base.mounts)),
+        mounts=(*base.mounts, *(mount for mount in mounts if mount.target != STORED_TARGET)),
+        layer=next((mount for mount in mounts if mount.target == STORED_TARGET), base.layer),
         seeds=tuple({(seed.volume, seed.path): seed for seed in (*base.seeds, *_read_seeds(section))}.values()),
         packages=read_packages(section, '["dnsmasq"]') if "packages" in section else base.packages,
         devices=(section.read_names("devices", DEVICES_EXAMPLE) or ()) if "devices" in section else base.devices,
@@ -77,7 +80,7 @@ def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
         start_s=section.read_integer("start_s", 1, 3_600, base.start_s),
         stop_s=section.read_integer("stop_s", 1, 600, base.stop_s),
         watch_s=section.read_integer("watch_s", 0, 3_600, base.watch_s),
-        dump=section.read_string("dump", '"pg_dumpall --file=/data/dump.sql"') or base.dump,
+        dump=section.read_string("dump", '"pg_dumpall --file=$PGDATA/dump.sql"') or base.dump,
         app=section.read_string("app", '"immich"') or base.app,
         restart=section.read_string("restart", '"on-failure"') or usual_restart,
         essential=section.read_flag("essential", default=True) if "essential" in section else base.essential,

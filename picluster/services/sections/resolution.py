@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from picluster.core.model.containers import (
     SEEDS,
+    Layer,
     Mount,
     Port,
     Seed,
@@ -22,6 +23,7 @@ from picluster.core.model.containers import (
 from picluster.core.model.services import Check, CheckKind, RunMode, Service
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.services.containers.inventory import expand_image_reference
+from picluster.services.layers.settings_digest import compute_settings_digest
 
 READ_HEALTH = (
     "sh",
@@ -57,10 +59,12 @@ def resolve_service(spec: ServiceSpec, volumes: Mapping[str, Volume], held_addre
         spec.container,
         image=expand_image_reference(spec.container.image),
         mounts=tuple(_resolve_mounts(spec, volumes)),
+        layer=_resolve_layer(spec, volumes),
         door_ports=(*(port.number for port in door_ports), *closed),
         implied_devices=implied_devices,
         like_docker=bool(spec.app),
     )
+    volume_names = dict.fromkeys(mount.volume for mount in (*spec.mounts, spec.layer) if mount)
     usual_priority = DNS_PRIORITY if any(port.number == DNS_PORT for port in ports) else 0
     return Service(
         spec.name,
@@ -71,7 +75,7 @@ def resolve_service(spec: ServiceSpec, volumes: Mapping[str, Volume], held_addre
         files=(*spec.files, *spec.node_files),
         secrets=spec.secrets,
         ports=ports,
-        volumes=tuple(dict.fromkeys(volumes[mount.volume] for mount in spec.mounts if mount.volume in volumes)),
+        volumes=tuple(volumes[name] for name in volume_names if name in volumes),
         container=container,
         after=tuple(dict.fromkeys((*spec.after, container.network_owner)))
         if container and container.network_owner
@@ -120,6 +124,13 @@ def _resolve_mounts(spec: ServiceSpec, volumes: Mapping[str, Volume]) -> Iterato
             yield Mount(source, mount.target or source, mount.read_only)
     for path, _ in (*spec.files, *spec.secrets):
         yield Mount(mounted_file_path(spec.name, path), path, read_only=True)
+
+
+def _resolve_layer(spec: ServiceSpec, volumes: Mapping[str, Volume]) -> Layer | None:
+    if spec.container is None or spec.layer is None or spec.layer.volume not in volumes:
+        return None
+    path = f"{volumes[spec.layer.volume].path}/{spec.layer.path}"
+    return Layer(spec.layer.volume, path, compute_settings_digest(spec, spec.container))
 
 
 def _resolve_seed(service: str, seed: Seed) -> Seed:

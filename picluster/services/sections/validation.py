@@ -88,7 +88,7 @@ def _check_ports(section: Table, spec: ServiceSpec, held_address: str) -> None:
 
 def _check_data(section: Table, spec: ServiceSpec, volumes: Collection[str]) -> None:
     """Record mistakes in the service's `volumes`, `seeds` and `dump`, such as unknown volumes and invalid paths."""
-    for mount in spec.mounts:
+    for mount in filter(None, (*spec.mounts, spec.layer)):
         if not mount.volume and mount.path:
             if not is_path(mount.path):
                 section.add("volumes", f"{quote_value(mount.path)} is not a path", PATH_ADVICE)

@@ -31,7 +31,7 @@ def _collect_keys(spec: ServiceSpec) -> dict[str, object]:
         "address": spec.address,
         "network": networks.get(container.network.mode),
         "ports": [_write_port(port) for port in dict.fromkeys(spec.ports)],
-        "volumes": [str(mount) for mount in dict.fromkeys(spec.mounts)],
+        "volumes": [str(mount) for mount in dict.fromkeys((*spec.mounts, spec.layer)) if mount],
         "shares": container.shares,
         "packages": spec.packages,
         "devices": spec.devices,

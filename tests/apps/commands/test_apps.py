@@ -51,7 +51,7 @@ def test_an_app_is_added_and_removed(desk, capsys):
         (["--set", "nodes=pi1"], NEWS, "its data is only on pi1. Add a second node to nodes in [apps.news]."),
         (
             [],
-            "services: {news: {image: 'postgres:17'}}",
+            "services: {news: {image: 'postgres:17', read_only: true}}",
             "the database news has no volume, so it would start empty. Give it one.",
         ),
     ],
@@ -64,10 +64,16 @@ def test_the_last_line_says_why_it_would_not_survive(desk, capsys, words, compos
 @pytest.mark.parametrize(
     ("services", "begins"),
     [
-        ("news: {image: a, ports: [80]}", "✓ news can fail over."),
-        ("news: {image: a, network_mode: host}", "✓ news can fail over."),
-        ("news: {image: a, ports: ['7000-7100:7000-7100']}", "✓ news can fail over."),
-        ("news: {image: a, ports: [80], volumes: ['/run/docker.sock:/s']}", "✓ news can fail over, but news has no socket"),
+        ("news: {image: a, ports: [80]}", "✓ news can fail over, and loses about the last 60 s of its changes."),
+        ("news: {image: a, network_mode: host}", "✓ news can fail over, and loses about the last 60 s of its changes."),
+        (
+            "news: {image: a, ports: ['7000-7100:7000-7100']}",
+            "✓ news can fail over, and loses about the last 60 s of its changes.",
+        ),
+        (
+            "news: {image: a, ports: [80], read_only: true, volumes: ['/run/docker.sock:/s']}",
+            "✓ news can fail over, but news has no socket",
+        ),
         ("news: {image: a}", "! news has no port and no site"),
         ("news: {image: a, ports: ['127.0.0.1:80:80']}", "! news has no port and no site"),
         ("news: {image: a, volumes: ['/home/pi:/data']}", "! news does not survive a dead Pi: /home/pi is the folder of"),
@@ -128,9 +134,9 @@ def test_a_container_behind_a_middleware_is_not_opened(desk, capsys):
 
 def test_imported_services_become_an_app_with_their_names_and_volumes(desk):
     assert main(["services", "import", *ADD[2:], "--set", "node=pi2"]) == 0
-    before = {name: (desk.mounts(name), service.volumes) for name, service in desk.services().items()}
+    before = {name: (desk.mounts(name), service.mounted_volumes) for name, service in desk.services().items()}
     assert main(["services", "add", "news", "--yes"]) == 0
-    assert {name: (desk.mounts(name), service.volumes) for name, service in desk.services().items()} == before
+    assert {name: (desk.mounts(name), service.mounted_volumes) for name, service in desk.services().items()} == before
     assert {service.app for service in desk.services().values()} == {"news"}
 
 
@@ -162,7 +168,7 @@ def test_a_tool_for_docker_is_not_said_to_survive(desk, capsys):
     assert last_line(capsys, *ADD).startswith("! news does not work on these Pis: portainer-ce needs Docker's socket")
     own = '[apps.news.services.news]\nvolumes = ["/run/podman/podman.sock:/var/run/docker.sock"]'
     desk.write({"home.toml": desk.path.read_text() + own})
-    assert last_line(capsys, "check") == "✓ news can fail over."
+    assert last_line(capsys, "check").startswith("✓ news can fail over, and loses")
 
 
 def test_a_container_with_the_name_of_a_role_gives_the_app_that_of_its_folder(desk):

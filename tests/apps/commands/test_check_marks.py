@@ -8,7 +8,7 @@ from picluster.cli.main import main
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
 
-PLAIN = "✓ news can fail over."
+PLAIN = "✓ news can fail over, and loses about the last 10 s of its changes."
 WEB = "image: a, ports: [80]"
 FRONT = "\nnetworks: {front: {external: true}}"
 JOB = "labels: {ofelia.job-exec.tidy.schedule: '@hourly'}"

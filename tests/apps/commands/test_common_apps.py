@@ -32,13 +32,12 @@ def add(tmp_path, monkeypatch, capsys):
     [
         ("a: {image: adguard/adguardhome, ports: ['53:53', '3000:3000']}", "", 0, "set it up at port 3000", "§"),
         (f"a: {{image: koenkk/zigbee2mqtt, {WEB}, devices: ['{STICK}:/dev/ttyACM0']}}", "", 0, f"only where {STICK}", "✓"),
-        (f"a: {{image: paperless-ngx, {WEB}}}", "", 0, "✓", "internet"),
         (
             f"a: {{image: paperless-ngx, {WEB}, environment: [PAPERLESS_OCR_LANGUAGES=tur]}}",
             "",
             0,
-            "needs the internet",
-            "§",
+            "✓",
+            "internet",
         ),
         (f"a: {{image: immich, {WEB}}}, b: {{image: valkey/valkey}}", "", 0, "✓", "--save"),
         (f"a: {{image: immich, {WEB}}}, b: {{image: redis, volumes: ['./r:/data']}}", "", 0, "--save 60 1", "§"),

@@ -65,5 +65,5 @@ def test_the_cost_of_a_failover_appears_once_and_each_app_keeps_its_verdict(add_
 
 
 def test_the_only_app_with_data_states_its_own_loss(add_stacks):
-    output = add_stacks(sensor="init: true", wiki="volumes: [./data:/data]")
+    output = add_stacks(sensor="read_only: true", wiki="volumes: [./data:/data]")
     assert output.splitlines()[-1] == "✓ wiki can fail over, and loses about the last 60 s of its changes."

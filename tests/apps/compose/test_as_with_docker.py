@@ -138,7 +138,7 @@ def test_add_says_the_differences_that_the_files_of_the_comparison_show(tmp_path
     )
     desk = Desk(tmp_path).write({"home.toml": HOME + apps, "sees/.env": "REGISTRY=a", "lives/.env": "REGISTRY=a"})
     said = desk.warnings() + str([note.wrong for app in apps_of(read_inventory(desk.path)).values() for note in app.changed])
-    general = {Difference.OWN_FILES, Difference.NEW_FOLDERS, Difference.FREE_SPACE, Difference.NO_MKNOD}
+    general = {Difference.TEMPORARY_FILES, Difference.NEW_FOLDERS, Difference.FREE_SPACE, Difference.NO_MKNOD}
     assert {one for one in Difference if one.description not in said} == general | {
         Difference.SHARES,
         Difference.EARLY_CHECKS,

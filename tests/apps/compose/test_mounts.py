@@ -34,7 +34,7 @@ def assert_told(imported, note):
         "the same by its whole path": ("'/opt/old.conf:/d'", ["app-old-conf:/d"], ""),
         "a file that it may write": ("'./site.conf:/d'", [], "is read-only, unless its container has data"),
         "the same beside data": ("'./site.conf:/d', 'data:/e'", ["app-data:/e", "app-site-conf:/d"], ""),
-        "a database in a file": ("'./app.db:/d'", ["app-db:/d"], "Mount its folder"),
+        "a database in a file": ("'./app.db:/d'", ["app-db:/d"], ""),
         "a picture": ("'./logo.png:/d:ro'", ["app-logo-png:/d:ro"], ""),
         "a large file of the machine": ("'/opt/big:/d'", ["/opt/big:/d"], "has to be on each node"),
         "a share": ("'/mnt/nas/films:/d'", ["/mnt/nas/films:/d"], ""),

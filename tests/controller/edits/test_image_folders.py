@@ -39,7 +39,7 @@ def verdict_of(old, new, having=(), running="", off=""):
         "it is stopped": (COMPOSE, {"having": ["pi1", "pi2"]}, "picluster services start wiki"),
         "a Pi is off": (COMPOSE, {"having": ["pi1"], "off": "pi2"}, "when they all answer"),
         "a new volume begins elsewhere": (
-            "services: {web: {image: 'example/web:1'}}",
+            "services: {web: {image: 'example/web:1', read_only: true}}",
             {"having": ["pi2"]},
             "Name pi2 first",
         ),

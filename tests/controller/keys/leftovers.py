@@ -8,11 +8,12 @@ LEFTOVERS = {
         r"file /etc/(haproxy/haproxy.cfg|wiki/wiki.conf)",
     ],
     "data stays, and so does the account that owns the backups": [
+        r"file /var/lib/picluster-layers/.*",
         r"file /(srv/.*|var/lib/picluster-(logs|rehearsals|backup(/\.ssh|/repository)?)|var/cache/picluster-backup)",
         r"file /etc/sysusers.d/picluster-backup.conf|line /etc/passwd picluster-backup:.*",
     ],
-    "the units that clean up after services stay: logs, files that were set aside, a full card": [
-        r"(file /etc/systemd/system/|enabled |running )picluster-(logs|layers|card|verify)\.(service|timer|path)",
+    "the units that clean up after services stay: logs, a full card": [
+        r"(file /etc/systemd/system/|enabled |running )picluster-(logs|card|verify)\.(service|timer|path)",
         r"file /etc/systemd/system/container-.service.d/picluster.card.conf",
     ],
     "what the units of containers call stays, since they need it to stop, and after a rollback": [

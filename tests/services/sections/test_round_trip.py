@@ -108,7 +108,10 @@ CHOICES = {
     },
 }
 """A field gets one item of a tuple, some items of a list, or a variation of any other value."""
-DERIVED = {Container: {"mounts", "door_ports", "door", "like_docker", "implied_devices", "spelling"}}
+DERIVED = {
+    ServiceSpec: {"layer"},
+    Container: {"mounts", "layer", "door_ports", "door", "like_docker", "implied_devices", "spelling"},
+}
 
 
 def vary(value, random):

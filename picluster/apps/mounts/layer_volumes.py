@@ -1,0 +1,55 @@
+"""Chooses the volume for the writable layer of each container of an app."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from picluster.core.model.containers import Container
+from picluster.inventory.service_spec import MountSpec, ServiceSpec
+from picluster.services.layers.places import LAYER_FOLDERS, LAYER_VOLUMES, STORED_TARGET
+from picluster.volumes.inventory import DURATION
+
+
+def can_keep_layer(container: Container, overrides: object) -> bool:
+    """`overrides` are the keys of the container's section in the inventory.
+
+    With a user namespace, the owners of files depend on the node.
+    """
+    has_user_namespace = container.namespaces.user not in ("", "host") or container.namespaces.uid_maps
+    runs_everywhere = isinstance(overrides, dict) and overrides.get("run") == "everywhere"
+    return not (container.is_read_only or has_user_namespace or runs_everywhere)
+
+
+def build_layer_volume_keys(
+    volume: str, defaults: Mapping[str, Any], app: Mapping[str, Any], nodes: Sequence[str], *, is_only_volume: bool
+) -> dict[str, Any]:
+    """Return the keys of a volume that has nothing but layers, from those of the app's section that suit any `nodes`.
+
+    It is not below /srv, where it could hide a folder or a share that the app mounts from the node.
+    """
+    keys = {**defaults, "nodes": list(nodes), "path": f"{LAYER_VOLUMES}/{volume}"}
+    if DURATION.fullmatch(str(app.get("keep"))):
+        keys["keep"] = app["keep"]
+    return keys | {key: app[key] for key in ("size", "was") if key in app and is_only_volume}
+
+
+def place_layers(specs: Sequence[ServiceSpec], names: Collection[str], own_volume: str, spare: str) -> list[ServiceSpec]:
+    """Give the specs with these `names` a layer: in a volume that the app mounts, or else in the volume `spare`.
+
+    A container's own volume comes first, since a database that is mounted as a single file has its log in the layer. A
+    volume that is mounted as a whole is passed over: its program would find the layers among its files.
+    """
+    mounts = [mount for spec in specs for mount in spec.mounts if mount.volume]
+    whole_volumes = {mount.volume for mount in mounts if not mount.path}
+
+    def list_volumes(candidates: Sequence[MountSpec]) -> list[str]:
+        volumes = {mount.volume for mount in candidates if mount.volume} - whole_volumes
+        return sorted(volumes, key=lambda volume: (volume != own_volume, volume))
+
+    def add_layer(spec: ServiceSpec) -> ServiceSpec:
+        volume = (*list_volumes(spec.mounts), *list_volumes(mounts), spare)[0]
+        return replace(spec, layer=MountSpec(volume, f"{LAYER_FOLDERS}/{spec.name}", STORED_TARGET))
+
+    return [add_layer(spec) if spec.name in names else spec for spec in specs]
