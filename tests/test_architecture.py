@@ -205,7 +205,6 @@ def test_one_module_enters_containers() -> None:
         "services/systemd/picluster-links",  # it enters networks only
         "services/layers/system/database_logs.py",  # it confines SQLite to a folder, within the container's unit
         "apps/moves/proof/observation_script.py",  # it only reads, also on machines without picluster
-        "apps/moves/system/old_layers.py",  # as above
     }
 
 

@@ -11,6 +11,7 @@ from picluster.core.model.backup import BACKUP_RECORDS_PATH, LATE_S
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.core.texts.amounts import format_duration, join_with_and
+from picluster.inventory.apps import has_own_backup
 from picluster.monitoring.doctor.checks import Check, Checks
 from picluster.monitoring.doctor.evidence import Evidence, ExaminedNode
 from picluster.monitoring.doctor.findings import Finding, good, hint, warning
@@ -23,7 +24,7 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
     """Yield findings on whether each service's backup is good, missing, failed, old or unrehearsed, and on damaged or badly
     placed repositories. There are none if no service has volumes, and only a hint if `[backup]` is missing."""
     inventory = evidence.inventory
-    services = [service for service in inventory.services if service.volumes] if inventory else []
+    services = [service for service in inventory.services if has_own_backup(inventory, service)] if inventory else []
     if inventory is None or not services:
         return
     inventory_option = f" -i {evidence.place}" if evidence.place else ""

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
+from picluster.inventory.apps import has_own_backup
 from picluster.inventory.groups import group_of
 
 FILES = "/etc/picluster/backup"
@@ -37,7 +38,7 @@ def list_backed_up_services(inventory: Inventory, node: str) -> tuple[Service, .
         add_group_volumes(inventory, service)
         for service in inventory.services
         if inventory.backup
-        and service.volumes
+        and has_own_backup(inventory, service)
         and service.name not in excluded_names
         and not service.describe_missing_data(node)
     )

@@ -91,9 +91,7 @@ TARGETS = {
     "outages": Target(
         "power/drill/outage.py lab/client_log.py", "power/drill lab/test_client_log*.py lab/demo/test_report.py"
     ),
-    "apps/compose": Target(
-        "apps/compose apps/database_files.py", "apps/compose", "apps/commands/test_app*.py apps/commands/test_import_*.py"
-    ),
+    "apps/compose": Target("apps/compose", "apps/compose", "apps/commands/test_app*.py apps/commands/test_import_*.py"),
     "moves": Target(
         "apps/moves/sequence.py apps/moves/stop_notes.py apps/moves/folder_matching.py apps/moves/listings.py "
         "apps/moves/commands/docker_side.py apps/moves/commands/transfer.py apps/moves/commands/folder_exchange.py "
@@ -101,9 +99,8 @@ TARGETS = {
         "apps/moves/test_sequence.py apps/moves/test_sides.py agent/hosting/test_app_marks.py",
         "apps/moves/test_[!s]*.py apps/mounts/test_plan.py",
     ),
-    "moves/layers": Target("apps/moves/layers.py", "apps/moves/test_layers.py"),
     "services/layers": Target(
-        "services/layers/file_kinds.py services/layers/findings.py", "services/layers apps/moves/test_layers.py"
+        "services/layers/settings_digest.py services/layers/usage.py apps/mounts/layer_volumes.py", "services/layers"
     ),
     "moves/plan": Target(
         "apps/mounts/plan.py apps/moves/proxy_decision.py apps/moves/settings/comparison.py",

@@ -8,7 +8,7 @@ from picluster.backup.places import add_group_volumes
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.errors import BackupError
-from picluster.inventory.apps import find_service_with_data
+from picluster.inventory.apps import find_service_with_data, has_own_backup
 from picluster.inventory.value_reader import suggest_option
 
 
@@ -19,7 +19,9 @@ def filter_backed_up_names(inventory: Inventory, names: Sequence[str]) -> list[s
     """
     excluded_names = inventory.backup.without if inventory.backup else ()
     backed_up_names = {
-        service.name for service in inventory.services if service.volumes and service.name not in excluded_names
+        service.name
+        for service in inventory.services
+        if has_own_backup(inventory, service) and service.name not in excluded_names
     }
     return [name for name in (find_service_with_data(inventory, name) for name in names) if name in backed_up_names]
 
@@ -44,5 +46,5 @@ def resolve_backup_services(inventory: Inventory, names: Sequence[str]) -> tuple
     return tuple(
         add_group_volumes(inventory, services_by_name[name])
         for name in names or services_by_name
-        if services_by_name[name].volumes
+        if has_own_backup(inventory, services_by_name[name])
     )

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, Container, Mount, image_folder, is_within
+from picluster.core.model.containers import LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
 
 PINS = "/run/picluster-mounts"
@@ -35,20 +35,6 @@ class MountSource:
 
 
 @frozen_dataclass
-class DatabaseFile:
-    """A database that is mounted as a single file, within a folder that keeps its log (`picluster.apps.database_files`)."""
-
-    file: MountSource
-    folder: MountSource
-    target: str
-
-    @property
-    def log_beginning(self) -> str:
-        """The path of its log on the node, without the suffix."""
-        return f"{self.folder}/{posixpath.basename(self.target)}"
-
-
-@frozen_dataclass
 class Mounts:
     """The mounts of a container, and the folders that have to be prepared before it starts."""
 
@@ -63,7 +49,8 @@ class Mounts:
     """Read-only folders within volumes, which are created if they are missing."""
     pinned: tuple[MountSource, ...]
     """Podman would follow a link in these sources, so it gets mount points below `PINS`, which are numbered from 1."""
-    databases: tuple[DatabaseFile, ...] = ()
+    database_logs: tuple[tuple[MountSource, MountSource], ...] = ()
+    """Each mount that may be an SQLite database in a single file, with the path of its log in the layer, less the suffix."""
 
 
 def plan_container_mounts(service: Service, container: Container, declared: Sequence[str]) -> Mounts:
@@ -96,31 +83,37 @@ def plan_container_mounts(service: Service, container: Container, declared: Sequ
         local=tuple(local),
         parts=tuple(sources[mount] for mount in parts),
         pinned=pinned,
-        databases=tuple(_find_database_files({mount: sources[mount] for mount in container.mounts})),
+        database_logs=tuple(_find_database_logs(service, container, {mount: sources[mount] for mount in container.mounts})),
     )
 
 
-def _find_database_files(sources: Mapping[Mount, MountSource]) -> Iterator[DatabaseFile]:
-    """Yield each mount that may be such a database. Whether it is a file, and has a log, shows on the node."""
-    for folder_mount, folder in sources.items():
-        for mount, file in sources.items() if is_within(folder.inner, DATABASE_FOLDERS) else ():
-            is_inside = posixpath.dirname(mount.target) == folder_mount.target
-            if is_inside and not mount.read_only and file.inner and file.top == folder.top:
-                yield DatabaseFile(file, folder, mount.target)
+def _find_database_logs(
+    service: Service, container: Container, sources: Mapping[Mount, MountSource]
+) -> Iterator[tuple[MountSource, MountSource]]:
+    """Whether a mount is a file, and has a log, shows on the node."""
+    if service.layer is None:
+        return
+    volume, files = service.locate_layer_files()
+    for mount, source in sources.items():
+        is_in_layer = not any(is_within(posixpath.dirname(mount.target), outer) for outer in container.mount_targets)
+        if is_in_layer and source.top == volume.path and source.inner and not mount.read_only:
+            yield source, MountSource(volume.path, files + mount.target)
 
 
 def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str]) -> Iterator[str]:
-    """Yield the arguments that make the step `start` adopt earlier data, and fill, renew, create and pin the mounts'
-    folders. `declared` are the paths that the image names as VOLUME; only these adopt data, and only with `like_docker`."""
+    """Yield the arguments that make the step `start` open the layer, adopt earlier data, and fill, create and pin the
+    mounts' folders. `declared` are the paths that the image names as VOLUME; only these adopt data, and only with
+    `like_docker`."""
+    if layer := service.layer:
+        yield from ("layer", str(_split_source(layer.path, [volume.path for volume in service.volumes])), layer.settings)
+    elif service.container and service.container.like_docker:
+        yield from ("layer", "", "")
     for source, target in mounts.filled:
         if service.container and service.container.like_docker and target in declared:
             for earlier in _list_earlier_sources(service, source, target):
                 yield from ("adopt", str(source), str(earlier))
-    databases = {database.folder: database.file for database in reversed(mounts.databases)}
     for source, target in mounts.filled:
-        yield from (
-            ("renew", str(source), target, str(databases[source])) if source in databases else ("fill", str(source), target)
-        )
+        yield from ("fill", str(source), target)
     for source in mounts.parts:
         yield from ("create", str(source))
     for number, source in enumerate(mounts.pinned, 1):

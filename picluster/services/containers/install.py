@@ -180,6 +180,7 @@ def build_unit(
     start_step = UnitStep.RUN_ONCE if container.oneshot else UnitStep.START
     docker_settings = docker_defaults.list_docker_unit_settings(container) if container.like_docker else ()
     ready_command = health if container.ready == IMAGE_CHECK else container.ready
+    log_paths = [str(path) for pair in mounts.database_logs for path in pair]
     runs_everywhere = service.run is RunMode.EVERYWHERE
     relations = (
         f"Description={service.name} ({container.image})",
@@ -208,7 +209,7 @@ def build_unit(
         *([f"ExecStartPost={format_step(UnitStep.AWAIT_READY, service.start_s, *ready_command)}"] if ready_command else []),
         *_build_health_lines(service, health if container.health == IMAGE_CHECK else container.health),
         *_build_stop_lines(service, container),
-        *(f"ExecStopPost=-{format_step(UnitStep.APPLY_LOG, str(one.file), one.log_beginning)}" for one in mounts.databases),
+        *([f"ExecStopPost=-{format_step(UnitStep.APPLY_LOG, *log_paths)}"] if log_paths else []),
         f"TimeoutStartSec={format_start_timeout(service)}",
         f"TimeoutStopSec={service.stop_s}",
         f"SuccessExitStatus={SIGNAL_EXIT_CODES}",

@@ -12,7 +12,6 @@ from picluster.core.model.executor_messages import (
     Status,
     Task,
 )
-from picluster.core.model.service_notes import layer_note_name
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.model.volume_notes import wear_note_name
 from picluster.services.daemon.service_monitor import STATUS_NS, ServiceMonitor
@@ -152,7 +151,7 @@ class StatusReporter:
             self._full_volume_warnings.pop(name, None)
         if report.state is ServiceState.RUNNING:
             work_done = Reason(Code.WORK_DONE) if self._monitor.restarts[name].is_resting else None
-            own_reasons = (*parse_reasons(self._world.own_note(name)), *self._read_layer_reasons(name))
+            own_reasons = parse_reasons(self._world.own_note(name))
             devices = self._world.used_devices(name)[:MOST_DEVICES] if self._tasks[name].image else ()
             device_reasons = (make_reason(Code.USES_DEVICE, path) for path in devices)
             return [work_done, *warnings, *own_reasons, *self._monitor.list_card_damage(name)[:1], *device_reasons]
@@ -163,8 +162,8 @@ class StatusReporter:
             report.state is ServiceState.STARTING or (report.state is ServiceState.FAILED and delay.code is Code.AWAITS_UNIT)
         ):
             return [delay]
-        if report.state is ServiceState.STOPPED:  # after a takeover, only this node knows of the data that it has kept
-            return [needed_sigkill, *self._read_layer_reasons(name)]
+        if report.state is ServiceState.STOPPED:
+            return [needed_sigkill]
         if report.state is not ServiceState.FAILED:
             return [needed_sigkill]
         runs_again = Reason(Code.RUNS_AGAIN) if self._monitor.restarts[name].has_run else None
@@ -173,9 +172,6 @@ class StatusReporter:
             runs_again,
             *self._full_volume_warnings.get(name, ()),
         ]
-
-    def _read_layer_reasons(self, service: str) -> tuple[Reason, ...]:
-        return parse_reasons(self._world.own_note(layer_note_name(service))) if self._tasks[service].image else ()
 
     def _get_recent_kill_cause(self, service: str) -> KillCause | None:
         """Return why the service was killed within the last 30 seconds, or None if no such kill is recorded."""

@@ -187,6 +187,7 @@ def list_service_handlers(context: NodeContext) -> Iterator[Resource]:
         service_files = services.list_files(service)
         # A container sees the file that was there at its start.
         restart_for = tuple(file for file in service_files if service.container or file.path.startswith(UNIT_FILES))
+        restart_for += tuple(list_disposable_files(context, service))
         if any(volume.is_copied for volume in service.volumes):
             restart_for += (_build_lease_drop_in(services, service),)  # it opens the volume
         reload_for = tuple(file for file in service_files if file not in restart_for)

@@ -138,7 +138,9 @@ def record(slice_name: str, quiet_s: float = QUIET_S) -> list[str]:
 
 def is_just_created(merged: str) -> bool:
     """Return whether the container that is mounted at `merged` is so new that it may be the starting one. On a busy node,
-    Podman mounts it before this program is ready."""
+    Podman mounts it before this program is ready. The overlay with an app's layer is visible only during its start."""
+    if merged.startswith("/run/picluster-mounts/"):
+        return True
     identity = _read_identity(f"{merged.removesuffix('/merged')}/lower")
     return identity is not None and time.time() - identity[1] / 1e9 < QUIET_S
 

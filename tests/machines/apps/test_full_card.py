@@ -10,12 +10,12 @@ from tests.machines.support.image_server import serving
 GB = 1_000_000_000
 BESIDE = 62
 COMPOSE = SERVER.format(mounts="", first="echo has-started")
-TAKES_EVERY_BYTE = "while :; do busybox head -c 50000000 /dev/zero >>/debug/2.log; sleep 0.1; done"
+TAKES_EVERY_BYTE = "while :; do busybox head -c 50000000 /dev/zero >>/tmp/2.log; sleep 0.1; done"
 LOOKING = {
     "ps": "hog",
     "logs hog": "has-started",
-    "exec hog ls /debug": "1.log",
-    "exec -u 7:8 -w /debug -e A=b hog sh -c 'echo $(id -u):$(id -g) $PWD $A $DB_PASSWORD'": "7:8 /debug b open-sesame",
+    "exec hog ls /tmp": "1.log",
+    "exec -u 7:8 -w /tmp -e A=b hog sh -c 'echo $(id -u):$(id -g) $PWD $A $DB_PASSWORD'": "7:8 /tmp b open-sesame",
     "services kept": "no data is set aside",
 }
 """Each with a part of what it prints."""
@@ -28,7 +28,7 @@ def free_bytes(pi):
 
 def let_hog_fill_card(stage, pi):
     """Its writer goes on, so it takes at once whatever somebody frees."""
-    script = f"mkdir /debug; busybox fallocate -l {free_bytes(pi) - 20_000_000} /debug/1.log; sleep 2; {TAKES_EVERY_BYTE}"
+    script = f"mkdir -p /tmp; busybox fallocate -l {free_bytes(pi) - 20_000_000} /tmp/1.log; sleep 2; {TAKES_EVERY_BYTE}"
     pi.run("podman", "exec", "--detach", "hog-server", "sh", "-c", script)
     stage.until(lambda: free_bytes(pi) == 0, "the card is full")
 
@@ -73,7 +73,7 @@ def clean_after_a_container(stage, owner, pi):
     for command, expected in LOOKING.items():
         assert expected in owner.asks(command)
     owner.asks("exec -T hog sh -c 'exit 7'", 7)
-    assert "GB outside its volumes, mostly in /debug" in read_diagnosis(owner)
+    assert "GB outside its volumes, mostly in /tmp" in read_diagnosis(owner)
     assert "✓ hog runs on pi1" in owner.types("restart hog-server").replace("hog-server", "hog")
     assert free_bytes(pi) > GB
 

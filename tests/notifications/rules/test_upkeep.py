@@ -55,7 +55,7 @@ def test_the_message_about_a_card_waits_for_its_largest_users(node):
     [text] = house.texts
     assert (
         "hog has written 31.0 GB outside its volumes, mostly in /www. "
-        "Unless ps calls it data, this deletes it: picluster restart hog" in text
+        "These files are temporary. To delete them: picluster restart hog" in text
     )
 
 

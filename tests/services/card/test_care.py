@@ -29,7 +29,7 @@ MB = 1_000_000
 CAUSES = {
     f"{STORE}/overlay/l1/diff/www/log": (
         "container",
-        "mostly in /www. Unless ps calls it data, this deletes it: picluster restart not-a-unit",
+        "mostly in /www. These files are temporary. To delete them: picluster restart not-a-unit",
     ),
     f"{STORE}/overlay/l0/diff/bin/program": ("images", "picluster services remove NAME"),
     "/var/lib/picluster/blobs/0a": ("images", "Images take"),

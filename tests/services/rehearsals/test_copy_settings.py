@@ -5,7 +5,7 @@ from operator import attrgetter
 
 import pytest
 
-from picluster.core.model.containers import Container, Mount, Namespaces, Network, NetworkMode, Port, Volume
+from picluster.core.model.containers import Container, Layer, Mount, Namespaces, Network, NetworkMode, Port, Volume
 from picluster.core.model.services import RunMode, Service
 from picluster.services.containers.option_reader import read_options
 from picluster.services.containers.podman_command import format_podman_options
@@ -18,7 +18,7 @@ FIELDS |= {f"{name}.{field.name}" for name, kind in NESTED.items() for field in 
 INSIDE = """
     command entrypoint secret_options environment unset_variables user groups working_directory stop_signal has_terminal
     keeps_input_open tmpfs image_volume_mode shared_memory_mb dropped_capabilities ready oneshot health podman_health
-    like_docker network.hostname network.hosts network.implied_hosts network.dns_servers network.dns_search
+    like_docker layer network.hostname network.hosts network.implied_hosts network.dns_servers network.dns_search
     network.dns_options namespaces.uid_maps
 """
 """These do not touch the host, and the copy gets them."""
@@ -31,7 +31,7 @@ NEVER_STARTS = "namespaces.pid"
 """Podman refuses the processes of the host on any node."""
 READS_HOST = "image environment_files time_zone has_init shares limits ulimits namespaces.user"
 """These need something of the host, and change nothing there."""
-BY_VALUE = "mounts unmanaged_mounts added_capabilities security_options sysctls unknown_options"
+BY_VALUE = "layer mounts unmanaged_mounts added_capabilities security_options sysctls unknown_options"
 
 
 def service_with(container):
@@ -56,6 +56,13 @@ def test_the_copy_gets_only_the_allowed_fields(path):
     copy = copy_service(service_with(container), "copy", "/spare", {}).container
     assert (attrgetter(path)(copy) is marker) is (path in f"{INSIDE} {READS_HOST}".split())
     assert copy.network.mode is NetworkMode.HOST
+
+
+def test_the_copy_has_the_layer_in_its_snapshot():
+    container = Container("image", layer=Layer("home", "/srv/home/_layers/home", "digest"))
+    assert copy_service(service_with(container), "copy", "/spare", {}).layer == Layer(
+        "home", "/spare/srv/home/_layers/home", "digest"
+    )
 
 
 def test_the_copy_has_no_address_port_or_device_of_its_service():

@@ -1,6 +1,6 @@
 """Finds and removes containers on a full card, where Podman cannot even open its database.
 
-What a container writes outside its volumes is in its *layer*. Each start makes a new container with an empty layer.
+Podman's own *layer* has the files that are in no volume: those in `/tmp` and the like. Each start makes a new, empty one.
 """
 
 from __future__ import annotations

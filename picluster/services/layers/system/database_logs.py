@@ -10,6 +10,7 @@ import os
 import shutil
 import sqlite3
 import stat
+import sys
 from contextlib import ExitStack, closing, suppress
 from pathlib import PurePosixPath
 
@@ -74,3 +75,11 @@ def _run_confined(folder: int) -> bool:
             is_busy = bool(connection.execute("pragma wal_checkpoint(truncate)").fetchone()[0])
     finally:
         os._exit(is_busy)
+
+
+if __name__ == "__main__":
+    try:
+        if not apply_database_log(*sys.argv[1:]):
+            sys.exit(f"SQLite cannot apply the log of {sys.argv[1]}. It stays, for the app's next start")
+    except OSError as error:
+        sys.exit(f"the log of {sys.argv[1]} cannot be applied: {error}")
