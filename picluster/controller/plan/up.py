@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 
 from picluster.agent.clients.cluster import SETTLE_TIMEOUT_S, Cluster
@@ -41,11 +41,14 @@ from picluster.core.model.inventory import Inventory, Node
 from picluster.errors import AccessError, PiclusterError, ProvisionError
 from picluster.power.reboots import reboot
 from picluster.provision.facts import Facts
+from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.node_client import FACTS_TIMEOUT_S, StepCounts, apply_steps, ask_facts, label_steps
 from picluster.provision.nodes.pool import NodePool, Outcome
 from picluster.provision.nodes.shell import Shell
 from picluster.provision.plan import Change, ChangeTarget, NodePlan, Plan, TargetKind
 from picluster.provision.steps import ChangeUnit, Stamp, Step, Write
+from picluster.services.layers.update_notices import describe_left_files, list_recreated_services
+from picluster.services.layers.usage import GetLayerUsage
 from picluster.services.orders.control import describe_broken_change
 from picluster.services.updates.deployment import Deployment, DeploymentResult
 from picluster.services.updates.planner import UpdatePlanner
@@ -122,7 +125,22 @@ class ClusterProvisioner:
         survey = self._gather_and_compare(nodes, only)
         if self._edits:
             survey = replace(survey, plan=self._edits.review(survey.plan, survey.facts, only))
-        return self._plan_updates(survey)
+        survey = self._plan_updates(survey)
+        return replace(survey, plan=replace(survey.plan, notices=(*survey.plan.notices, *self._describe_left_files(survey))))
+
+    def _describe_left_files(self, survey: Survey) -> Iterator[str]:
+        """Ask the nodes that run the containers which the plan recreates what these have outside their mounts."""
+        wanted = {service.name: service for service in self._inventory.services}
+        for plan in survey.plan.nodes:
+            recreated = list_recreated_services(change.version for change in plan.changes if change.version)
+            agent = survey.facts[plan.node].agent if recreated else None
+            if services := [service for service in recreated if agent and service.address in agent.holds]:
+                nodes = [self._node_named(plan.node)]
+                outcome = send_quietly(self._pool, nodes, GetLayerUsage(services), FACTS_TIMEOUT_S)[plan.node]
+                if not outcome.ok:
+                    yield f"what the recreated containers have outside their mounts is unknown: {outcome.failure}"
+                for name, usage in (outcome.value or {}).items():
+                    yield from describe_left_files(wanted[name], usage)
 
     def _survey_again(self, names: Iterable[str], only: tuple[str, ...]) -> Survey:
         """Gather the facts of the named nodes and plan again within the run, without judging the edit anew.
@@ -312,7 +330,7 @@ class ClusterProvisioner:
             outcomes = {name: self._cluster.report_node_failure(self._node_named(name), error) for name in rolling}
         nodes = [self._node_named(name) for name in changes if name not in outcomes]
         if nodes:
-            keeping_agent = [name for name, node_changes in changes.items() if not any(map(_stops_the_agent, node_changes))]
+            keeping_agent = [name for name, node_changes in changes.items() if not any(map(stops_the_agent, node_changes))]
             task = self._add_wait_for_services(changes, self._make_apply_task(changes, survey))
             rolled = self._cluster.run_one_by_one(nodes, task, STEPS_S, "restarting", keeping_agent)
             outcomes |= {name: merge_outcomes(earlier_outcomes.get(name), outcome) for name, outcome in rolled.items()}
@@ -470,7 +488,7 @@ def split_off_rolling_changes(changes: Sequence[Change]) -> tuple[tuple[Change, 
     """Split the changes into those for all nodes at once, and those for one node after the other: changes to services, from
     the first one on for a service that runs on several nodes; and everything from the first change on that stops a running
     agent."""
-    index = next((index for index, change in enumerate(changes) if _stops_the_agent(change)), len(changes))
+    index = next((index for index, change in enumerate(changes) if stops_the_agent(change)), len(changes))
     first = changes[:index]
     rest = changes[index:]
     first_rolling = next((index for index, change in enumerate(first) if change.rolls), len(first))
@@ -514,7 +532,7 @@ def _writes_or_reloads(step: Step) -> bool:
     return isinstance(step, Write | Stamp) or (isinstance(step, ChangeUnit) and step.state == "reloaded")
 
 
-def _stops_the_agent(change: Change) -> bool:
+def stops_the_agent(change: Change) -> bool:
     """Return whether the change stops or restarts the agent."""
     units = [step for step in change.steps if isinstance(step, ChangeUnit)]
     return any(unit.name == AGENT_UNIT and unit.state in {"restarted", "stopped"} for unit in units)

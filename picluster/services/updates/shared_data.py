@@ -15,7 +15,7 @@ from picluster.services.links.peers import find_held_address, find_network_owner
 def list_outside_data(inventory: Inventory, group: ServiceGroup) -> list[str]:
     """Return the names of the other apps and of the network shares in which the group may have changed data."""
     members = {service.app_name for service in group.services}
-    apps_with_data = {service.app_name for service in inventory.services if service.volumes}
+    apps_with_data = {service.app_name for service in inventory.services if service.mounted_volumes}
     used_apps = {app for service in group.services for app in _find_used_apps(inventory, service)}
     shares = {share for service in group.services for share in _list_written_shares(service)}
     return [*sorted(used_apps & apps_with_data - members), *sorted(shares)]
@@ -23,7 +23,7 @@ def list_outside_data(inventory: Inventory, group: ServiceGroup) -> list[str]:
 
 def list_data_users(inventory: Inventory, group: ServiceGroup) -> list[str]:
     """Return the names of the other apps that may keep data in the group, as in a shared database."""
-    members = {service.app_name for service in group.services if service.volumes}
+    members = {service.app_name for service in group.services if service.mounted_volumes}
     users = {service.app_name for service in inventory.services if members & _find_used_apps(inventory, service)}
     return sorted(users - members)
 

@@ -89,9 +89,14 @@ class Update:
 
     @property
     def untouched_services(self) -> tuple[Service, ...]:
-        """The containers that keep running during the update, so that their data cannot go back."""
-        unchanged = tuple(service for service in self.group.services if service not in self.changed)
-        return unchanged if self.only_changes_settings else ()
+        """The containers that keep running during the update, so that their data cannot go back.
+
+        One that has only its layer in a volume restarts too, if nothing else keeps that volume from going back.
+        """
+        unchanged = [service for service in self.group.services if service not in self.changed]
+        at_stake = {volume for service in self.changed for volume in service.mounted_volumes}
+        at_stake.difference_update(*(service.mounted_volumes for service in unchanged))
+        return tuple(service for service in unchanged if self.only_changes_settings and at_stake.isdisjoint(service.volumes))
 
     @property
     def restarted_group(self) -> ServiceGroup:
@@ -100,7 +105,7 @@ class Update:
         running = self.untouched_services
         services = tuple(service for service in self.group.services if service not in running)
         return ServiceGroup(
-            self.group.name, services, (*self.group.outside, *(service for service in running if service.volumes))
+            self.group.name, services, (*self.group.outside, *(service for service in running if service.mounted_volumes))
         )
 
     def list_steps(self, *nodes: str) -> list[Step]:

@@ -256,7 +256,7 @@ def _make_parts(service: Service, image: str | None, files: Mapping[str, tuple[s
     The digests must stay those of earlier releases, since the data names them. `files` has a digest and a mode by path.
     """
     values = {
-        PartKind.PLACE: (service.run.value, [volume.name for volume in service.volumes if volume.is_copied]),
+        PartKind.PLACE: (service.run.value, [volume.name for volume in service.mounted_volumes if volume.is_copied]),
         PartKind.SETTINGS: collect_version_settings(service),
         PartKind.IMAGE: image,
     }

@@ -175,6 +175,24 @@ def test_a_setting_of_an_app_restarts_one_container_and_an_image_all():
     assert noted(text) == ["if the update of notes fails, the data of database, which keeps running, is not put back"]
 
 
+CACHE = '[services.cache]\nimage = "notes:1"\naddress = "web"\napp = "a"\n'
+LAYER = 'volumes = ["notes/_layers/cache:/.picluster-layer"]\n'
+
+
+@pytest.mark.parametrize(("others", "restarted"), [("", {"cache", "notes"}), (f'{DATABASE}app = "a"\n', {"notes"})])
+def test_a_container_with_only_its_layer_restarts_if_that_lets_the_data_go_back(others, restarted):
+    text = f'{NOTES}app = "a"\n{others}{CACHE}{LAYER}'
+    [update] = split(text.replace("/etc/notes.conf", "/etc/other.conf"), installed(text))[1].values()
+    assert {service.name for service in update.restarted_group.services} == restarted
+
+
+def test_getting_a_layer_is_no_new_version():
+    text = f'{NOTES}app = "a"\n{CACHE}'.replace('nodes = ["pi1"]', 'nodes = ["pi1"]\nkeep = "10 s"')
+    plan = planned(text + LAYER, installed(text))[1].nodes[0]
+    assert [change for change in plan.changes if change.version] == []
+    assert "/etc/systemd/system/container-cache.service" in [step.path for step in plan.steps if isinstance(step, Write)]
+
+
 @both_releases
 def test_what_a_new_release_adds_to_a_unit_is_no_update(installed):
     text = NOTES.replace("notes:/data", "notes/inner:/data") + 'options = ["--ip=10.88.128.1"]\n'

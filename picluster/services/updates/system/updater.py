@@ -10,8 +10,9 @@ restart, and `prepare` only has to see to the data.
 from __future__ import annotations
 
 import fcntl
+import shutil
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -26,7 +27,9 @@ from picluster.core.model.snapshot import ServiceView
 from picluster.core.system.programs import run
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.inventory.stored import load_installed, read_installed
+from picluster.provision.remote.edits.places import locate_in_volume
 from picluster.provision.remote.failure import Failure
+from picluster.services.layers.places import REPLACED_PREFIX
 from picluster.services.updates.node_paths import PREPARED
 from picluster.services.updates.record import DataState, Phase, Side, TrialOptions, TrialResult, UpdateRecord, Verdict
 from picluster.services.updates.system.agent_calls import (
@@ -321,6 +324,8 @@ class Updater:
     ) -> None:
         with self._files.hold_lock():
             self._files.save_record(update)
+            if not update.rolls_back:
+                _delete_replaced_layers(service for service in services if service.name in update.changed)
             if not reloads:
                 self._files.add_hooks(update, services)
             if reloads or options.stage:
@@ -424,6 +429,15 @@ def list_update_services(update: UpdateRecord, inventory_text: str = "") -> list
     """Return the update's services in the order of their start, as its new inventory or `inventory_text` describes them."""
     services_by_unit = {service.unit: service for service in load_installed(inventory_text or update.inventory).services}
     return [services_by_unit[unit] for unit in update.units if unit in services_by_unit]
+
+
+def _delete_replaced_layers(services: Iterable[Service]) -> None:
+    """Only an undo or a rollback may bring a layer back. An edit that returns to earlier settings gets an empty one."""
+    for service in services:
+        if service.layer:
+            volume, files = service.locate_layer_files()
+            for layer in locate_in_volume(Path(volume.path), files).parents[1].glob(f"{REPLACED_PREFIX}*"):
+                shutil.rmtree(layer)
 
 
 def _list_earlier_services(update: UpdateRecord, services: Sequence[Service]) -> list[Service]:
