@@ -99,6 +99,18 @@ def find_installed_services(nodes: Iterable[Holdings], content: bytes) -> Instal
     return InstalledServices(running, differences) if differences else InstalledServices()
 
 
+def find_services_without_layers(nodes: Iterable[Holdings], inventory: Inventory, content: bytes) -> InstalledServices:
+    """Return the services that the Pis run if any still lacks its layer, or else an empty value.
+
+    An upgrade keeps these. A layer may need a new volume, which only `up` gives to all nodes at once.
+    """
+    installed = find_installed_services(nodes, content)
+    running = read_installed(installed.text)
+    wanted = {service.name for service in inventory.services if service.layer}
+    lacks_layer = running and any(service.name in wanted and not service.layer for service in running.services)
+    return installed if lacks_layer else InstalledServices()
+
+
 def find_installed_services_except(
     names: Collection[str], nodes: Iterable[Holdings], inventory: Inventory, content: bytes
 ) -> InstalledServices:

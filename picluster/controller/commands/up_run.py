@@ -9,11 +9,16 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from picluster.agent.clients.cluster import Cluster
 from picluster.agent.commands.own_machine import confirm_own_machine
 from picluster.backup.commands.over_ssh import relist_backups
 from picluster.backup.install import PAPER_FILES
 from picluster.backup.places import CLUSTER_FILES
-from picluster.controller.cluster.installed_inventory import InstalledServices, find_installed_services_except
+from picluster.controller.cluster.installed_inventory import (
+    InstalledServices,
+    find_installed_services_except,
+    find_services_without_layers,
+)
 from picluster.controller.commands.generated_secrets import (
     HAD_DATA,
     record_that_cluster_had_data,
@@ -30,6 +35,7 @@ from picluster.controller.plan.node_planner import Images, NodePlanner
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.report_text import format_report
 from picluster.controller.plan.up import ClusterProvisioner, Survey, Updates
+from picluster.controller.plan.upgrade import Upgrade, would_strand_layers
 from picluster.core.console.dialogue import confirm, show_activity, show_lines, show_message
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.inventory import FloatingAddress, Inventory, Role
@@ -48,7 +54,7 @@ from picluster.provision.commands.chosen_nodes import select_nodes
 from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.facts import Facts
 from picluster.provision.node_context import Material
-from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.plan import Plan
 from picluster.provision.plan_text import describe_plan
 from picluster.provision.software.agent_wheels import collect_agent_wheels
@@ -247,8 +253,30 @@ class UpRun:
     def _fetch_images_and_apply(self, planned: _PlannedRound, limit: Sequence[str]) -> UpRound:
         if not self._images.fetch(planned.survey.plan):
             planned = self._plan(planned.inventory, planned.content, limit)
+        if planned.survey.covers("services") and would_strand_layers(planned.inventory, planned.survey):
+            report = self._upgrade_first(planned)
+            if report.failed:
+                return UpRound(planned.survey.plan, report)
+            planned = self._plan(planned.inventory, planned.content, limit)
         report = self._apply_and_record(planned.up, planned.survey, planned.inventory, planned.content)
         return UpRound(planned.survey.plan, report)
+
+    def _upgrade_first(self, planned: _PlannedRound) -> Report:
+        """Do what `picluster upgrade` does on the planned nodes that have an agent. That returns apps to their layers."""
+        inventory, content = self._fetch_services_without_layers().merge_into(planned.inventory, planned.content)
+        up = self._create_provisioner(inventory, content)
+        names = [
+            plan.node for plan in planned.survey.plan.nodes if not plan.problem and planned.survey.facts[plan.node].agent
+        ]
+        upgrade = Upgrade(planned.inventory, up, Cluster(self._session.pool, inventory))
+        return upgrade.apply(up.survey(select_nodes(inventory, names), ("agent",)))
+
+    def _fetch_services_without_layers(self) -> InstalledServices:
+        inventory, content = read_for_nodes(self._session.path)
+        if not any(service.layer for service in inventory.services):
+            return InstalledServices()
+        outcomes = send_quietly(self._session.pool, inventory.nodes, GetHoldings(), ASK_S).values()
+        return find_services_without_layers((outcome.value for outcome in outcomes if outcome.value), inventory, content)
 
     def _show_plan(self, inventory: Inventory, survey: Survey) -> None:
         """A plan without changes or notices is left to the report, which says the same."""

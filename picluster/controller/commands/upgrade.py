@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from contextlib import nullcontext
+from dataclasses import replace
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption
@@ -61,6 +62,10 @@ class UpgradeRun(UpRun):
     """A run of `up` that changes one node after the other."""
 
     verb = "upgrade"
+
+    def run(self) -> int:
+        self._settings = replace(self._settings, installed=self._fetch_services_without_layers())
+        return super().run()
 
     def _apply(self, up: ClusterProvisioner, survey: Survey, _new: Collection[str]) -> Report:
         """Apply the plan to one node at a time, until one is unhealthy afterwards, and return the report."""

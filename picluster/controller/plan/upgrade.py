@@ -20,8 +20,10 @@ from picluster.agent.clients.health import ClusterHealth
 from picluster.agent.clients.restart_order import sort_for_restart
 from picluster.agent.install.agent import UNIT
 from picluster.controller.plan.report import NodeReport, Report, State
-from picluster.controller.plan.up import ClusterProvisioner, Survey
+from picluster.controller.plan.up import ClusterProvisioner, Survey, stops_the_agent
 from picluster.core.model.inventory import Inventory, Node
+from picluster.core.model.services import Service
+from picluster.core.unit_steps import SCRIPT
 from picluster.errors import PiclusterError
 from picluster.provision.plan import NodePlan, Plan
 from picluster.services.containers.container_mounts import parse_local_data_paths
@@ -57,13 +59,14 @@ class Upgrade:
     def _return_apps_to_their_files(self, survey: Survey, before: ClusterHealth) -> list[str]:
         """Move each app with files outside of its volume back to the node that ran it before the upgrade. Return the errors.
 
-        An app that 0.4.0 has installed has the VOLUME of its image on its node, until `up` takes that into its volume.
+        Until `up` takes them into its volume, an app of 0.7.0 or earlier has its layer on its node, and one of 0.4.0 also
+        the VOLUME of its image.
         """
         troubles = []
         for service in (service for service in self._inventory.services if service.app and service.address):
             node = before.holders.get(str(service.address)) or ""
-            unit = survey.facts[node].files.get(unit_path(service)) if node in survey.facts else None
-            if unit and parse_local_data_paths(service.name, (unit.content or b"").decode(errors="replace")):
+            unit = _read_unit(survey, node, service)
+            if _has_local_layer(service, unit) or parse_local_data_paths(service.name, unit):
                 try:
                     bring_address(self._cluster, str(service.address), node)
                 except PiclusterError as error:
@@ -141,6 +144,26 @@ class _UpgradeProgress:
             return f"its agent does not reach a majority; see picluster logs {node}"
         lost = [name for name in _list_vacant_addresses(report.standing) if name not in _list_vacant_addresses(self.before)]
         return f"no node holds {' and '.join(lost)} since" if lost else ""
+
+
+def would_strand_layers(inventory: Inventory, survey: Survey) -> bool:
+    """Tell whether the plan restarts an agent, and so moves an app away from the only node that has its layer."""
+    for plan in survey.plan.nodes:
+        agent = survey.facts[plan.node].agent if plan.node in survey.facts else None
+        if agent and any(map(stops_the_agent, plan.changes)):
+            held = (service for service in inventory.services if service.address in agent.holds)
+            if any(_has_local_layer(service, _read_unit(survey, plan.node, service)) for service in held):
+                return True
+    return False
+
+
+def _read_unit(survey: Survey, node: str, service: Service) -> str:
+    file = survey.facts[node].files.get(unit_path(service)) if node in survey.facts else None
+    return ((file and file.content) or b"").decode(errors="replace")
+
+
+def _has_local_layer(service: Service, unit: str) -> bool:
+    return service.layer is not None and f"ExecStart={SCRIPT} " in unit and " layer " not in unit
 
 
 def _list_vacant_addresses(health: ClusterHealth) -> Collection[str]:

@@ -86,7 +86,7 @@ def on_holder(stage, line):
 
 
 @contextmanager
-def released(stage, version, settings="", *, settles=True):
+def released(stage, version, settings="", *, settles=True, upgrades=True):
     """The release sets the cluster up, and is the controller's program within the block. Then the cluster is upgraded."""
     program, today = stage.world.directory / version, stage.environment
     program.mkdir()
@@ -100,7 +100,8 @@ def released(stage, version, settings="", *, settles=True):
     assert {stage.pi(name).run("picluster", "--version").split()[-1] for name in stage.names} == {version}
     yield
     stage.environment = today
-    run(stage, "upgrade", "--yes")
+    if upgrades:
+        run(stage, "upgrade", "--yes")
     run(stage, "up", "--yes")
     if settles:
         assert {node.version for node in stage.settled().nodes} == {__version__}
