@@ -22,6 +22,7 @@ ALLOWED = re.compile(
     r"|notifier --status"
     r"|volumes(?: --json)?"
     r"|updates"
+    r"|layers"
     r"|previous(?: [a-z0-9][a-z0-9-]*)+"
     r"|examine \S+"
 )
@@ -37,8 +38,8 @@ def main(arguments: Sequence[str]) -> int:
     """Run an allowed query, and return `INSPECT_EXIT_OFFSET` plus its exit code, or `EXIT_NO_PERMISSION` if it is refused or
     not answered.
 
-    The queries are `examine`, `updates`, `previous`, and the ordinary verbs that `is_allowed` accepts. Each prints its own
-    answer.
+    The queries are `examine`, `updates`, `layers`, `previous`, and the ordinary verbs that `is_allowed` accepts. Each prints
+    its own answer.
     """
     if not is_allowed(arguments):
         return EXIT_NO_PERMISSION
@@ -46,6 +47,8 @@ def main(arguments: Sequence[str]) -> int:
         return _examine(arguments[1])
     if arguments[0] == "updates":
         return _list_updates()
+    if arguments[0] == "layers":
+        return _measure_layers()
     if arguments[0] == "previous":
         from picluster.services.updates.system import program  # noqa: PLC0415  each question loads only its own code
 
@@ -68,6 +71,21 @@ def _list_updates() -> int:
         with lock.lock_node(context.node, {"who": "system-update"}):
             print(json.dumps(updates.list_updates(context)))
     except (failure.Failure, failure.Busy, OSError):
+        return EXIT_NO_PERMISSION
+    return INSPECT_EXIT_OFFSET
+
+
+def _measure_layers() -> int:
+    """Print the sizes of the directories in the layers of the running containers as JSON."""
+    from picluster.inventory.files import read_inventory  # noqa: PLC0415  as above
+    from picluster.monitoring.doctor.evidence import COPY  # noqa: PLC0415  as above
+    from picluster.provision.remote import failure, node  # noqa: PLC0415  as above
+    from picluster.provision.remote.edits.layer_usage import measure_layers  # noqa: PLC0415  as above
+    from picluster.services.layers.usage import locate_layers  # noqa: PLC0415  as above
+
+    try:
+        print(json.dumps({"usage": measure_layers(node.Node(), locate_layers(read_inventory(Path(COPY)).services))}))
+    except (failure.Failure, OSError, PiclusterError, ValueError):
         return EXIT_NO_PERMISSION
     return INSPECT_EXIT_OFFSET
 

@@ -10,6 +10,7 @@ from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.serialization import from_plain
+from picluster.core.model.services import Service
 from picluster.provision.nodes.requests import RemoteRequest, Reply, SoftwareRequest, last_answer
 from picluster.provision.nodes.shell import Answer
 
@@ -66,6 +67,9 @@ class _KeptRequest(RemoteRequest[Value]):
                 }
                 for volume in volumes
             ],
+            "layers": {
+                service.name: map_layer_destinations(service) for service in self.inventory.services if service.layer
+            },
             "disks": sorted({volume.disk_on(self.node) for volume in volumes} - {""}),
         }
 
@@ -112,6 +116,16 @@ class StageKeptData(_KeptRequest[None]):
         return {**super().message(), "place": self.place, "path": self.volume.path, "is_copied": self.volume.is_copied}
 
 
+class StageKeptLayer(StageKeptData):
+    """Stage these `folders` of the volume, with the files that a layer has below this `directory` of its container."""
+
+    folders: Sequence[str]
+    directory: str
+
+    def message(self) -> Mapping[str, object]:
+        return {**super().message(), "folders": list(self.folders), "directory": self.directory}
+
+
 class ListReplacedByRestores(SoftwareRequest[list[KeptPiece]]):
     """List the backups in which restores have kept the data that they replaced."""
 
@@ -143,6 +157,15 @@ class ListReplacedByRestores(SoftwareRequest[list[KeptPiece]]):
             for version in reply.require_result()["versions"]
             if version["before_restore"]
         ]
+
+
+def map_layer_destinations(service: Service) -> dict[str, str | None]:
+    """Map `/` and each mount point of the container to its folder in the layer's volume, or to None if it is elsewhere."""
+    assert service.container is not None
+    top, files = service.locate_layer_files()
+    destinations: dict[str, str | None] = {"/": f"/{files}", **dict.fromkeys(service.container.mount_targets)}
+    mounts = (mount for mount in service.container.mounts if is_within(mount.source, top.path) and not mount.read_only)
+    return destinations | {mount.target: mount.source.removeprefix(top.path) or "/" for mount in mounts}
 
 
 @frozen_dataclass

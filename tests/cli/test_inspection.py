@@ -14,7 +14,13 @@ from tests.provision.example_nodes import INVENTORY, TRIXIE, plan
 
 @pytest.mark.parametrize(
     "line",
-    ["backup --list --here --json", "backup photos news/db --list --also --here --json", "volumes", "previous photos"],
+    [
+        "backup --list --here --json",
+        "backup photos news/db --list --also --here --json",
+        "volumes",
+        "layers",
+        "previous photos",
+    ],
 )
 def test_questions_that_only_read_are_allowed(line):
     assert is_allowed(line.split())

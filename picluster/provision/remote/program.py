@@ -25,6 +25,7 @@ HANDLER_MODULES = {
     "holdings": "picluster.provision.remote.edits.holdings",
     "edit": "picluster.provision.remote.edits.carry",
     "kept": "picluster.provision.remote.edits.kept",
+    "layer_usage": "picluster.provision.remote.edits.layer_usage",
     "delete_volume": "picluster.provision.remote.delete_volume",
     "check": "picluster.provision.remote.lock",
 }

@@ -1,7 +1,8 @@
 """Checks of services for `picluster doctor`."""
 
 from picluster.monitoring.doctor.checks import Check, Checks
-from picluster.services.checks import name_servers, running, shared_folders, volumes
+from picluster.monitoring.doctor.findings import for_each_node
+from picluster.services.checks import layers, name_servers, running, shared_folders, volumes
 
 PART = Checks(
     (
@@ -14,6 +15,12 @@ PART = Checks(
         ),
         Check("volume space", "services", "a service cannot write to a full volume", volumes.check_volume_space),
         Check("card wear", "services", "SD cards wear out by what is written to them", volumes.check_card_wear),
+        Check(
+            "container files",
+            "services",
+            "what a container writes outside its mounts takes room in its volume, and is copied to other Pis",
+            for_each_node(layers.check_layers),
+        ),
         Check(
             "kernel modules",
             "services",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import posixpath
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
@@ -29,7 +30,15 @@ from picluster.services.commands.data_swap import swap_data
 from picluster.services.commands.service_options import OptionalServiceArgument
 from picluster.services.commands.start_stop import require_services
 from picluster.volumes.install.volume_space import COPIES
-from picluster.volumes.kept_requests import DeleteKeptData, KeptPiece, ListKeptData, ListReplacedByRestores, StageKeptData
+from picluster.volumes.kept_requests import (
+    DeleteKeptData,
+    KeptPiece,
+    ListKeptData,
+    ListReplacedByRestores,
+    StageKeptData,
+    StageKeptLayer,
+    map_layer_destinations,
+)
 from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, admit
 
 ANSWER_S = 600.0
@@ -42,7 +51,7 @@ KIND_DESCRIPTIONS = {
     "in-the-way": "what was in the way of an edit",
     "replaced": "what other data has replaced",
     "removed": "of a volume that was removed",
-    "outside-volumes": "what a container had outside its volumes",
+    "outside-volumes": "what a container had outside its mounts",
     "before-restore": "from before a restore",
 }
 LATER_VERSION_KINDS = ("failed-update", "rolled-back")
@@ -62,7 +71,8 @@ class KeptOptions(OptionalServiceArgument, YesOption, DryRunOption, JsonOption):
     into: str | None = option(
         "--into",
         metavar="VOLUME",
-        help="make --restore put the data into this volume (default: the volume that it came from)",
+        help="make --restore put the data into this volume (default: the volume that it came from). "
+        "For what a container had outside its mounts, a path such as /data restores only that directory",
     )
     any_version: bool = flag(
         "--any-version", help="let --restore bring data back even if a later version of the service has written it"
@@ -76,9 +86,10 @@ def run(options: KeptOptions) -> int:
     services = require_services(inventory, options.service, path) if options.service else ()
     names = {name for service in services for volume in service.volumes for name in (volume.name, volume.was)}
     names |= {service.name for service in services}
+    paths = tuple(f"{volume.path}/" for service in services for volume in service.volumes)
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         pieces, warnings = _fetch_kept_data(session)
-        pieces = [piece for piece in pieces if not services or piece.volume in names]
+        pieces = [piece for piece in pieces if not services or piece.volume in names or piece.place.startswith(paths)]
         if not (piece_id := options.restore or options.delete):
             json_pieces = [{key: value for key, value in to_plain(piece).items() if key != "writer"} for piece in pieces]  # type: ignore[union-attr]
             if options.json:
@@ -94,17 +105,14 @@ def run(options: KeptOptions) -> int:
             raise PiclusterError(
                 f"that is a backup, which expires. To bring it back: picluster restore {piece.volume} --id {piece.id}"
             )
-        if piece.kind == "outside-volumes" and options.restore:
-            raise PiclusterError(
-                f"that belongs in no volume yet. Mount its folder in the Compose file, and run picluster up while "
-                f"{piece.node} runs the app; see picluster docs outside-volumes"
-            )
         if piece.kind == "removed" and options.delete:
             raise PiclusterError(
                 f"all copies of a volume have to go at once: picluster services remove {piece.volume} --delete-data"
             )
         with lock_cluster(path, "services kept"):
             ask_owner = partial(_ask_owner, dry_run=options.dry_run, yes=options.yes)
+            if options.restore and piece.kind == "outside-volumes":
+                return _restore_layer(session, piece, ask_owner, options.into)
             if options.restore:
                 return _restore_piece(session, piece, ask_owner, options.into, any_version=options.any_version)
             return _delete_piece(session, piece, ask_owner)
@@ -225,6 +233,32 @@ def _restore_piece(
         send(shell, StageKeptData(identify_controller(), session.inventory, piece.node, piece.place, volume))
 
     return swap_data(session, volume, piece.folders, stage_piece, piece.node, installed.mark if installed.digest else "")
+
+
+def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str], bool], into: str | None) -> int:
+    """Copy the files of a layer to where its container sees them now: into a mount, or into its present layer."""
+    service = next((service for service in session.inventory.services if service.name == piece.volume), None)
+    if service is None or service.layer is None or piece.node not in service.locate_layer_files()[0].nodes:
+        problem = f"{piece.node} keeps no files for a container {piece.volume}"
+        raise PiclusterError(f"{problem}. Copy what you need from {piece.place} there")
+    volume = service.locate_layer_files()[0]
+    directory = posixpath.normpath(into) if into and into.startswith("/") else "/"
+    if into and not into.startswith("/") and into not in (volume.name, service.name, service.app):
+        raise PiclusterError(f"the files of {service.name} are in the volume {volume.name}. Name that, or a directory")
+    destinations = map_layer_destinations(service)
+    innermost = max((target for target in destinations if is_within(directory, target)), key=len)
+    wanted = {folder for target, folder in destinations.items() if target == innermost or is_within(target, directory)}
+    affected = [folder for folder in piece.folders if folder in wanted]
+    folders = [folder for folder in affected if not any(is_within(folder, outer) for outer in affected if outer != folder)]
+    if not folders or "/" in folders:
+        problem = f"it has no files in {directory} that belong into a folder of the volume {volume.name}"
+        raise PiclusterError(f"{problem}. See {piece.place} on {piece.node}")
+    subject = f"Copy the files in {directory} into {service.name}: {_describe_piece(piece, time.time())}?"
+    risk = " They replace files of its image too; to restore one directory, add --into /PATH." * (directory == "/")
+    if not ask_owner(f"{subject}{risk} {service.app_name} stops meanwhile; its present data is kept."):
+        return 0
+    request = StageKeptLayer(identify_controller(), session.inventory, piece.node, piece.place, volume, folders, directory)
+    return swap_data(session, volume, folders, lambda shell: send(shell, request), piece.node)
 
 
 def is_of_later_version(piece: KeptPiece, installed: Version) -> bool:

@@ -7,8 +7,8 @@ Each piece stays on the file system of the data that it was, since a move there 
     PLACE/_set-aside/DATE/VOLUME…    the files of a volume before an edit moved its data; on a disk, at its top
     FOLDER.before-edit               what was in the way of such a move
     PATH/.replaced-DATE              the folders that `services copy` has replaced; `.replaced-all-DATE`: all of the volume
-    LAYERS/SERVICE/NUMBER_DATE       what a container had written outside its volumes
 
+`picluster.provision.remote.edits.kept_layers` adds the layers of containers.
 A volume that has left the inventory is listed too, where it has stayed.
 """
 
@@ -21,7 +21,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from picluster.provision.remote.edits import swap
+from picluster.provision.remote.edits import kept_layers, swap
 from picluster.provision.remote.edits.carry import SET_ASIDE, open_volume_data
 from picluster.provision.remote.edits.folders import WRITER, read_writer_mark
 from picluster.provision.remote.edits.places import (
@@ -40,7 +40,6 @@ from picluster.provision.remote.node import Node
 from picluster.provision.remote.protocol import ControllerChannel
 
 UPDATES = "/var/lib/picluster-updates"
-LAYERS = "/var/lib/containers/picluster-layers"
 INCOMING = ".incoming"
 REPLACED = ".replaced-"
 RESTORING = ".picluster-restoring"
@@ -77,6 +76,8 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
                 except Failure:
                     missing_disks.append(serial)
             pieces = dict(_find_kept_data(node, request.get("volumes", ()), roots))
+            open_volumes = [volume["path"] for volume in request.get("volumes", ()) if _is_open(node, volume)]
+            pieces.update(kept_layers.find_layers(node, open_volumes, request.get("layers", {})))
             pieces.update(_find_removed_volumes(node, removed_volumes, roots))
             if request["step"] == "list":
                 channel.send("kept", pieces=[_measure_piece(node, *pair) for pair in pieces.items()], unseen=missing_disks)
@@ -145,10 +146,6 @@ def _find_kept_data(node: Node, volumes: list[Piece], roots: dict[str, Path]) ->
                     f"{path.relative_to(top)} on the disk {serial}" if serial else f"{VOLUMES_ROOT}/{path.relative_to(top)}"
                 )
                 yield path, {"volume": path.stem, "kind": "before-edit", "place": place, "folders": [""], "is_packed": True}
-    for path in node.locate(LAYERS).glob("[!.]*/[0-9]*"):
-        if not path.suffix:
-            place = f"{LAYERS}/{path.parent.name}/{path.name}"
-            yield path, {"volume": path.parent.name, "kind": "outside-volumes", "place": place, "folders": []}
     for volume in volumes:
         yield from _find_kept_folders(node, volume)
 
@@ -171,7 +168,7 @@ def _find_kept_folders(node: Node, volume: Piece) -> Iterator[tuple[Path, Piece]
     """Yield the path and description of the `.before-edit` and `.replaced-` folders in or beside a volume. Those within a
     copied volume are listed only by the node that has it open."""
     top = node.locate(volume["path"])
-    is_open = not volume["is_copied"] or classify_mounts(node).get(volume["path"])
+    is_open = _is_open(node, volume)
     candidates = [(path, "in-the-way", [""], False) for path in top.parent.glob(f"{top.name}.before-edit*")]
     for folder in filter(None, volume["folders"] if is_open else ()):
         candidates += [(path, "in-the-way", [folder], False) for path in top.glob(f"{folder.lstrip('/')}.before-edit*")]
@@ -185,6 +182,10 @@ def _find_kept_folders(node: Node, volume: Piece) -> Iterator[tuple[Path, Piece]
                 path,
                 {"volume": volume["name"], "kind": kind, "place": place, "folders": folders, "has_layout": has_layout},
             )
+
+
+def _is_open(node: Node, volume: Piece) -> bool:
+    return not volume["is_copied"] or bool(classify_mounts(node).get(volume["path"]))
 
 
 def _is_within_or_beside(top: Path, path: Path) -> bool:
@@ -205,7 +206,7 @@ def _measure_piece(node: Node, path: Path, piece: Piece) -> Piece:
 def _delete_piece(node: Node, path: Path, piece: Piece) -> None:
     """Delete a piece of kept data, be it a file, a subvolume or a folder. Raises Failure if a running update may need
     it."""
-    if piece["kind"] in KINDS.values() and any(node.state_path("updates").glob("*/open.json")):
+    if piece["kind"] in (*KINDS.values(), kept_layers.KIND) and any(node.state_path("updates").glob("*/open.json")):
         raise Failure("an update is under way there, which may need it. Run picluster up first")
     if path.is_file():
         path.unlink()
@@ -220,8 +221,6 @@ def _delete_piece(node: Node, path: Path, piece: Piece) -> None:
             node.commands.run("btrfs", scope, "sync", str(path.parent))
     else:
         node.commands.run("rm", "--recursive", "--force", "--one-file-system", str(path), most_s=swap.LONGEST_S)
-    if piece["kind"] == "outside-volumes":
-        node.commands.ask("systemctl", "start", "picluster-layers.service")  # so that its app no longer warns
 
 
 def _stage_piece(node: Node, path: Path, piece: Piece, request: dict[str, Any]) -> None:
@@ -233,6 +232,9 @@ def _stage_piece(node: Node, path: Path, piece: Piece, request: dict[str, Any]) 
     """
     incoming = locate_in_volume(_require_open_volume(node, request), INCOMING)
     shutil.rmtree(incoming, ignore_errors=True)
+    if piece["kind"] == kept_layers.KIND:
+        kept_layers.stage_files(node, piece, incoming.parent, incoming, request)
+        return
     with ExitStack() as stack:
         if piece.get("is_packed"):
             path = stack.enter_context(open_volume_data(node, path.parent, path.stem, path.suffix.lstrip(".") or "btrfs"))

@@ -1,0 +1,115 @@
+"""Lists the layers that no container uses, and prepares their files for `services kept --restore`.
+
+`picluster.services.layers.places` describes where layers are. A request's `layers` has, for each container, the paths at
+which it has its layer and its mounts, each with the folder in the layer's volume, or with None if that is elsewhere.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import stat
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any, Optional
+
+from picluster.provision.remote.edits import swap
+from picluster.provision.remote.edits.layer_usage import list_files
+from picluster.provision.remote.edits.places import locate_in_volume
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.node import Node
+
+SET_ASIDE = "/var/lib/containers/picluster-layers"
+KIND = "outside-volumes"
+Destinations = Mapping[str, Optional[str]]  # noqa: UP045  Python 3.9 evaluates this
+
+
+def find_layers(
+    node: Node, open_volumes: list[str], layers: Mapping[str, Destinations]
+) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield the path and the description of each layer that has files. `open_volumes` are paths."""
+    found = [(path, path, SET_ASIDE) for path in node.locate(SET_ASIDE).glob("[!.]*/[0-9]*") if not path.suffix]
+    for files in node.locate(SET_ASIDE).glob("[!.]*/[co]*/files"):
+        unit = node.read_text(f"/etc/systemd/system/container-{files.parents[1].name}.service")
+        if files.parent.name != "current" or not unit or " layer " in unit:  # a unit of 0.7.0 still uses it
+            found.append((files.parent, files, SET_ASIDE))
+    for volume in open_volumes:
+        top = node.locate(volume)
+        for files in top.glob("_layers/*/*/files"):
+            is_in_use = files.parent.name == "new" or (files.parent.name == "current" and files.parents[1].name in layers)
+            if not is_in_use and files.resolve() == top.resolve() / files.relative_to(top):
+                found.append((files.parent, files, f"{volume}/_layers"))
+    for path, files, parent in found:
+        destinations = layers.get(path.parent.name, {})
+        if targets := {_find_target(name, destinations) for name, _ in list_files(files)}:
+            folders = sorted(filter(None, map(destinations.get, targets)))
+            piece = {"volume": path.parent.name, "kind": KIND, "place": f"{parent}/{path.parent.name}/{path.name}"}
+            yield path, {**piece, "folders": folders, "files": str(files)}
+
+
+def stage_files(node: Node, piece: Mapping[str, Any], top: Path, incoming: Path, request: Mapping[str, Any]) -> None:
+    """Stage a copy of each of the request's `folders`, with the layer's files below its `directory` laid over it.
+
+    Deletions are not repeated. Raises Failure if a file belongs to a mount outside of the volume.
+    """
+    folders = request["folders"]
+    destinations = request["layers"][piece["volume"]]
+    incoming.mkdir()
+    for number, folder in enumerate(folders):
+        _copy(node, locate_in_volume(top, folder), incoming / str(number))
+    for name in _list_entries(Path(piece["files"])):
+        if not _is_within(name, request["directory"]):
+            continue
+        target = _find_target(name, destinations)
+        if (folder := destinations.get(target)) is None:
+            raise Failure(f"it has files in {target}, which is not in the volume. Name another directory with --into")
+        place = folder + name[len(target.rstrip("/")) :]
+        for number, outer in enumerate(folders):
+            if _is_within(place, outer):
+                _place_entry(node, Path(piece["files"] + name), incoming / str(number), Path(place).relative_to(outer))
+
+
+def _list_entries(files: Path) -> Iterator[str]:
+    """Empty files are left out, since each file that is mounted leaves one."""
+    yield from (name for name, _ in list_files(files))
+    for folder, folders, names in os.walk(files):
+        links = (name for name in (*folders, *names) if Path(folder, name).is_symlink())
+        yield from (f"{folder[len(str(files)) :]}/{name}" for name in links)
+
+
+def _place_entry(node: Node, source: Path, staged: Path, inner: Path) -> None:
+    """Missing directories get the owner and mode that they have in the layer."""
+    for depth in range(len(inner.parts) - 1, 0, -1):
+        folder = (staged / inner).parents[depth - 1]
+        if folder.is_symlink() or not folder.is_dir():
+            folder.unlink(missing_ok=True)
+            folder.mkdir()
+            _copy_owner_and_mode(source.parents[depth - 1], folder)
+    target = staged / inner
+    if target.is_dir() and not target.is_symlink():
+        shutil.rmtree(target)
+    target.unlink(missing_ok=True)
+    if source.is_symlink():
+        _copy(node, source, target)
+    else:
+        shutil.copy2(source, target)
+        _copy_owner_and_mode(source, target)
+
+
+def _copy_owner_and_mode(source: Path, target: Path) -> None:
+    status = source.stat()
+    os.chown(target, status.st_uid, status.st_gid)
+    target.chmod(stat.S_IMODE(status.st_mode))
+
+
+def _copy(node: Node, source: Path, target: Path) -> None:
+    node.commands.run("cp", "--archive", "--reflink=auto", "-T", str(source), str(target), most_s=swap.LONGEST_S)
+
+
+def _find_target(path: str, destinations: Destinations) -> str:
+    """Return the innermost mount point above the path."""
+    return max((target for target in destinations if _is_within(path, target)), key=len, default="/")
+
+
+def _is_within(path: str, folder: str) -> bool:
+    return f"{path}/".startswith(f"{folder.rstrip('/')}/")

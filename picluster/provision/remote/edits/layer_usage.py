@@ -1,0 +1,85 @@
+"""The request `layer_usage`: measures the directories in the layers of running containers."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+import stat
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from picluster.provision.remote.card.containers import StoredContainer, list_containers
+from picluster.provision.remote.edits.places import locate_in_volume
+from picluster.provision.remote.node import Node
+from picluster.provision.remote.protocol import ControllerChannel
+
+CACHE = re.compile(
+    r"""/(?:dev|run|var/(?:lib/(?:apt|logrotate|php/sessions)|lock|run))/.*
+    | .*/(?:\.?caches?|__pycache__|\.npm|logs?|te?mp|supervise)/.*
+    | .*(?:\.(?:lock|pid|pyc|swp|te?mp|log(?:[.-][0-9-]+)?(?:\.gz)?)|/\.\w+_history|-shm)""",
+    re.VERBOSE | re.IGNORECASE | re.DOTALL,
+)
+DATABASE = re.compile(r".*(?:\.(?:db3?|s3db|sqlite3?)|-wal|-journal|/[0-9]{6}\.log)", re.IGNORECASE | re.DOTALL)
+"""SQLite's files, and the logs of LevelDB and RocksDB."""
+START_S = 10.0
+"""What a container writes so soon after its start, it writes at each start."""
+RECENT_S = 3_600.0
+DEPTH = 4
+
+
+def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> None:
+    channel.send("layers", usage=measure_layers(node, request["layers"]))
+
+
+def measure_layers(node: Node, layers: Mapping[str, Sequence[str]]) -> dict[str, list[dict[str, Any]]]:
+    """`layers` has, for each service, the path of its volume and the folder in it with the layer's files."""
+    usage = {}
+    for container in list_containers(node):
+        if container.name in layers:
+            volume, folder = layers[container.name]
+            files = locate_in_volume(node.locate(volume), folder)
+            if files.is_dir() and container.configuration.exists():
+                usage[container.name] = measure_layer(files, container, time.time())
+    return usage
+
+
+def is_cache(path: str) -> bool:
+    """Guess whether nobody would miss the file. This only chooses the words of a notice."""
+    return bool(CACHE.fullmatch(path)) and not DATABASE.fullmatch(path)
+
+
+def list_files(files: Path) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield each file of a layer that has any content, by its path in the container. No link is followed."""
+    for folder, _, names in os.walk(files):
+        for name in names:
+            with suppress(FileNotFoundError):
+                status = Path(folder, name).lstat()
+                if status.st_size and stat.S_ISREG(status.st_mode):
+                    yield f"{folder[len(str(files)) :]}/{name}", status
+
+
+def measure_layer(files: Path, container: StoredContainer, now_s: float) -> list[dict[str, Any]]:
+    """Return the fields of `picluster.services.layers.usage.DirectoryUsage` for each directory, down to `DEPTH`."""
+    started_s = container.configuration.stat().st_mtime
+    directories: dict[str, dict[str, Any]] = {}
+    for path, status in list_files(files):
+        name = "/".join(posixpath.dirname(path).split("/")[: DEPTH + 1])
+        sums = directories.setdefault(name, {"path": name, "bytes": 0, "recent_bytes": 0, "data_bytes": 0})
+        sums["bytes"] += status.st_size
+        is_from_start = -1.0 <= status.st_mtime - started_s <= START_S and not DATABASE.fullmatch(path)
+        if not is_from_start and not _is_as_in_image(container, path, status):
+            sums["recent_bytes"] += status.st_size * (0 <= now_s - status.st_mtime < RECENT_S)
+            sums["data_bytes"] += status.st_size * (not is_cache(path))
+    return list(directories.values())
+
+
+def _is_as_in_image(container: StoredContainer, path: str, status: os.stat_result) -> bool:
+    """A file that only got another owner is in the layer too."""
+    with suppress(OSError):
+        original = Path(f"{container.layer.parent}/merged{path}").lstat()
+        return (original.st_size, int(original.st_mtime)) == (status.st_size, int(status.st_mtime))
+    return False

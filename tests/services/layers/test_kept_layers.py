@@ -1,0 +1,76 @@
+"""How the files of a layer that was set aside get back to a container."""
+
+import pytest
+
+from picluster.provision.remote.edits.kept_layers import SET_ASIDE, find_layers, stage_files
+from picluster.provision.remote.failure import Failure
+from picluster.provision.remote.node import Node
+
+FILES = "/_layers/web/current/files"
+LAYERS = {"web": {"/": FILES, "/data": "/photos", "/nas": None}}
+
+
+def write(top, files):
+    for path, text in files.items():
+        (top / path).parent.mkdir(parents=True, exist_ok=True)
+        (top / path).write_text(text)
+
+
+def read_all(top):
+    return {str(file.relative_to(top)): file.read_text() for file in top.rglob("*") if file.is_file()}
+
+
+def stage(node, folders, directory):
+    [(_, piece)] = find_layers(node, ["/srv/app"], LAYERS)
+    top = node.locate("/srv/app")
+    stage_files(node, piece, top, top / ".incoming", {"folders": folders, "directory": directory, "layers": LAYERS})
+    return read_all(top / ".incoming")
+
+
+@pytest.fixture
+def node(tmp_path):
+    write(tmp_path / "srv/app", {"photos/new": "2", "photos/same": "new", f"{FILES[1:]}/etc/conf": "2"})
+    return Node(str(tmp_path))
+
+
+def test_layers_are_listed_unless_they_are_in_use_or_empty(node):
+    write(node.locate(SET_ASIDE), {"web/1_2027/data/a": "1", "web/1_2027.json": "{}", "web/0_latest/etc/hosts": ""})
+    write(
+        node.locate("/srv/app/_layers"),
+        {"web/old-1/files/a": "1", "web/other-1/files/nas/a": "1", "gone/current/files/a": "1"},
+    )
+    pieces = {piece["place"]: (piece["volume"], piece["folders"]) for _, piece in find_layers(node, ["/srv/app"], LAYERS)}
+    assert pieces == {
+        f"{SET_ASIDE}/web/1_2027": ("web", ["/photos"]),
+        "/srv/app/_layers/web/old-1": ("web", [FILES]),
+        "/srv/app/_layers/web/other-1": ("web", []),
+        "/srv/app/_layers/gone/current": ("gone", []),
+    }
+
+
+def test_files_go_where_the_container_sees_them_and_newer_ones_stay(node):
+    write(
+        node.locate(f"{SET_ASIDE}/web/1_2027"), {"data/sub/old": "1", "data/same": "old", "www/diary": "1", "etc/conf": ""}
+    )
+    assert stage(node, [FILES, "/photos"], "/") == {
+        "0/etc/conf": "2",
+        "0/www/diary": "1",
+        "1/new": "2",
+        "1/same": "old",
+        "1/sub/old": "1",
+    }
+    assert read_all(node.locate("/srv/app/photos")) == {"new": "2", "same": "new"}
+
+
+def test_no_link_of_the_container_is_followed(node, tmp_path):
+    write(node.locate(f"{SET_ASIDE}/web/1_2027"), {"data/sub/old": "1", "data/other": "1"})
+    (outside := tmp_path / "outside").mkdir()
+    node.locate("/srv/app/photos/sub").symlink_to(outside)
+    assert stage(node, ["/photos"], "/data/sub") == {"0/new": "2", "0/same": "new", "0/sub/old": "1"}
+    assert read_all(outside) == {}
+
+
+def test_files_of_a_share_are_not_dropped_silently(node):
+    write(node.locate(f"{SET_ASIDE}/web/1_2027"), {"data/old": "1", "nas/film": "1"})
+    with pytest.raises(Failure, match="files in /nas"):
+        stage(node, ["/photos"], "/")

@@ -1,0 +1,81 @@
+"""What `doctor` and the plan of an update say about the files in a layer."""
+
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from picluster.provision.remote.card.containers import StoredContainer
+from picluster.provision.remote.edits.layer_usage import measure_layer
+from picluster.services.checks.layers import check_layers
+from picluster.services.evidence import NodeLayers
+from picluster.services.layers.update_notices import describe_left_files
+from picluster.services.layers.usage import DirectoryUsage, find_main_directory
+from tests.services.layers.test_placement import APP, read
+
+STARTED_S = 1_000_000
+NOW_S = STARTED_S + 86_400
+MB = 1_000_000
+
+
+def measure(folder, files, image=()):
+    """`files` has each path with its size and its time. The `image` has some of them too."""
+    for top, paths in ((folder / "files", files), (folder / "podman/merged", image)):
+        for path in paths:
+            (file := top / path[1:]).parent.mkdir(parents=True, exist_ok=True)
+            file.touch()
+            os.truncate(file, files[path][0])
+            os.utime(file, (files[path][1],) * 2)
+    (configuration := folder / "config.json").touch()
+    os.utime(configuration, (STARTED_S,) * 2)
+    container = StoredContainer("news-web", "id", folder / "podman/diff", configuration)
+    return [DirectoryUsage(**fields) for fields in measure_layer(folder / "files", container, NOW_S)]
+
+
+@pytest.mark.parametrize(
+    ("sizes", "directory"),
+    [
+        ({"/app/cache/a": 5, "/app/cache/b": 5, "/etc": 1}, "/app/cache"),
+        ({"/app": 4, "/app/cache": 6}, "/app"),
+        ({"/a/b": 3, "/c": 2, "/d": 2}, "/a/b"),
+        ({"/": 9, "/etc": 1}, "/"),
+    ],
+)
+def test_the_main_directory(sizes, directory):
+    assert find_main_directory(sizes) == directory
+
+
+@pytest.mark.parametrize(
+    ("path", "time_s", "place"),
+    [
+        ("/www/diary", NOW_S, "in /www."),
+        ("/www/diary", STARTED_S - 500, "in /www."),
+        ("/var/cache/notes.db", STARTED_S + 1, "in /var/cache."),
+        ("/bad\x1b[2J/diary", NOW_S, "in /bad?[2J."),
+        ("/etc/nginx.conf", STARTED_S + 1, ""),
+        ("/root/.cache/pip/wheel", NOW_S, ""),
+        ("/var/lib/logrotate/pihole", NOW_S, ""),
+        ("/a/photos/one", NOW_S, ""),
+    ],
+)
+def test_an_update_names_what_it_leaves_behind_unless_it_is_a_cache_or_gets_a_mount(tmp_path, path, time_s, place):
+    usage = measure(tmp_path, {path: (7, time_s), "/macvendor.db": (3 * MB, 5)}, image=["/macvendor.db"])
+    notices = list(describe_left_files(read(tmp_path).services[0], usage))
+    assert [place in notice and "7 bytes" in notice for notice in notices] == [True] * bool(place)
+
+
+@pytest.mark.parametrize(
+    ("files", "keys", "advice"),
+    [
+        ({"/app/cache/a": (900 * MB, 5), "/app/log/today": (200 * MB, NOW_S)}, "", 'disposable = ["/app/cache"]'),
+        ({"/app/[x]/a": (300 * MB, NOW_S - 60)}, 'disposable = ["/b"]', 'disposable = ["/b", "/app/?x]"]'),
+        ({"/app/cache/a": (90 * MB, 5)}, 'size = "300 MB"', 'disposable = ["/app/cache"]'),
+        ({"/big": (2_000 * MB, 5)}, "", "mount a directory"),
+        ({"/app/cache/a": (900 * MB, NOW_S - 7_200)}, "", ""),
+    ],
+)
+def test_doctor_names_a_large_or_busy_directory(tmp_path, files, keys, advice):
+    examined = SimpleNamespace(gathered=[NodeLayers({"news-web": measure(tmp_path, files)})])
+    [finding] = check_layers(examined, SimpleNamespace(inventory=read(tmp_path, app=APP + keys)))
+    assert advice in finding.mend
+    assert bool(finding.mend) is bool(advice)
