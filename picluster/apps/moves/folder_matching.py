@@ -76,7 +76,7 @@ def find_parts_with_data(inventory: Inventory, app: AppSource) -> dict[str, Serv
 
     These have a volume, and are not listed in the app's key `without`.
     """
-    services = {service.name: service for service in services_named(inventory, app.name) if service.volumes}
+    services = {service.name: service for service in services_named(inventory, app.name) if service.mounted_volumes}
     return {part: services[name] for part, name in app.parts.items() if name in services and part not in app.without}
 
 

@@ -108,13 +108,14 @@ def test_a_file_that_was_unpacked_there_with_an_old_time_needs_consent_too(tmp_p
     )
 
 
-def test_a_large_database_that_is_also_mounted_for_reading_keeps_its_log(tmp_path):
+def test_a_large_database_that_is_also_mounted_for_reading_is_data(tmp_path):
     old = OldMachine(tmp_path)
     mounts = ["./notes.db:/app/notes.db", "./notes.db:/viewer/notes.db:ro"]
     old.write("compose.yml", json.dumps({"services": {"web": {"image": "a", "volumes": mounts}}}))
     old.write("notes.db", "x" * (MOST_PACKED_BYTES + 1))
     old.run(mounts=[(old.folder / "notes.db", *mount.split(":")[1:]) for mount in mounts])
-    assert "the folder /app is kept in the volume too" in old.add()
+    old.add()
+    assert "notes.db" not in str(old.app.files)
 
 
 def test_a_file_from_a_folder_beside_the_project_reaches_the_pis(tmp_path):

@@ -28,15 +28,6 @@ services:
 READ_ALL = "exec diary cat /generated /site/index.html /site/later /www/diary.db"
 
 
-def mount_the_data(stage, docker):
-    """These are the steps of "Files outside the mounts" in the manual."""
-    docker.stop("me/diary")
-    docker.run("docker cp --archive diary-web-1:/www /home/me/diary/www")
-    for file in (docker.home / "me/diary/compose.yml", stage.desk / "diary/compose.yml"):
-        file.write_text(file.read_text().replace("volumes: [", 'volumes: ["./www:/www", '))
-    docker.up("me/diary")
-
-
 @pytest.mark.rare
 @pytest.mark.needs("dnsmasq")
 @fresh(3, powered=False, prepared=True, most_s=900.0)
@@ -53,14 +44,12 @@ def test_each_file_moves_or_is_named(stage):
             (docker.home / "me/diary" / name).write_text(text)
         docker.up("me/diary")
         docker.run("docker exec diary-web-1 sh -c 'busybox mkdir /www; echo autumn >/www/diary.db'")
-        assert "leaves behind: /www/diary.db" in type_command("services add --from me@oldpi --yes")
+        type_command("services add --from me@oldpi --yes")
 
         (docker.home / "me/diary/site/later").write_text("summer\n")
-        refusal = type_command("up --yes", 1)
-        assert [words for words in ("leaves behind: /www/diary.db", "site/later") if words not in refusal] == []
+        assert "site/later" in type_command("up --yes", 1)
         assert docker.run("docker ps --format '{{.Names}}'") == "diary-web-1"
 
-        mount_the_data(stage, docker)
         (stage.desk / "diary/site/later").write_text("summer\n")
         assert "✓ diary moved in" in type_command("up --yes")
         assert "closed spring summer autumn" in type_command(READ_ALL)

@@ -18,14 +18,15 @@ from picluster.apps.moves.commands.moving_group import MovingGroup
 from picluster.apps.moves.commands.processors import is_database_incompatible, warn_of_indexes
 from picluster.apps.moves.commands.transfer import plan_export_copies
 from picluster.apps.moves.folder_matching import FolderPair, find_parts_with_data
+from picluster.apps.moves.layers.commands.transfer import MovingLayer, deliver_layers, plan_layers
 from picluster.apps.moves.projects import OldProject
-from picluster.apps.moves.requests import GetArchitecture, ListFolder
+from picluster.apps.moves.requests import GetArchitecture
 from picluster.apps.moves.system.old_paths import find_nonempty_paths
 from picluster.core.console.dialogue import show_message, show_progress
-from picluster.core.model.containers import DATABASE_FOLDERS, Volume, is_within
+from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, services_named
-from picluster.provision.nodes.calls import send, send_quietly
+from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.nodes.shell import Shell
 from picluster.services.install.seed_archives import is_marked_as_data
 
@@ -57,6 +58,7 @@ class DockerDelivery:
         self._home = self._host.run_script('printf %s "$HOME"', as_login=True)
         self._exchange = FolderExchange(self._host, self.suffix)
         self._copies: Mapping[Volume, list[FolderPair]] = {}
+        self._layers: Mapping[Volume, list[MovingLayer]] = {}
         self._started_s = 0.0
 
     def create_containers(self) -> None:
@@ -77,15 +79,15 @@ class DockerDelivery:
             self._check_processor(app, project)
         copy_plan = plan_export_copies(session.inventory, moving_apps, self._host, installed, present)
         self._copies = copy_plan.pairs
+        self._layers = plan_layers(session.inventory, moving_apps, self._host)
         for note in copy_plan.notes:
             show_message(note)
 
     def copy_data(self) -> None:
         """Copy the apps' data from the Pis to the host, and then swap it in for Docker's folders, all or none."""
-        for volume, pairs in self._copies.items():
+        for volume in dict.fromkeys((*self._copies, *self._layers)):
             show_progress(f"copying the data of {volume.name} to {self._host.name}")
-            self._group.pis.work_in_volume(volume, partial(self._check_database_logs, volume=volume))
-            self._group.pis.work_in_volume(volume, partial(self._exchange.stage, volume=volume, pairs=pairs))
+            self._group.pis.work_in_volume(volume, partial(self._stage_volume, volume))
         self._group.docker.check_stopped()
         self._exchange.commit()
 
@@ -114,16 +116,9 @@ class DockerDelivery:
         """Undo `copy_data`: restore the folders that the Docker host had before the export."""
         self._exchange.undo()
 
-    def _check_database_logs(self, shell: Shell, volume: Volume) -> None:
-        """Raise PiclusterError if the stop has not written the log of a database that is mounted alone into its file."""
-        for service in self._group.session.inventory.services:
-            mounts = service.container.mounts if service.container else ()
-            for folder in (one for one in mounts if is_within(one.source, f"{volume.path}/{DATABASE_FOLDERS}")):
-                listing = send(shell, ListFolder(volume, folder.source.removeprefix(f"{volume.path}/"), ()))
-                for database in (one.target for one in mounts if posixpath.dirname(one.target) == folder.target):
-                    if (log := listing.get(os.fsencode(f"{posixpath.basename(database)}-wal"))) and log.size:
-                        problem = f"the latest changes of {database} are only in its log"
-                        raise PiclusterError(f"{problem}. For the cause, see picluster logs {service.name}")
+    def _stage_volume(self, volume: Volume, shell: Shell) -> None:
+        layers = deliver_layers(self._host, shell, volume, self._layers.get(volume, ()))
+        self._exchange.stage(shell, volume, [*self._copies.get(volume, ()), *layers])
 
     def _compose_up(self, app: AppSource, *options: str) -> None:
         """Run `docker compose up` with these options for the app on the host.

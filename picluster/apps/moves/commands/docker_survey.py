@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -29,9 +29,7 @@ from picluster.apps.moves.crontabs import offer_timers
 from picluster.apps.moves.leftover_lines import Harm, find_leftover_lines
 from picluster.apps.moves.old_routes import read_old_routes
 from picluster.apps.moves.projects import OldProject
-from picluster.apps.moves.proof.observation import Part
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.apps.moves.system.old_layers import read_layer
 from picluster.apps.moves.system.old_scripts import read_host_files
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
@@ -58,7 +56,6 @@ class DockerSurvey(Survey):
         )
         self._fetcher = FileFetcher(host, self._projects, path.parent)
         self._files: dict[str, OldFiles] = {}
-        self._left_data: dict[str, list[str]] = {}
         self._added_apps: Collection[str] = ()
         self._machine_address = find_machine_address(host, self.inventory)
         self._routes = read_old_routes(self._projects, host.read_files, self._machine_address)
@@ -83,10 +80,7 @@ class DockerSurvey(Survey):
         )
         for name, app_files in files_by_app.items():
             proposal.warnings[name] = list(warn_of_databases(name, app_files.facts, self._architecture))
-            if name not in self._left_data:
-                self._left_data[name] = list(_warn_of_left_data(self._host, name, app_files.facts.project))
-            proposal.notes[name] = [*app_files.notes, *self._left_data[name]]
-        proposal.apps_leaving_data = [name for name in files_by_app if self._left_data[name]]
+            proposal.notes[name] = list(app_files.notes)
         proposal.links = plan_links(proposal.text, str(self.path), list(files_by_app), self._machine)
         proposal.text = proposal.links.text
         projects_by_app = {name: app_files.facts.project for name, app_files in files_by_app.items()}
@@ -159,12 +153,6 @@ class DockerSurvey(Survey):
             exposed={container.part: container.exposed for container in project.containers},
             read_file=partial(_read_container_file, self._host, project),
         )
-
-
-def _warn_of_left_data(host: DockerHost, app: str, project: OldProject) -> Iterator[str]:
-    for container in project.containers:
-        if loss := read_layer(host, container).describe_loss(str(Part(app, container.part))):
-            yield f"! {loss}"
 
 
 def _select_projects(projects: Sequence[OldProject], selection: str, host_name: str) -> list[OldProject]:

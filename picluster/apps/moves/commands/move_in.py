@@ -17,6 +17,13 @@ from picluster.apps.moves.commands.processors import check_processors
 from picluster.apps.moves.commands.settings_check import check_settings
 from picluster.apps.moves.commands.transfer import Transfer, plan_copies
 from picluster.apps.moves.folder_matching import FolderPair
+from picluster.apps.moves.layers.commands.transfer import (
+    MovingLayer,
+    add_layer_pairs,
+    label_layers,
+    plan_layers,
+    stage_archived_layers,
+)
 from picluster.apps.moves.sequence import Ending, MoveIn
 from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.model.containers import Volume
@@ -43,7 +50,7 @@ def resume_move(group: MovingGroup, consent: Consent) -> list[str]:
     Returns the lines of the report if the apps have moved, and an empty list if Docker has them.
     """
     try:
-        ending = MoveIn(group.pis, group.docker, group, group, consent, _IncomingFolders(group, {})).resume()
+        ending = MoveIn(group.pis, group.docker, group, group, consent, _IncomingFolders(group, {}, {})).resume()
     except PiclusterError as error:
         raise UnfinishedMoveError(str(error)) from error
     if ending is None:
@@ -71,7 +78,7 @@ def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, st
         notes += check_processors(session.path, session.inventory, app, host, project, architectures)
     moving_apps = [(app, project) for app, _, project in members]
     copies = plan_copies(session.inventory, moving_apps, group.host, exported=group.pis.list_apps_with_docker())
-    incoming_folders = _IncomingFolders(group, copies)
+    incoming_folders = _IncomingFolders(group, copies, plan_layers(session.inventory, moving_apps, group.host))
     servers = [name for name in group.projects if name in list_name_servers(session.inventory)]
     if not question.ask(group.projects, [*notes, *group.proxy.describe_move(), *_describe_dns_outage(group, servers)]):
         return []
@@ -118,9 +125,15 @@ class _IncomingFolders:
     What was staged stays for the next attempt.
     """
 
-    def __init__(self, group: MovingGroup, copies: Mapping[Volume, Sequence[FolderPair]]) -> None:
+    def __init__(
+        self,
+        group: MovingGroup,
+        copies: Mapping[Volume, Sequence[FolderPair]],
+        layers: Mapping[Volume, Sequence[MovingLayer]],
+    ) -> None:
         self._group = group
-        self._copies = copies
+        self._copies = add_layer_pairs(copies, layers)
+        self._layers = layers
         self._transfers: dict[Volume, Transfer] = {}
         self._inventory_text = read_for_nodes(group.session.path)[1]
 
@@ -162,7 +175,10 @@ class _IncomingFolders:
         transfer.shell = shell
         transfer.stage(is_last=True)
         folders = [pair.folder for pair in self._copies[volume]]
+        layers = self._layers.get(volume, ())
+        folders += list(stage_archived_layers(self._group.host, shell, volume, layers, len(folders)))
         set_aside_name = name_replaced_data(folders)
         send(shell, SwapIn(identify_controller(), volume.path, volume.is_copied, folders, set_aside_name, ""))
+        label_layers(self._group.host, shell, volume, layers)
         if not send(shell, RemoveIfEmpty(volume, set_aside_name)):
             show_message(f"! {volume.name} had data on the Pis already, which is set aside: picluster services kept")

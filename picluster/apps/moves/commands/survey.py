@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -49,8 +49,6 @@ class Proposal:
     """The lines that are shown before all others, by app. Those about no single app have an empty key."""
     notes: dict[str, Sequence[str]] = field(default_factory=dict)
     """The lines that follow the table, by app. Those about no single app have an empty key."""
-    apps_leaving_data: Collection[str] = ()
-    """The apps with a container that has data outside its mounts."""
 
     @cached_property
     def inventory(self) -> Inventory:

@@ -122,8 +122,6 @@ def _describe_verdict(app: PlannedApp, proposal: Proposal, *, with_loss: bool) -
     services = services_named(proposal.inventory, app.name)
     verdict = describe_survival(proposal.inventory, app.name, services, with_loss=with_loss)
     verdict = app.add_doubts(verdict)
-    if app.name in proposal.apps_leaving_data and can_survive_node_failure(proposal.inventory, app.name, services):
-        verdict = f"! {app.name} would lose the files outside its mounts, in the move and at each restart on the Pis."
     return proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.decisions))
 
 
@@ -147,5 +145,5 @@ def build_candidate_json(candidate: Candidate, proposal: Proposal) -> dict[str, 
         "notes": [
             line for lines in (proposal.warnings, proposal.notes) for key in (name, "") for line in lines.get(key, ())
         ],
-        "survives": can_survive_node_failure(proposal.inventory, name, parts) and name not in proposal.apps_leaving_data,
+        "survives": can_survive_node_failure(proposal.inventory, name, parts),
     }

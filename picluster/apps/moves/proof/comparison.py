@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from picluster.apps.moves.layers import describe_left_data
 from picluster.apps.moves.proof.mount_comparison import describe_mount_change, describe_other_content
 from picluster.apps.moves.proof.observation import (
     ANY_PATH,
@@ -33,8 +32,6 @@ WRONG_S = 15.0
 """How long a program may give a different answer, which may be a page without its login."""
 STEADY_S = 5.0
 """A container has to run this long, so that one which keeps crashing does not pass between two crashes."""
-RENEWED_SHARE = 0.9
-"""A file that a start writes anew may have another key or time in it, but is about as large as before."""
 NOT_ASKED = Unknown("it was not observed")
 REFUSAL_STATUSES = (401, 403)
 
@@ -84,8 +81,6 @@ def compare_observations(questions: Questions, before: Observation, after: Obser
     for part, part_questions in questions.parts.items():
         old_view = before.find_inside_view(part)
         new_view = after.find_inside_view(part)
-        if new_view:
-            findings += _compare_start_files(part, part_questions, new_view)
         if old_view and new_view:
             findings += _compare_mounts(part, part_questions, old_view, new_view)
             findings += _compare_network(part, part_questions, old_view, new_view)
@@ -155,13 +150,6 @@ def _compare_mounts(part: Part, questions: PartQuestions, old: InsideView, new: 
             change = describe_mount_change(path, before, after, is_exact=is_exact)
             change = change or describe_other_content(path, old.digests, new.digests)
             yield Finding(part.app, "mount", subject, change and f"{part} {change}", FAILING_S)
-
-
-def _compare_start_files(part: Part, questions: PartQuestions, new: InsideView) -> Iterator[Finding]:
-    """Yield a finding if the new start has not written all files again that were taken for a part of each start."""
-    missing = [file for file in questions.start_files if new.file_sizes.get(file.path, 0) < RENEWED_SHARE * (file.size or 0)]
-    if missing:
-        yield Finding(part.app, "layer", f"the files of {part}", describe_left_data(str(part), missing), FAILING_S)
 
 
 def _compare_network(part: Part, questions: PartQuestions, old: InsideView, new: InsideView) -> Iterator[Finding]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from picluster.apps.moves.layers import LayerFile
 from picluster.core.frozen import frozen_dataclass
 
 
@@ -68,8 +67,6 @@ class InsideView:
     """Tells whether each name resolves, or each port answers."""
     connections: frozenset[Endpoint] = frozenset()
     """The IP addresses and ports to which the container's programs have opened connections."""
-    file_sizes: Mapping[str, int] = field(default_factory=dict)
-    """The sizes of the single files that were looked for, and are there."""
     digests: Mapping[str, str] = field(default_factory=dict)
     """The digests of small files in the mounts that nothing writes, by their paths in the container."""
 
@@ -164,8 +161,6 @@ class PartQuestions:
     mounts: tuple[str, ...] = ()
     ports: frozenset[tuple[int, str]] = frozenset()
     links: tuple[Endpoint, ...] = ()
-    start_files: tuple[LayerFile, ...] = ()
-    """What its start has written outside its mounts on the old side."""
     replaced_mounts: frozenset[str] = frozenset()
     """The mounts that a start on the Pis fills from the owner's files, after the copy was verified. Nothing writes there."""
     fixed_mounts: tuple[str, ...] = ()

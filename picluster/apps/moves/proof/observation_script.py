@@ -101,11 +101,6 @@ list_mount() {
         say listed
 }
 
-# PATH...
-list_sizes() (
-    cd "$root" && printf '.%s\0' "$@" | xargs -0 stat --printf 'size %s %n\0'
-)
-
 # PATH: Only small files near the top are read, which is where settings are.
 list_digests() (
     locate "$1" && cd "$root" || return
@@ -159,8 +154,6 @@ class Search:
     mounts: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The files to look up in each mount besides the sample, since each file system lists in its own order."""
     links: tuple[Endpoint, ...] = ()
-    files: tuple[str, ...] = ()
-    """The files outside the mounts whose sizes are wanted."""
     digested: tuple[str, ...] = ()
     """The mounts in which the content of files is compared."""
 
@@ -192,8 +185,6 @@ def build_observation_script(engine: str, searches: Mapping[str, Search]) -> byt
         lines += [f"if {shlex.join(['enter', engine, container])}; then", "list_sockets"]
         lines += [shlex.join(["list_mount", path, *files]) for path, files in search.mounts.items()]
         lines += [shlex.join(["list_digests", path]) for path in search.digested]
-        if search.files:
-            lines.append(shlex.join(["list_sizes", *search.files]))
         if search.links:
             lines.append(shlex.join(["try_links", *(f"{link.host}:{link.port}" for link in search.links)]))
         lines.append("leave; fi")
@@ -264,7 +255,6 @@ def _read_container(section: Sequence[str], search: Search) -> InsideView | Unkn
             for link in search.links
         },
         frozenset(remote for protocol, port, remote in sockets if protocol == "tcp" and (port, protocol) not in listening),
-        {path: int(size) for size, path in (text.split(" .", 1) for text in records["size"])},
         {path: digest for digest, _, path in (text.partition("  .") for text in records["digest"])},
     )
 

@@ -1,50 +1,94 @@
-"""Lists and keeps the layers of Docker's containers."""
+"""Reads and writes the layers of Docker's containers.
+
+Where a layer is the upper directory of a plain overlay, it is copied like any folder. Otherwise Docker's commands are used.
+"""
 
 from __future__ import annotations
 
-import io
+import json
 import posixpath
 import re
 import tarfile
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager
+from typing import IO
 
-from picluster.apps.moves.layers import RECORD, Layer, LayerFile, classify_layer, parse_layer_records
-from picluster.apps.moves.listings import encode_path_list
 from picluster.apps.moves.projects import COMPOSE_LABEL_PREFIX, KEPT_LABEL, OldContainer
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.core.model.containers import is_within
 from picluster.errors import PiclusterError
-from picluster.services.layers.file_kinds import is_dispensable
+from picluster.services.system.image_archives import PIECE_BYTES
 
-LIST_LAYER = f"""[ -n "$1" ] && cd "$1" 2>/dev/null || exit 0; find . -ignore_readdir_race -printf '{RECORD}'"""
-"""Prints nothing unless the layer is a folder that the login may read, as with Docker's driver overlay2."""
-LIST_PATHS = f"""cd "/proc/$1/root" 2>/dev/null || exit 0
-xargs -0 -r sh -c 'find "$@" -maxdepth 0 -printf "{RECORD}"' - 2>/dev/null; :"""
-"""Prints those paths of its input that the process `$1` sees."""
-HEADER_BYTES = 4_096
-PRINT_HEADERS = f"""id=$1; shift
-for path; do {{ docker cp "$id:$path" -; cat /dev/zero; }} 2>/dev/null | head -c {HEADER_BYTES}; done"""
-"""Prints the beginning of a tar archive of each path in the container `$1`."""
-MOST_HEADERS = 100
-"""Each takes a call of Docker."""
+FIND_UPPER_DIRECTORY = r"""[ "$(id -u)" = 0 ] || exit 0
+find_mount() { sed -n "s|.*/$1 .* - overlay .*upperdir=\([^,]*\).*|\1|p" /proc/self/mountinfo | head -n 1; }
+upper=${2:-$(docker cp "$1:/" - 2>/dev/null | { head -c 1 >/dev/null; find_mount "$1"; })}
+[ "$(stat -c %u "$upper" 2>/dev/null)" = 0 ] || exit 0
+grep -qs Y /sys/module/overlay/parameters/metacopy /sys/module/overlay/parameters/redirect_dir || printf %s "$upper"
+"""
+"""With containerd's store, only the container's mount names it, which Docker also makes while it copies files. With those
+two features of overlays, an upper directory refers to files of the image in ways that the Pis do not follow."""
+SAVE_CONTAINER = """image=$(docker commit "$1") || exit
+docker save "$image"; code=$?; docker rmi "$image" >/dev/null; exit $code"""
 KEEP_CONTAINER = """docker commit --change "LABEL $4" "$1" "$2" >/dev/null &&
 docker create --name "$3" --network none --entrypoint true "$2" >/dev/null"""
 """The image outlasts a pruning of containers, and the container one of images. The container cannot run the app."""
+WHITEOUT = ".wh."
+OPAQUE = ".wh..wh..opq"
+"""These names mark deletions in the layers of images (OCI image specification, layer.md)."""
+OVERLAY_ATTRIBUTE = "SCHILY.xattr.trusted.overlay."
 
 
-def read_layer(host: DockerHost, container: OldContainer, disposable: Sequence[str] = ()) -> Layer:
-    """Return what a running or stopped container has written outside its mounts."""
-    try:
-        return classify_layer(container.inspected, _list_files(host, container), disposable)
-    except PiclusterError as error:
-        return Layer(failure=str(error))
+def find_upper_directory(host: DockerHost, container: OldContainer) -> str:
+    """Return the directory with the container's layer, or an empty string if that cannot be copied as it is."""
+    driver = container.inspected.get("GraphDriver") or {}
+    named = (driver.get("Data") or {}).get("UpperDir", "") if driver.get("Name") == "overlay2" else ""
+    is_overlay = named or container.inspected.get("Driver") == "overlayfs"
+    return host.run_script(FIND_UPPER_DIRECTORY, container.id, named) if is_overlay else ""
+
+
+def read_layer_archive(host: DockerHost, container: OldContainer) -> Iterator[bytes]:
+    """Yield a tar archive of a stopped container's layer, as an upper directory. This reads its whole image."""
+    with tempfile.TemporaryFile() as saved, closing(host.stream(SAVE_CONTAINER, container.id)) as chunks:
+        saved.writelines(chunks)
+        saved.seek(0)
+        try:
+            with tarfile.open(fileobj=saved) as image:
+                top_layer = json.load(_open_member(image, "manifest.json"))[0]["Layers"][-1]
+                with tarfile.open(fileobj=_open_member(image, top_layer)) as layer:
+                    yield from _repack(layer, _convert_whiteouts(layer.getmembers()))
+        except (tarfile.TarError, LookupError, ValueError) as error:
+            raise PiclusterError(f"the files of {container.name} on {host.name} cannot be read: {error}") from error
+
+
+@contextmanager
+def copy_into_container(host: DockerHost, container: OldContainer) -> Iterator[Callable[[bytes], None]]:
+    """Yield a function that takes a tar archive of an upper directory in pieces. A stopped container then gets its files.
+
+    Docker has no command for deletions.
+    """
+    with tempfile.TemporaryFile() as archive:
+        yield lambda piece: archive.writelines([piece])
+        archive.seek(0)
+        _send_files(host, container, archive)
+
+
+def _send_files(host: DockerHost, container: OldContainer, upper_archive: IO[bytes]) -> None:
+    with tarfile.open(fileobj=upper_archive) as layer, host.pipe_into_script('docker cp - "$1:/"', container.id) as write:
+        members = [member for member in layer.getmembers() if member.name != "."]
+        deleted = {member.name for member in members if member.ischr()}
+        for member in members:
+            member.pax_headers = {key: text for key, text in member.pax_headers.items() if OVERLAY_ATTRIBUTE not in key}
+        for chunk in _repack(layer, (one for one in members if deleted.isdisjoint((one.name, one.linkname * one.islnk())))):
+            write(chunk)
 
 
 def keep_container(host: DockerHost, container: OldContainer, suffix: str) -> str:
     """Copy a stopped container into one that belongs to no project, and return its name. If the container has written
     nothing, this returns an empty name instead. Raises PiclusterError."""
-    if all(file.size == 0 for file in _list_files(host, container)):
+    if host.run_script("docker container inspect --size --format '{{json .SizeRw}}' \"$1\"", container.id).strip() in (
+        "0",
+        "null",
+    ):
         return ""
     name = f"{container.name}.{suffix}"
     image = f"localhost/{re.sub('[^a-z0-9]+', '-', container.name.lower()).strip('-')}:{suffix}"
@@ -53,33 +97,34 @@ def keep_container(host: DockerHost, container: OldContainer, suffix: str) -> st
     return name
 
 
-def _list_files(host: DockerHost, container: OldContainer) -> list[LayerFile]:
-    """Return the entries of the layer that no mount hides. All but regular files have the size 0."""
-    driver = (container.inspected.get("GraphDriver") or {}).get("Data") or {}
-    files = _read_records(host, LIST_LAYER, driver.get("UpperDir", "")) or _ask_docker_for_files(host, container)
-    return [file for file in files if not any(is_within(file.path, mount.target) for mount in container.mounts)]
+def _open_member(archive: tarfile.TarFile, name: str) -> IO[bytes]:
+    if (file := archive.extractfile(name)) is None:
+        raise KeyError(name)
+    return file
 
 
-def _ask_docker_for_files(host: DockerHost, container: OldContainer) -> list[LayerFile]:
-    """This works with each storage driver, but walks the whole image, and learns few sizes of a stopped container."""
-    lines = b"".join(host.stream('docker diff "$1"', container.id)).decode(errors="surrogateescape").split("\n")
-    paths = {line[2:] for line in lines if line.startswith(("A /", "C /"))}
-    paths -= {posixpath.dirname(line[2:]) for line in lines}
-    fed = encode_path_list(path[1:].encode(errors="surrogateescape") for path in paths)
-    files = _read_records(host, LIST_PATHS, str(container.process_id), fed)
-    unknown_paths = sorted(paths - {file.path for file in files})
-    files += _read_headers(host, container, [path for path in unknown_paths if not is_dispensable(path)][:MOST_HEADERS])
-    return [*files, *map(LayerFile, sorted(paths - {file.path for file in files}))]
+def _convert_whiteouts(members: list[tarfile.TarInfo]) -> Iterator[tarfile.TarInfo]:
+    """An overlay marks a deleted file by a device, and a replaced directory by an attribute."""
+    opaque = {posixpath.dirname(member.name) for member in members if posixpath.basename(member.name) == OPAQUE}
+    for member in members:
+        folder, name = posixpath.split(member.name)
+        if name.startswith(WHITEOUT) and name != OPAQUE:
+            device = tarfile.TarInfo(posixpath.join(folder, name.removeprefix(WHITEOUT)))
+            device.type = tarfile.CHRTYPE
+            yield device
+        elif name != OPAQUE:
+            if member.name in opaque:
+                member.pax_headers = {**member.pax_headers, f"{OVERLAY_ATTRIBUTE}opaque": "y"}
+            yield member
 
 
-def _read_headers(host: DockerHost, container: OldContainer, paths: Sequence[str]) -> Iterator[LayerFile]:
-    """Yield those of the files that `docker cp` describes. It does not tell when a file has got another owner."""
-    headers = io.BytesIO(b"".join(host.stream(PRINT_HEADERS, container.id, *paths)) if paths else b"")
-    for path in paths:
-        with suppress(tarfile.TarError), tarfile.open(fileobj=io.BytesIO(headers.read(HEADER_BYTES)), mode="r:") as archive:
-            if entry := archive.next():
-                yield LayerFile(path, entry.size, entry.mtime, entry.mtime)
-
-
-def _read_records(host: DockerHost, script: str, argument: str, fed: bytes = b"") -> list[LayerFile]:
-    return parse_layer_records(b"".join(host.stream(script, argument, fed=fed)))
+def _repack(source: tarfile.TarFile, members: Iterable[tarfile.TarInfo]) -> Iterator[bytes]:
+    with tempfile.TemporaryFile() as file:
+        with tarfile.open(fileobj=file, mode="w", format=tarfile.PAX_FORMAT) as archive:
+            for member in members:
+                content = source.extractfile(member) if member.isreg() else None
+                member.pax_headers = {key: text for key, text in member.pax_headers.items() if "GNU.sparse" not in key}
+                archive.addfile(member, content)
+        file.seek(0)
+        while chunk := file.read(PIECE_BYTES):
+            yield chunk

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from picluster.agent.clients.cluster import Cluster
 from picluster.apps.moves.commands.old_proxy import GroupMember
-from picluster.apps.moves.layers import Layer
 from picluster.apps.moves.proof.observation import ContainerView, InsideView, Part, Unknown
 from picluster.apps.moves.proof.observation_script import (
     RUN_INPUT,
@@ -15,15 +14,13 @@ from picluster.apps.moves.proof.observation_script import (
     build_observation_script,
     parse_inside_views,
 )
-from picluster.apps.moves.proof.pi_layers import ListLayer
 from picluster.apps.moves.system.docker_host import DockerHost
-from picluster.core.conditions.reasons import Code
 from picluster.core.conditions.working import observe_containers
 from picluster.core.model.inventory import Node
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.provision.commands.ssh_session import Session
-from picluster.provision.nodes.calls import send, send_quietly
+from picluster.provision.nodes.calls import send
 from picluster.provision.nodes.shell import Shell
 from picluster.services.health.known_checks import find_starting_page
 from picluster.services.orders.control import get_service_view
@@ -133,22 +130,3 @@ def _check_now(session: Session, holders: Mapping[str, str]) -> FreshHealth:
         tuple(name for answer in answers for name in answer.starting),
         tuple(name for answer in answers for name in answer.failing),
     )
-
-
-def read_pi_layers(session: Session, parts: Collection[Part]) -> dict[Part, Layer]:
-    """Return what each container that runs on the Pis has outside its mounts. Raises PiclusterError."""
-    apps = apps_of(session.inventory)
-    services = {service.name: service for service in session.inventory.services}
-    snapshot = Cluster(session.pool, session.inventory).fetch_snapshot()
-    layers = {}
-    for part in parts:
-        service = services[apps[part.app].parts[part.name]]
-        view = get_service_view(snapshot, service.name)
-        if not (service.container and service.container.oneshot) and all(
-            one.code is not Code.WORK_DONE for one in view.running_reasons
-        ):
-            nodes = [node for node in session.inventory.nodes if node.name in view.active_on]
-            request = ListLayer(service, apps[part.app].disposable)
-            for name, outcome in send_quietly(session.pool, nodes, request, OBSERVE_TIMEOUT_S).items():
-                layers[part] = outcome.value or Layer(failure=f"on {name}: {outcome.failure}")
-    return layers

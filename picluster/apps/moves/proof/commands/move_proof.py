@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
@@ -12,9 +12,8 @@ from operator import attrgetter
 from typing import Self
 
 from picluster.apps.moves.commands.old_proxy import GroupMember, find_machine_address
-from picluster.apps.moves.layers import Layer, find_later_data
 from picluster.apps.moves.old_routes import read_old_routes
-from picluster.apps.moves.proof.commands.container_observers import Views, observe_docker, observe_pis, read_pi_layers
+from picluster.apps.moves.proof.commands.container_observers import Views, observe_docker, observe_pis
 from picluster.apps.moves.proof.comparison import Finding, compare_observations, list_doubts
 from picluster.apps.moves.proof.observation import Answer, Entrance, MountView, Observation, Part, Questions, Unknown
 from picluster.apps.moves.proof.observation_script import Search
@@ -23,12 +22,10 @@ from picluster.apps.moves.proof.system.outage_client import OutageClient
 from picluster.apps.moves.proof.system.visitor import probe_entrance, probe_first_time
 from picluster.apps.moves.proof.verdict import Verdict, await_equality, choose_watched_entrances
 from picluster.apps.moves.system.docker_host import THIS_MACHINE, DockerHost
-from picluster.apps.moves.system.old_layers import read_layer
 from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.model.inventory import Inventory
 from picluster.core.texts.amounts import format_duration, join_with_and
 from picluster.errors import PiclusterError
-from picluster.inventory.apps import apps_of
 from picluster.provision.commands.ssh_session import Session
 
 LOGIN_ADDRESS = 'set -- $SSH_CONNECTION; echo "${3:-127.0.0.1}"'
@@ -58,8 +55,6 @@ class Proof:
         self._questions = Questions()
         self._before = Observation()
         self._after = Observation()
-        self._layers: dict[str, tuple[Part, Layer]] = {}
-        """What Docker's containers have written outside their mounts, by their IDs."""
         self._doubts: list[str] = []
         self._closed_routes: dict[str, set[str]] = {}
         self._outage_client = OutageClient({})
@@ -84,7 +79,6 @@ class Proof:
         move = self._read_move()
         first_look = Observation(self._observe_old(dict.fromkeys(move.parts, Search())))
         self._questions = move.choose_questions(first_look)
-        left_data = self._note_layers(self._read_old_layers(move))
         containers = Observation(self._observe_old(self._list_searches()))
         idle_apps = {part.app for part in move.parts} - containers.list_running_apps()
         entrances = [entrance for entrance in self._questions.entrances if entrance.app not in idle_apps]
@@ -92,7 +86,7 @@ class Proof:
             containers, answers=_probe_in_parallel(entrances, lambda entrance: probe_first_time(entrance, entrance.old))
         )
         doubts = (*list_doubts(first_look), *list_doubts(self._before), *move.list_unprovable_routes())
-        self._doubts = [*left_data, *dict.fromkeys(doubt.difference for doubt in doubts)]
+        self._doubts = list(dict.fromkeys(doubt.difference for doubt in doubts))
         self._closed_routes = move.list_closed_routes()
         self._outage_client.stop()
         self._outage_client = OutageClient(choose_watched_entrances(self._before))
@@ -113,7 +107,6 @@ class Proof:
         findings = await_equality(self._observe_and_compare, now_s, time.sleep)
         outages_s = self._outage_client.measure_outages_s(self._after)
         self._outage_client.stop()
-        findings += self._find_later_data()
         differences = dict.fromkeys(finding.difference for finding in findings if finding.difference)
         return Verdict(tuple(differences), tuple(self._doubts), tuple(findings), outages_s, self._closed_routes)
 
@@ -130,38 +123,6 @@ class Proof:
                     parts[Part(app.name, name)] = MovingPart(app, services[service], container, machine)
         return Move(self._inventory, parts, self._to_docker)
 
-    def _read_old_layers(self, move: Move) -> Mapping[Part, Layer]:
-        """Return what each container has outside its mounts on the side that it leaves. Docker's are kept for a second
-        look; on the Pis a layer ends with its container."""
-        if self._to_docker:
-            return {}
-        hosts = {app.name: host for app, host, _ in self._members}
-        self._layers = {
-            moving.container.id: (part, read_layer(hosts[part.app], moving.container, moving.app.disposable))
-            for part, moving in move.parts.items()
-            if part.name not in moving.app.without
-        }
-        return dict(self._layers.values())
-
-    def _note_layers(self, layers: Mapping[Part, Layer]) -> list[str]:
-        """Return a sentence for each container with data outside its mounts, and add the files that its start has written
-        there to the questions."""
-        questions = dict(self._questions.parts)
-        for part, layer in layers.items():
-            questions[part] = replace(questions[part], start_files=layer.start_files)
-        self._questions = replace(self._questions, parts=questions)
-        return [loss for part, layer in layers.items() if (loss := layer.describe_loss(str(part)))]
-
-    def _find_later_data(self) -> Iterator[Finding]:
-        """Yield a finding for each old container that has got data since `observe_before`. Raises PiclusterError."""
-        for host in self._machines if self._layers else ():
-            containers = (container for project in host.read_projects() for container in project.containers)
-            for container in (container for container in containers if container.id in self._layers):
-                part, before = self._layers[container.id]
-                after = read_layer(host, container, apps_of(self._inventory)[part.app].disposable)
-                if loss := find_later_data(before, after).describe_loss(str(part)):
-                    yield Finding(part.app, "layer", f"the files of {part}", loss)
-
     def _list_searches(self) -> dict[Part, Search]:
         """Return which mounts, files and links to look at in each container.
 
@@ -169,15 +130,12 @@ class Proof:
         """
         searches = {}
         for part, questions in self._questions.parts.items():
-            start_paths = tuple(file.path for file in questions.start_files)
             if earlier_view := self._before.find_inside_view(part):
                 files = {path: list(view.files) for path, view in earlier_view.mounts.items() if isinstance(view, MountView)}
                 links = tuple(link for link, is_reached in earlier_view.links.items() if is_reached is True)
-                searches[part] = Search(files, links, start_paths, questions.fixed_mounts)
+                searches[part] = Search(files, links, questions.fixed_mounts)
             else:
-                searches[part] = Search(
-                    dict.fromkeys(questions.mounts, ()), questions.links, start_paths, questions.fixed_mounts
-                )
+                searches[part] = Search(dict.fromkeys(questions.mounts, ()), questions.links, questions.fixed_mounts)
         return searches
 
     def _list_hosts_with_unchanged_proxy(self) -> set[str]:
@@ -226,10 +184,6 @@ class MoveProof(Proof):
 
     def __init__(self, session: Session, members: Sequence[GroupMember], *, to_docker: bool = False) -> None:
         super().__init__(session.inventory, members, partial(observe_pis, session), to_docker=to_docker)
-        self._session = session
-
-    def _read_old_layers(self, move: Move) -> Mapping[Part, Layer]:
-        return read_pi_layers(self._session, move.parts) if self._to_docker else super()._read_old_layers(move)
 
 
 def _read_machine(host: DockerHost, inventory: Inventory) -> Machine:

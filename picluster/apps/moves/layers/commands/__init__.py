@@ -1,0 +1,1 @@
+"""The procedures that copy layers between Docker and the Pis."""
