@@ -9,9 +9,6 @@ import shutil
 import time
 from pathlib import Path
 
-from picluster.services.install.layers import UNIT
-from picluster.services.layers.places import LOOKS
-from picluster.services.layers.system.watch import Look
 from tests.household.images import Registry
 from tests.machines.apps.test_data_of_an_app import begin
 from tests.machines.cluster.test_worst_days import PIS, logs_after_a_failure
@@ -73,7 +70,6 @@ class Story:
 
     def use(self):
         self.until(lambda: self.app.ask(self.app.ready) is not None)
-        self.end_starts()
         with self.stage.world.controller.enter():
             self.app.prepare(self)
             self.app.write("spring")
@@ -86,7 +82,7 @@ class Story:
         self.settled()
         before = self.written_mb("pi2")
         assert self.verdict in " ".join(self.owner.asks(f"services rehearse {self.name}", 0).split())
-        assert self.look_at_layers() == ""
+        assert "outside its mounts, most" not in " ".join(self.owner.asks("doctor").split())
         assert "SAFE" in self.owner.asks("watch --once")
         return f"✓ {self.written_mb('pi2') - before:.0f} MB"
 
@@ -166,22 +162,6 @@ class Story:
         for name, text in {"compose.yml": compose.read_text().replace(old, new), **dict(files)}.items():
             (self.folder / name).write_text(text)
         return self.owner.asks("up --yes", 0)
-
-    def look_at_layers(self):
-        """Returns the notes on data outside the volumes."""
-        return self.stage.pi("pi1").run(
-            "sh", "-c", f"systemctl start {UNIT}; cat /run/picluster-notes/*.layer/note 2>&- || :"
-        )
-
-    def end_starts(self):
-        """All that the app writes from now on is judged, without the minute that the watch would wait."""
-        self.settled()
-        self.look_at_layers()
-        files = list(self.stage.pi("pi1").host_path_of(LOOKS).glob("*.json"))
-        assert files
-        for file in files:
-            look = Look(*json.loads(file.read_bytes()))
-            file.write_text(json.dumps(look._replace(start=(look.start[0], time.time()))))
 
     def settled(self):
         self.stage.settled(
