@@ -131,19 +131,19 @@ class PlannedApp:
                 if (port := find_known_image(draft.image).setup_port) and not _find_open_port(draft, port, self.after)
             ]
             if parts := self._list_parts_without_proxy():
-                doubts.append(f"no port, site or proxy leads to {join_first_few(parts)}")
+                doubts.append(f"no site or proxy leads to the exposed ports of {join_first_few(parts)}")
         return append_doubt(verdict, ". Also, ".join(doubts)) if doubts and verdict.startswith("✓") else verdict
 
     def _list_parts_without_proxy(self) -> list[str]:
         """Return the programs that expose a port to a network outside their project, in which no other app is."""
         other_apps = (app for app in apps_of(self.after).values() if app.name != self.name)
         used_networks = {network for app in other_apps for network, _ in app.hosts}
-        open_services = {service.name for service in services_named(self.after, self.name) if service.is_used_by_clients}
+        with_sites = {service.name for service in services_named(self.after, self.name) if service.sites}
         return [
             part
             for part, draft in zip(self.imported.names, self.imported.services, strict=True)
-            if self.imported.exposed[part]
-            and draft.name not in open_services
+            if any((port, "tcp") not in draft.published for port in self.imported.exposed[part])
+            and draft.name not in with_sites
             and find_known_image(draft.image).role is ImageRole.APP
             and draft.networks & self.external_networks
             and not draft.networks & used_networks

@@ -176,6 +176,7 @@ def _read_app(
     site_ports = tuple((service, port) for service, port in _list_site_targets(content) if service.partition("/")[0] == name)
     target = replace(target, main=table.read_string("main", '"server"') or "", site_ports=site_ports)
     target = replace(target, images=read_images_beside(table.findings.source), part_images=_read_image_overrides(keys))
+    target = replace(target, has_run="from" in keys or "old_address" in keys)
     if any("network" in part or "options" in part for part in _list_sections(keys, "services")):
         target = replace(target, has_network_changes=True)
     try:

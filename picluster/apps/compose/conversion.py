@@ -96,7 +96,7 @@ def convert_document(
     Raises InventoryError with all mistakes of the file, or if nothing in it can be imported. `variables` fill in each
     `${NAME}`, and their `COMPOSE_PROJECT_NAME` overrides the project's name.
     """
-    notes = ConversionNotes(document, variables, is_app=target.is_app)
+    notes = ConversionNotes(document, variables, is_app=target.is_app, has_run=target.has_run)
     stack = Stack(notes, files, target)
     top = Section(notes, document.content)
     top.skip("version")
@@ -247,7 +247,10 @@ def _can_convert_service(name: str, section: Section, stack: Stack) -> bool:
     else:
         if network not in ("", "host", "bridge", "default", "none") and not network.startswith(SHARED_NETWORK_PREFIXES):
             notes.add_unsupported(
-                section.path_of("network_mode"), f"picluster has no network {network}", "It uses the default one now"
+                section.path_of("network_mode"),
+                f"picluster has no network {network}",
+                "It uses the default one now",
+                Weight.DOUBTFUL,
             )
         return True
     section.skip(*section.keys)
@@ -265,11 +268,15 @@ def _read_declared_volumes(top: Section, stack: Stack) -> None:
         legacy_name = section.read_section("external").read_text("name") if section.is_section("external") else ""
         docker_name = section.read_text("name") or legacy_name or (name if is_external else f"{stack.project}_{name}")
         export = ""
-        if is_share := kind not in ("none", "bind", "tmpfs", "ext4"):
+        driver = section.read_text("driver") or "local"
+        is_bind = device.startswith("/") and bool({"bind", "rbind"} & set(mount_options.split(",")))
+        if driver != "local":
+            options.skip(*options.keys)
+        if is_share := kind not in ("none", "bind", "tmpfs", "ext4") and not is_bind:
             server = match[1] if device.startswith(":") and (match := re.search(r"\baddr=([^,]+)", mount_options)) else ""
             export = posixpath.normpath(f"{server}{device}")
             device = choose_mount_point(name, stack.target.shares)
-            fix = f"Mount {export} at {device} on each of its Pis, in /etc/fstab"
+            fix = f"Mount {'it' if export == '.' else export} at {device} on each of its Pis, in /etc/fstab"
             stack.notes.add_documented_difference(options.path, Difference.SHARES, fix)
         elif device.startswith("/dev/"):
             fix = f"Mount it on the node, and write the directory as path of the volume {name}"
@@ -283,11 +290,14 @@ def _read_declared_volumes(top: Section, stack: Stack) -> None:
             stack.notes.add_unsupported(
                 options.path, problem, f"Write its directory on the node as path of the volume {name}"
             )
-        elif (driver := section.read_text("driver")) not in (None, "local"):
+        elif driver != "local":
             stack.notes.add_unsupported(
-                section.path_of("driver"), f"picluster has no driver {driver}", "The data is on the node's disk now"
+                section.path_of("driver"),
+                f"picluster has no driver {driver}",
+                "The data is on the node's disk now",
+                Weight.DOUBTFUL,
             )
-        section.skip(*section.keys)
+        section.skip("external", "labels", "name")
         path = posixpath.normpath(device) if device.startswith("/") else ""
         stack.declared_volumes[name] = DeclaredVolume(docker_name, path, is_external, kind if is_share else "", export)
 
@@ -302,5 +312,5 @@ def _read_declared_files(top: Section, stack: Stack) -> None:
                 stack.notes.add_unsupported(
                     section.path_of("external"), "only Swarm keeps it", "Write file: and the path of a file"
                 )
-            section.skip("name", "template_driver", "driver", "labels")
+            section.skip("name", "labels")
             stack.declared_files[kind][name] = DeclaredFile(section.read_text("file") or "", content)

@@ -253,7 +253,7 @@ def _add_relative_mount(draft: ServiceDraft, stack: Stack, path: KeyPath, fields
     is_in_app_folder = stack.target.is_app and source[0] not in "/~"
     if is_file is False and SETTINGS_FILE_NAME.fullmatch(target):
         fix = "If Docker has created it for a missing file, put that file in its place"
-        stack.notes.add_difference(path, f"{source} is a folder, but is mounted as {target}", fix, Weight.DOUBTFUL)
+        stack.notes.add_difference(path, f"the folder {source} is mounted as {target}", fix, Weight.DOUBTFUL)
     if is_folder or (is_in_app_folder and (is_binary or (DATA_FILE_NAME.fullmatch(source) and not read_only))):
         _add_data_mount(draft, stack, path, fields)
     elif is_file is None:

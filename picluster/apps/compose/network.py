@@ -96,7 +96,8 @@ def _read_endpoint(network: Section, new_address: str, stack: Stack, *, is_lan: 
         stack.notes.add_difference(place, f"other apps no longer reach it at {old_address}", "Let them use its name")
     elif old_address and not _is_address_used(old_address, stack):
         fix = "If the programs' own settings have that address, write the container's name there. Then delete ipv4_address"
-        stack.notes.add_difference(place, f"no container is at {old_address} any more", fix, Weight.DOUBTFUL)
+        weight = None if stack.target.has_run else Weight.DOUBTFUL  # `add --from` searches those settings
+        stack.notes.add_difference(place, f"no container is at {old_address} any more", fix, weight)
     is_home_certain = is_at_home and home is not None and home.prefixlen > 16  # without a subnet, the /16 is a guess
     if old_address and not is_lan and not is_home_certain:
         stack.new_addresses[old_address] = new_address

@@ -30,10 +30,13 @@ HOME_FOLDERS = {"PWD": ".", "HOME": "~"}
 class ConversionNotes:
     """Collects the mistakes and remarks that come up while a Compose file is converted, and fills in its variables."""
 
-    def __init__(self, document: Document, variables: Mapping[str, str], *, is_app: bool = False) -> None:
+    def __init__(
+        self, document: Document, variables: Mapping[str, str], *, is_app: bool = False, has_run: bool = False
+    ) -> None:
         """The variables of an app may vanish later, with their file. So for an app, each `up` warns of those without a
         value."""
         self._note_unset = self.add_unsupported if is_app else self.add_difference
+        self.unset_weight = None if has_run else Weight.DOUBTFUL
         self.document = document
         self.variables = {**HOME_FOLDERS, **variables}
         if document.project_name:
@@ -98,7 +101,7 @@ class ConversionNotes:
             )
         for name in unset_names:
             self._note_unset(
-                path, f"{name} has no value, so it is empty", self._advise_on_unset_variable(name), Weight.DOUBTFUL
+                path, f"{name} has no value, so it is empty", self._advise_on_unset_variable(name), self.unset_weight
             )
             self._unset_variables.setdefault(format_key_path(path), name)
         return interpolated

@@ -80,7 +80,7 @@ def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, mor
             {},
         ),
         (f"{WEB}, {GATEWAY}, environment: {{SELF: 'host.docker.internal:80'}}", "", "", {}),
-        (f"{WEB}, dns: [172.17.0.1]", "", 'old_address = "192.168.1.10"\n', {}),
+        (f"{WEB}, dns: [172.17.0.1], environment: ['MODE=$MODE', OTHER]", "", 'old_address = "192.168.1.10"\n', {}),
         (f"{WEB}, {JOB}", "", '[apps.news.timers.tidy]\nschedule = "@hourly"\ncommand = ["tidy"]\n', {}),
         (f"{WEB}, secrets: [key]", "\nsecrets: {key: {file: key}}", "", {"home.secrets/news-key": "sesame"}),
         ("image: my_bot, build: ., ports: [80]", "", '[apps.news.services.news]\nimage = "ghcr.io/me/bot:1"\n', {}),
@@ -181,12 +181,12 @@ def test_a_fixed_address_that_the_file_does_not_use_may_be_in_other_settings(des
 @pytest.mark.parametrize("has_proxy", [False, True])
 def test_one_open_port_does_not_hide_programs_that_wait_for_a_proxy(desk, capsys, has_proxy):
     write_service(desk, "image: caddy, ports: [80], networks: [front]" if has_proxy else WEB, FRONT)
-    services = "torrent: {image: a, ports: [6881]}, player: {image: b, expose: [8096], networks: [front]}"
+    services = "torrent: {image: a, ports: [6881]}, player: {image: b, expose: [8096], ports: [2222], networks: [front]}"
     desk.write({"media/compose.yml": f"services: {{{services}}}{FRONT}"})
     assert main(["services", "add", "./media", "--yes"]) == 0
-    assert ("but no port, site or proxy leads to player" in capsys.readouterr().out) is not has_proxy
+    assert ("leads to the exposed ports of player" in capsys.readouterr().out) is not has_proxy
 
 
 def test_a_folder_in_the_place_of_a_file_is_doubted(desk, capsys):
     write_service(desk, f"{WEB}, volumes: ['./settings:/etc/caddy/Caddyfile']").write({"news/settings/other": ""})
-    assert "settings is a folder, but is mounted as /etc/caddy/Caddyfile" in judge(capsys)
+    assert "the folder settings is mounted as /etc/caddy/Caddyfile" in judge(capsys)

@@ -51,6 +51,7 @@ volumes.0.bind.selinux: z; volumes.0.consistency: cached; volumes.1.volume.nocop
 configs.0.mode: "0755"; configs.0.uid: 5
 """
 TOP = """
+volumes.store.misspelt: a; configs.settings.template_driver: golang
 networks.front.attachable: true; networks.front.driver: macvlan; networks.front.driver: weave
 networks.front.enable_ipv6: true; networks.front.driver_opts: {com.docker.network.driver.mtu: 1400}
 networks.front.internal: true; networks.front.labels: {a: b}
@@ -108,3 +109,9 @@ def test_a_key_is_translated_or_reported(parents, key, value):
 def test_a_label_for_another_program_is_reported(label, program):
     result = converted(f"services: {{web: {{image: a, labels: {{{label}: 'true'}}}}}}")
     assert [note.wrong for note in result.changed] == [f"nothing reads the labels for {program}"] * bool(program)
+
+
+def test_a_bound_folder_is_no_file_server_whatever_its_type():
+    volumes = "volumes: {a: {driver_opts: {type: volume, o: bind, device: /data}}}"
+    result = converted(f"services: {{web: {{image: a, volumes: ['a:/a']}}}}\n{volumes}")
+    assert ([volume.origin for volume in result.volumes], result.services[0].shares) == (["/data"], [])
