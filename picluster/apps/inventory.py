@@ -1,20 +1,31 @@
 """The sections `[apps.NAME]`, each of which names a Compose file."""
 
+import re
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
 from picluster.core.model.inventory import Inventory
+from picluster.inventory.app_parts import AppUrls
 from picluster.inventory.apps import AppSource, apps_of
 from picluster.inventory.section import Expansion, Section
 from picluster.inventory.value_reader import Table
+
+URL = re.compile(r"https?://[\w.-]+(?::\d{1,5})?(?:/\S*)?")
 
 
 def expand(root: Table, content: Mapping[str, Any]) -> Expansion:
     """Replace each section `[apps.NAME]` by the address, volume and services of its Compose file."""
     from picluster.apps.compose.app_sections import expand_apps  # noqa: PLC0415  nodes read no YAML
 
-    return expand_apps(root, content)
+    expansion = expand_apps(root, content)
+    urls = tuple((app, keys["url"]) for app, keys in content["apps"].items() if "url" in keys)
+    for app, url in urls:
+        if not (isinstance(url, str) and url.isprintable() and URL.fullmatch(url)):
+            fix = 'Write one such as "https://photos.example.org/"'
+            root.findings.add(("apps", app, "url"), "this is not the URL of a web page", fix)
+    root.findings.raise_if_any()
+    return replace(expansion, settings=(*expansion.settings, AppUrls(urls))) if urls else expansion
 
 
 def complete(root: Table, inventory: Inventory) -> Inventory:
@@ -70,6 +81,7 @@ PART = Section(
             "old_ports",
             "calls",
             "priority",
+            "url",
             "services",
             "timers",
         ),

@@ -9,6 +9,13 @@ from picluster.core.model.services import Service
 
 
 @frozen_dataclass
+class AppUrls:
+    """The key `url` of each app that has one. Only the controller's inventory has this."""
+
+    pairs: tuple[tuple[str, str], ...]
+
+
+@frozen_dataclass
 class App:
     name: str
     parts: tuple[Service, ...]

@@ -36,7 +36,7 @@ from picluster.core.model.snapshot import (
 )
 from picluster.core.texts.maintenance import describe_maintenance
 from picluster.failover.ranking import rank_candidates
-from picluster.inventory.app_parts import find_side_parts
+from picluster.inventory.app_parts import AppUrls, find_side_parts
 
 FAILURES_KEPT_NS = 10 * NS_PER_S
 """A node without services stops sending reports once no part of its companion fails."""
@@ -361,10 +361,12 @@ class _SnapshotBuilder:
         return reports
 
     def _build_url(self, service: Service, runs_on: Sequence[str]) -> str:
-        """Return the service's URL for browsers, by its site, its floating address or the node that runs it; empty if none.
+        """Return the service's URL for browsers, by its site, its app's `url`, or its address; empty if it has none.
 
         `runs_on` are the nodes that run it. Only the first is used, and only if there is no floating address.
         """
+        if not service.sites and (urls := self.inventory.setting(AppUrls)) and (url := dict(urls.pairs).get(service.app)):
+            return url
         floating = self.inventory.configuration.find_address(service.address or "")
         endpoint = self.peer_reports[runs_on[0]].endpoint if runs_on else ""
         return build_service_url(service, str(floating.address) if floating else endpoint.rpartition(":")[0].strip("[]"))

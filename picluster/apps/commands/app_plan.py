@@ -73,6 +73,8 @@ class AppFacts:
 
     origin: str = ""
     """The machine and project that the app comes from, as in the key `from`; empty for a local folder."""
+    url: str = ""
+    """The URL that a reverse proxy with its own settings has for the app."""
     images: Mapping[str, str] = field(default_factory=dict)
     """The images that Docker has built, by service of the Compose file."""
     exposed: Mapping[str, Sequence[int]] = field(default_factory=dict)
@@ -203,7 +205,7 @@ def plan_app(
         keys |= _build_volume_keys(keep, presets.get("size", ""), data_bytes or 0, imported)
     renamed = _rename_clashing_folders(imported) | folders.folders
     extras = {"shares": shares, "volumes": places, "folders": renamed, "main": main, "leave_out": list(project.left_out)}
-    keys |= {key: value for key, value in extras.items() if value}
+    keys |= {key: value for key, value in (extras | {"url": facts.url}).items() if value}
     sections = _format_sections(name, keys, facts.images)
     new_text = append_checked_sections(_remove_services(text, replaced.values()), str(path), sections)
     routes = read_routes(whole_project.convert_to_services(target, path).labelled) if facts.routes is None else facts.routes

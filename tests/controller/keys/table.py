@@ -107,7 +107,8 @@ sites."box.home" = {{ users = "family", allow = ["192.168.1.0/24"] }}
 system = {{ time_zone = "Asia/Tokyo", locale = "fr_FR.UTF-8", packages = ["tmux"] }}
 """
 WITHOUT_EFFECT = ("apps.notes.from", "apps.notes.without", "apps.notes.calls", "apps.notes.was", "volumes.data.was")
-"""Only the controller reads these, when it moves data."""
+WITHOUT_EFFECT += ("apps.notes.url",)
+"""Only the controller reads these."""
 
 
 def merge(settings, more):
@@ -350,6 +351,7 @@ ROWS = (
             '{ files = "/mnt/nas/files" }\napps.notes.shares = ["/mnt/nas"]',
         ),
         main=('"web"', '"db"'),
+        url=('"http://notes.example.org/"', '"https://notes.example.org/"'),
         disposable=('["/cache"]', '["/thumbnails"]'),
         services=('{ db = { dump = "dump" } }', '{ db = { environment = { MODE = "two" } } }'),
         timers=(

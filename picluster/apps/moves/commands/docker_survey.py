@@ -29,6 +29,7 @@ from picluster.apps.moves.crontabs import offer_timers
 from picluster.apps.moves.leftover_lines import Harm, find_leftover_lines
 from picluster.apps.moves.old_routes import read_old_routes
 from picluster.apps.moves.projects import OldProject
+from picluster.apps.moves.proxy_urls import find_proxy_urls
 from picluster.apps.moves.system.docker_host import DockerHost
 from picluster.apps.moves.system.old_scripts import read_host_files
 from picluster.errors import PiclusterError
@@ -59,6 +60,7 @@ class DockerSurvey(Survey):
         self._added_apps: Collection[str] = ()
         self._machine_address = find_machine_address(host, self.inventory)
         self._routes = read_old_routes(self._projects, host.read_files, self._machine_address)
+        self._urls = find_proxy_urls(self._projects, host.read_files, self._machine_address)
         self._memory_mb = _measure_memory(host, selected_projects)
         self._folders = survey_folders(host, self._projects, selected_projects)
         self._machine = search_machine(host, self._projects, self._machine_address)
@@ -149,6 +151,7 @@ class DockerSurvey(Survey):
             raise PiclusterError(f"{project_name} would get the same name as {project.name}. Rename one of them in Docker")
         return files.compose, AppFacts(
             origin=f"{self._host.name}:{project.name}",
+            url=self._urls.get(project.name, ""),
             images=files.built_images,
             exposed={container.part: container.exposed for container in project.containers},
             read_file=partial(_read_container_file, self._host, project),
