@@ -234,6 +234,8 @@ class DiscardDamage(Step):
     """Remove the images and records that the node has reported as damaged (`picluster.provision.remote.card.mending`)."""
 
     do = "discard_damage"
+    services: tuple[str, ...] = ()
+    """The services whose damaged images may go, since later steps replace them or nothing needs them. All others stay."""
 
 
 @dataclass(frozen=True)

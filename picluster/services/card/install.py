@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from picluster.agent.install.companion import PART, UNITS
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.model.containers import IMAGES
 from picluster.core.texts.amounts import join_with_and
 from picluster.core.unit_steps import UnitStep, format_step
 from picluster.provision import steps
@@ -27,6 +28,8 @@ class DamagedCard:
     """What has to go from a card that is damaged, before anything is written to it again."""
 
     part: str
+    without_image: tuple[str, ...] = ()
+    """The services for which this run has no image. Theirs stay, even if they are damaged."""
     mark: str = ""
 
     @property
@@ -35,12 +38,11 @@ class DamagedCard:
         return FactsQuery()
 
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
-        if facts.damaged:
-            reason = (
-                f"has lost or spoiled {join_with_and(sorted(facts.damaged)[:3])}{' and more' * (len(facts.damaged) > 3)}"
-            )
+        if paths := sorted(facts.damaged - {f"{IMAGES}/{service}" for service in self.without_image}):
+            services = tuple(path.rpartition("/")[2] for path in paths if path.startswith(f"{IMAGES}/"))
+            reason = f"has lost or spoiled {join_with_and(paths[:3])}{' and more' * (len(paths) > 3)}"
             meaning = "the card may be failing; see picluster docs card-problems"
-            yield Change(self.part, "card", reason, (steps.DiscardDamage(),), meaning=meaning)
+            yield Change(self.part, "card", reason, (steps.DiscardDamage(services),), meaning=meaning)
 
 
 def list_verification(context: NodeContext, damage: DamagedCard) -> Iterator[Effect]:

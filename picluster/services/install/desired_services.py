@@ -150,8 +150,8 @@ def list_service_resources(context: NodeContext) -> Iterator[Resource]:
     package_names = list_service_packages(context)
     if any(name not in context.facts.packages for name in package_names):
         yield Packages(PART, package_names)
-    yield DamagedCard(PART)
     services = NodeServices(context)
+    yield _build_damaged_card(services)
     runnable = services.runnable
     yield from (
         disk_formatting.VolumeDisk(PART, serial) for serial in disk_formatting.list_disk_serials(runnable, context.node.name)
@@ -172,6 +172,11 @@ def list_service_resources(context: NodeContext) -> Iterator[Resource]:
         yield from list_allowance_files(context, service)
         yield from list_disposable_files(context, service)
         yield from (file for file in services.list_files(service) if not _is_of_another_unit(file))
+
+
+def _build_damaged_card(services: NodeServices) -> DamagedCard:
+    with_image = {image.service for image in services.images}
+    return DamagedCard(PART, tuple(service.name for service in services.all if service.name not in with_image))
 
 
 def list_service_handlers(context: NodeContext) -> Iterator[Resource]:
@@ -206,7 +211,7 @@ def list_service_handlers(context: NodeContext) -> Iterator[Resource]:
     for service in services.runnable:
         yield from list_timer_resources(context, service)
     yield from plan_old_image_removal(PART, services.images, context.facts)
-    yield from list_verification(context, DamagedCard(PART))
+    yield from list_verification(context, _build_damaged_card(services))
 
 
 def list_service_notes(context: NodeContext) -> Iterator[str]:

@@ -37,9 +37,9 @@ def verify(pi):
     return read_damage(pi.node)["paths"]
 
 
-def mend(pi):
-    discard_damage(StepContext(pi.node, print, print, bool), {})
-    for name in ("old", "other"):
+def mend(pi, names=("old", "other")):
+    discard_damage(StepContext(pi.node, print, print, bool), {"services": names})
+    for name in names:
         pi.up(name)
 
 
@@ -180,3 +180,18 @@ def test_an_image_of_the_owner_with_the_damaged_layer_is_named_and_nothing_is_re
         with pytest.raises(Failure, match=f"sudo podman rmi {other_id[:12]}"):
             mend(pi)
         assert pi.has_image("old")
+
+
+@pytest.mark.parametrize(("layers", "left"), [(["old", "other"], ["other"]), (["base"], ["old", "other"])])
+def test_an_image_without_a_replacement_stays_and_so_does_one_that_shares_its_damage(layers, left):
+    with boot_pi() as pi:
+        pi.up("other")
+        for layer in layers:
+            next(pi.node.locate(STORE).glob(f"overlay/*/diff/{layer}")).write_text("")
+        assert verify(pi) == [f"{LINKS}/old", f"{LINKS}/other"]
+        mend(pi, ["old"])
+        assert pi.has_image("old")
+        assert pi.has_image("other")
+        assert read_damage(pi.node)["paths"] == verify(pi) == [f"{LINKS}/{name}" for name in left]
+        mend(pi)
+        assert (verify(pi), can_start(pi)) == ([], True)

@@ -11,9 +11,9 @@ from picluster.controller.plan.node_planner import build_node_plan
 from picluster.core.unit_steps import SCRIPT
 from picluster.inventory import load
 from picluster.provision.node_context import CONTROLLERS, NodeImage, SourceFile
-from picluster.provision.steps import Blob, LoadImage, MakeDirectory, RefreshUnit, RemoveImages, Write
+from picluster.provision.steps import Blob, DiscardDamage, LoadImage, MakeDirectory, RefreshUnit, RemoveImages, Write
 from picluster.services.containers.image import read_health_check
-from picluster.services.containers.install import format_container_unit, image_marker_path
+from picluster.services.containers.install import format_container_unit, image_link_path, image_marker_path
 from picluster.services.system.stored_images import find_paths_without_volume, read_tag_digest
 from picluster.services.updates.node_paths import release_path
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file, apply_steps
@@ -103,6 +103,16 @@ def test_a_node_without_the_data_gets_nothing_and_a_hint():
     plan = planned("pi2", facts=replace(BOOKWORM, serial="2"))
     assert "cannot run notes: its data is only on pi1" in plan.notes
     assert not steps(plan, LoadImage)
+
+
+@pytest.mark.parametrize("other_damage", [(), ("/etc/picluster/cluster.key",)])
+def test_a_damaged_image_is_removed_only_for_a_new_one(other_damage):
+    files = {**BOOKWORM.files, image_marker_path("notes"): replace(a_file("{}"), digest=READY.digest)}
+    facts = replace(BOOKWORM, files=files, damaged=frozenset({image_link_path("notes"), *other_damage}))
+    assert steps(planned(facts=facts), DiscardDamage) == [DiscardDamage(("notes",))]
+    assert steps(planned(facts=facts), LoadImage)
+    plan = planned(images={IMAGE: "the registry does not answer"}, facts=facts)
+    assert steps(plan, DiscardDamage) == [DiscardDamage(())] * len(other_damage)
 
 
 def test_an_image_that_is_out_of_reach_changes_nothing_else():
