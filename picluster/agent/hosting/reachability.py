@@ -66,7 +66,8 @@ class Reachability:
         return is_changed
 
     def judge_report(self, now_ns: int, service: Service, report: ServiceReport) -> ServiceReport:
-        """Return the report of a service that clients do not reach here, or would not, with that state and reason."""
+        """Return the report of a service that clients do not reach here, or may not, with that reason. One that runs
+        becomes unwell. For one that is stopped this is only a doubt, since its own ports were not probed."""
         if not self._blocked_ns:
             return report
         self._update_blocked_ways(now_ns)
@@ -79,4 +80,4 @@ class Reachability:
         if is_running:
             is_lasting = now_ns >= self._blocked_ns[way] + MENDING_NS
             return report.with_state(ServiceState.UNWELL if is_lasting else report.state, reason, *report.reasons)
-        return report.with_state(ServiceState.MISSING, reason) if report.state is ServiceState.STOPPED else report
+        return report.with_state(report.state, reason, *report.reasons) if report.state is ServiceState.STOPPED else report

@@ -43,6 +43,8 @@ class ConditionKind(enum.Enum):
     OUTDATED = "outdated"
     ONE_COPY = "one-copy"
     NO_SUCCESSOR = "no-successor"
+    SUCCESSOR_DOUBTED = "successor-doubted"
+    """A node would take the service over, but it may fail there."""
     SUCCESSOR_MEMORY = "successor-memory"
     REHEARSAL_FAILED = "rehearsal-failed"
     BACKUP_FAILED = "backup-failed"

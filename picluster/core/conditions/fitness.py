@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import enum
 
-from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.judgements import REASONS, Effect
+from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.services import RunMode, ServiceState
 from picluster.core.model.snapshot import ServiceView
 
@@ -16,6 +17,8 @@ class ServiceFitness(enum.Enum):
     """
 
     READY = enum.auto()
+    DOUBTED = enum.auto()
+    """The service would be started there, but may fail."""
     BUSY = enum.auto()
     """The service runs once, and still has processes there."""
     CHANGING = enum.auto()
@@ -28,8 +31,8 @@ class ServiceFitness(enum.Enum):
 
     @property
     def allows_takeover(self) -> bool:
-        """Tell whether the service would answer there if its present node died now."""
-        return self in (ServiceFitness.READY, ServiceFitness.BUSY)
+        """Tell whether the service would, or at least may, answer there if its present node died now."""
+        return self in (ServiceFitness.READY, ServiceFitness.DOUBTED, ServiceFitness.BUSY)
 
     @property
     def allows_move(self) -> bool:
@@ -51,4 +54,13 @@ def judge_fitness(service: ServiceView, node: str) -> ServiceFitness:
         return ServiceFitness.OUTDATED
     if service.run is RunMode.EVERYWHERE:
         return ServiceFitness.READY if report.state is ServiceState.RUNNING else ServiceFitness.CHANGING
+    if list_doubts(service, node):
+        return ServiceFitness.DOUBTED
     return ServiceFitness.READY if is_stopped and not report.find_reason(Code.PAUSED) else ServiceFitness.BUSY
+
+
+def list_doubts(service: ServiceView, node: str) -> tuple[Reason, ...]:
+    """Return why the service may fail on a node where it is stopped, and could start."""
+    report = service.report_of(node)
+    reasons = report.reasons if report and report.state is ServiceState.STOPPED else ()
+    return tuple(reason for reason in reasons if Effect.DOUBT in REASONS[reason.code].effects)

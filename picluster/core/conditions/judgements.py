@@ -150,6 +150,7 @@ KINDS = {
     ConditionKind.NODE_NOT_READY: Judgement(INFO, UNSETTLED),
     ConditionKind.OUTDATED: REASONS[Code.OUTDATED],
     ConditionKind.NO_SUCCESSOR: _WARNING,
+    ConditionKind.SUCCESSOR_DOUBTED: Judgement(WARNING, AT_RISK),
     ConditionKind.SUCCESSOR_MEMORY: _WARNING,
     ConditionKind.REHEARSAL_FAILED: REASONS[Code.REHEARSAL_FAILED],
     ConditionKind.BACKUP_FAILED: Judgement(BAD, DEGRADED | AT_RISK),

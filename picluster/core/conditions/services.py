@@ -7,6 +7,7 @@ from functools import partial
 
 from picluster.core.app_marks import advise_on_absence, describe_absence
 from picluster.core.conditions.condition import Condition, ConditionKind
+from picluster.core.conditions.fitness import list_doubts
 from picluster.core.conditions.judgements import REASONS, judge_reasons, make_condition, pick_worst
 from picluster.core.conditions.older_copies import ACCEPT_COMMAND, find_older_copy
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
@@ -30,7 +31,7 @@ from picluster.core.model.snapshot import (
     ServiceView,
 )
 from picluster.core.texts.amounts import format_duration, join_with_and
-from picluster.core.texts.services import describe_place, is_well
+from picluster.core.texts.services import describe_place, describe_takeover, is_well
 from picluster.core.texts.successor_memory import find_memory_shortages
 from picluster.core.texts.volume_status import advise_on_space
 
@@ -153,7 +154,9 @@ def _check_state(service: ServiceView, snapshot: ClusterSnapshot) -> Iterator[Co
             yield make_condition(
                 ConditionKind.NODE_NOT_READY, subject, f"{name} does not report {service.name}", nodes=(name,)
             )
-        elif (not report.state.can_run or report in absent_reports) and not report.find_reason(Code.DATA_ONLY_ON):
+        elif (not report.state.can_run or report in absent_reports or list_doubts(service, name)) and not report.find_reason(
+            Code.DATA_ONLY_ON
+        ):
             yield _build_condition(ConditionKind.NODE_NOT_READY, service, f"{service.name}: {report}", [report])
     if outdated := service.outdated_reports:
         yield _build_condition(ConditionKind.OUTDATED, service, f"{subject}: {'; '.join(map(str, outdated))}", outdated)
@@ -303,7 +306,8 @@ def _check_backup(service: ServiceView) -> Iterator[Condition]:
 
 
 def _check_successors(snapshot: ClusterSnapshot) -> Iterator[Condition]:
-    """Yield a warning for each app, and each address without a service, that no node would take over.
+    """Yield a warning for each app, and each address without a service, that no node would take over, or whose successor
+    is doubted.
 
     If the majority would be lost, that concerns everything, and the missing voter's condition explains it.
     """
@@ -317,7 +321,7 @@ def _check_successors(snapshot: ClusterSnapshot) -> Iterator[Condition]:
         for view in snapshot.addresses
         if view.name not in used_addresses
     ]
-    conditions_by_name: dict[str, list[Condition]] = {}
+    conditions_by_key: dict[object, list[Condition]] = {}
     for name, services, takeover in takeovers:
         if takeover.hindrance:
             text = f"{name} has no successor: {takeover.hindrance}"
@@ -326,8 +330,16 @@ def _check_successors(snapshot: ClusterSnapshot) -> Iterator[Condition]:
             condition = make_condition(
                 ConditionKind.NO_SUCCESSOR, name, text, advice, reasons=takeover.reasons, explained=explained
             )
-            conditions_by_name.setdefault(name, []).append(replace(condition, services=services))
-    yield from map(_merge_conditions, conditions_by_name.values())
+        elif takeover.doubts:
+            text = f"{name}: {describe_takeover(takeover)}"
+            cure = CURES.get(takeover.doubts[0].code, ("", ""))
+            condition = make_condition(
+                ConditionKind.SUCCESSOR_DOUBTED, name, text, *cure, reasons=takeover.doubts, nodes=(takeover.successor,)
+            )
+        else:
+            continue
+        conditions_by_key.setdefault(condition.key, []).append(replace(condition, services=services))
+    yield from map(_merge_conditions, conditions_by_key.values())
 
 
 def _merge_conditions(parts: Sequence[Condition]) -> Condition:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from picluster.core.conditions.fitness import judge_fitness
+from picluster.core.conditions.fitness import judge_fitness, list_doubts
 from picluster.core.conditions.reasons import Code, Reason, describe_reasons
 from picluster.core.conditions.rehearsals import Proof, RehearsalVerdict, judge_takeover_rehearsal
 from picluster.core.frozen import frozen_dataclass, replace
@@ -22,6 +22,8 @@ class Succession:
     """The codes of the hindrance, as far as nodes report them."""
     verdict: RehearsalVerdict | None = None
     """What rehearsals say of the node that would get the address, if the service is rehearsed."""
+    doubts: tuple[Reason, ...] = ()
+    """Why the service may fail on the successor."""
 
 
 def predict_address_succession(snapshot: ClusterSnapshot, floating: FloatingView) -> Succession:
@@ -64,7 +66,9 @@ def predict_service_succession(snapshot: ClusterSnapshot, service: ServiceView) 
     verdict = judge_takeover_rehearsal(service, address_takeover.successor) if address_takeover.successor else None
     if verdict and verdict.proof is Proof.FAILED:
         return Succession("", verdict.text, (Reason(Code.REHEARSAL_FAILED),), verdict)
-    return replace(address_takeover, verdict=verdict)
+    parts = (part for part in snapshot.services if part.app == service.app) if service.app else (service,)
+    doubts = dict.fromkeys(doubt for part in parts for doubt in list_doubts(part, address_takeover.successor))
+    return replace(address_takeover, verdict=verdict, doubts=tuple(doubts))
 
 
 def keeps_majority(snapshot: ClusterSnapshot, node: str, dead: str) -> bool:

@@ -35,7 +35,7 @@ HEADINGS = AppRow("app", "on", "if its Pi dies", "copy", "link")
 
 def list_calm_apps(snapshot: ClusterSnapshot) -> list[AppRow]:
     """Return a row for each app that runs, has a successor, and has no warning or failure on any node."""
-    kinds = (ConditionKind.NO_SUCCESSOR, ConditionKind.REHEARSAL_FAILED)
+    kinds = (ConditionKind.NO_SUCCESSOR, ConditionKind.SUCCESSOR_DOUBTED, ConditionKind.REHEARSAL_FAILED)
     troubled = {service for condition in list_conditions_of_kind(snapshot, *kinds) for service in condition.services}
     rows = []
     for name, view in list_app_rows(snapshot.services):

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from picluster.core.app_marks import describe_absence
 from picluster.core.conditions.fitness import judge_fitness
 from picluster.core.conditions.judgements import Effect, judge_reasons
-from picluster.core.conditions.reasons import Code
+from picluster.core.conditions.reasons import Code, describe_reasons
 from picluster.core.conditions.successors import Succession, predict_service_succession
 from picluster.core.model.messages import Cause
 from picluster.core.model.serialization import Plain
@@ -96,6 +96,8 @@ def describe_takeover(takeover: Succession) -> str:
     """Say `pi2 takes over: tried 3 d ago, it answered after 7 s`, or `no failover: ` and the reason."""
     if not takeover.successor:
         return f"no failover: {takeover.hindrance or 'nobody holds its address'}"
+    if takeover.doubts:
+        return f"{takeover.successor} takes over, but may fail: {describe_reasons(takeover.doubts)}"
     return f"{takeover.successor} takes over{f': {takeover.verdict.text}' if takeover.verdict else ''}"
 
 
@@ -121,7 +123,7 @@ def describe_successor(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     if not takeover.successor:
         return takeover.hindrance and f"nobody: {takeover.hindrance}"
     if snapshot.find_address(service.address):
-        return f"{takeover.successor} takes over"
+        return describe_takeover(takeover) if takeover.doubts else f"{takeover.successor} takes over"
     return f"{join_with_and(other_nodes)} {'goes' if len(other_nodes) == 1 else 'go'} on"
 
 

@@ -138,9 +138,20 @@ class Outages:
             elif is_alive(node):
                 yield Alert(Topic.NODE.key(node.name), f"{node.name} is back", BACK_S)
         protected = find_apps_with_successor(self._snapshot)
+        doubted = _conditions_by_app(self._snapshot, ConditionKind.SUCCESSOR_DOUBTED)
         for name, parts in group_services_by_app(self._snapshot).items():
             yield (alert := self._judge_service(name, parts, wall_s))
-            if name in protected:
+            if doubt := doubted.get(name):
+                delay_s = max(DEGRADED_S, self._planned_work_delay_s())
+                yield Alert(
+                    Topic.FAILOVER.key(name),
+                    f"The failover of {name} may fail",
+                    delay_s,
+                    doubt.severity,
+                    doubt.text,
+                    doubt.cure,
+                )
+            elif name in protected:
                 yield Alert(Topic.FAILOVER.key(name), f"{name} has a successor again", BACK_S)
             elif name in self._unprotected and name in self._protected:
                 yield self._make_no_failover_alert(name, parts, is_explained=alert.is_problem or bool(self._absent))

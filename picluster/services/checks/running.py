@@ -75,8 +75,8 @@ def check_maintenance(evidence: Evidence) -> Iterator[Finding]:
 def check_successors(evidence: Evidence) -> Iterator[Finding]:
     """Yield at most one finding for each app or service, which says whether another node would take it over.
 
-    A failed rehearsal has priority, and then a warning that it would run nowhere. An app with neither a successor nor an
-    obstacle is left out. Without a snapshot there are no findings.
+    A failed rehearsal or a doubt has priority, and then a warning that it would run nowhere. An app with neither a
+    successor nor an obstacle is left out. Without a snapshot there are no findings.
     """
     if (snapshot := choose_best_snapshot(evidence)) is None:
         return
@@ -103,7 +103,7 @@ def check_successors(evidence: Evidence) -> Iterator[Finding]:
             findings.setdefault(name, good(f"{name}: {describe_successor(snapshot, service)}"))
     findings |= {
         condition.subject: condition_to_finding(condition, evidence)
-        for condition in list_conditions_of_kind(snapshot, ConditionKind.REHEARSAL_FAILED)
+        for condition in list_conditions_of_kind(snapshot, ConditionKind.SUCCESSOR_DOUBTED, ConditionKind.REHEARSAL_FAILED)
     }
     yield from findings.values()
 

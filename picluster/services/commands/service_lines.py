@@ -162,10 +162,15 @@ def _describe_failover_and_cures(snapshot: ClusterSnapshot, service: ServiceView
 
 
 def _describe_failover_cures(snapshot: ClusterSnapshot, service: ServiceView) -> Iterator[str]:
-    """Yield the lines of advice for a service that has no successor, or whose takeover has failed in a rehearsal."""
-    for condition in list_conditions_of_kind(snapshot, ConditionKind.NO_SUCCESSOR, ConditionKind.REHEARSAL_FAILED):
+    """Yield the lines of advice for a service whose successor is missing, is doubted, or has failed a rehearsal."""
+    kinds = (ConditionKind.NO_SUCCESSOR, ConditionKind.SUCCESSOR_DOUBTED, ConditionKind.REHEARSAL_FAILED)
+    for condition in list_conditions_of_kind(snapshot, *kinds):
         if service.name in condition.services and condition.cure:
-            failed_rehearsal = find_node_rehearsal(service, condition.nodes[0]) if condition.nodes else None
+            failed_rehearsal = (
+                find_node_rehearsal(service, condition.nodes[0])
+                if condition.kind is ConditionKind.REHEARSAL_FAILED
+                else None
+            )
             if failed_rehearsal and predict_service_succession(snapshot, service).successor:
                 yield f"{failed_rehearsal.node} could not start it in a rehearsal: {failed_rehearsal.cause}"
             yield f"{condition.cure[0].lower()}{condition.cure[1:]}"

@@ -298,12 +298,14 @@ class ServiceMonitor:
         is_running = state in ("active", "reloading", "deactivating")  # the stop of a container may free the card
         if task.once and not is_running and (task.image or has_failed) and world.is_card_full():
             yield FULL_CARD
-        if not is_running:
-            yield from self.list_card_damage(task.name)
         for volume in task.volumes:
             yield from parse_reasons(world.volume_note(fault_note_name(volume)) or "")
-        for note in map(world.volume_note, task.volumes):  # last, since a planned move can bring a copy up to date
+        for note in map(world.volume_note, task.volumes):  # late, since a planned move can bring a copy up to date
             yield from (Reason(Code.COPY_UNCHECKED),) if note is None else parse_reasons(note)
+        # Damage is only a doubt, until the service fails with it.
+        cause = self.obstacles[task.name].cause
+        if not is_running and (state == "failed" or (cause and cause.code is Code.CARD_DAMAGED)):
+            yield from self.list_card_damage(task.name)
 
     def list_card_damage(self, service: str) -> list[Reason]:
         """Return what the card has lost or spoiled of the things that the service needs."""

@@ -162,10 +162,8 @@ class StatusReporter:
             report.state is ServiceState.STARTING or (report.state is ServiceState.FAILED and delay.code is Code.AWAITS_UNIT)
         ):
             return [delay]
-        if report.state is ServiceState.STOPPED:
-            return [needed_sigkill]
         if report.state is not ServiceState.FAILED:
-            return [needed_sigkill]
+            return [needed_sigkill, *self._monitor.list_card_damage(name)[:1]]
         runs_again = Reason(Code.RUNS_AGAIN) if self._monitor.restarts[name].has_run else None
         return [
             needed_sigkill or self._monitor.failure_reasons.get(name),

@@ -75,7 +75,7 @@ def format_takeover_lines(
     Only a takeover that has passed a rehearsal gets a ✓. `app_lines` is the output to quote below the verdict.
     """
     verdict = takeover.verdict
-    sign = {Proof.TRIED: "✓", Proof.FAILED: "✗"}.get(verdict.proof, "!") if verdict else "!"
+    sign = {Proof.TRIED: "✓", Proof.FAILED: "✗"}.get(verdict.proof, "!") if verdict and not takeover.doubts else "!"
     yield f"{sign} {name}: {describe_takeover(takeover)}"
     yield from (f"    | {line}" for line in app_lines)
     if verdict and verdict.proof is Proof.FAILED and verdict.rehearsal:

@@ -19,6 +19,7 @@ from picluster.core.model.snapshot import ServiceNodeView, ServiceView
         ("failed", (), "UNABLE", "UNABLE"),
         ("missing", (), "UNABLE", "UNABLE"),
         ("missing", (make_reason(Code.DATA_ELSEWHERE, "pi1"),), "NEEDS_DATA", "NEEDS_DATA"),
+        ("stopped", (make_reason(Code.CARD_DAMAGED),), "DOUBTED", "UNABLE"),
         ("stopped", (make_reason(Code.PAUSED),), "BUSY", "UNABLE"),
         ("stopped", (make_reason(Code.OUTDATED),), "OUTDATED", "UNABLE"),
         ("running", (make_reason(Code.OUTDATED),), "OUTDATED", "OUTDATED"),

@@ -134,6 +134,10 @@ KINDS = {
     ConditionKind.NO_SUCCESSOR: [
         (cluster(successors=()), WARNING, HEALTHY, "web has no successor: no other candidate is ready")
     ],
+    ConditionKind.SUCCESSOR_DOUBTED: [
+        (cluster(once(pi2=(STOPPED, Code.CARD_DAMAGED))), WARNING, HEALTHY, "on its card, which picluster up mends"),
+        (cluster(once(pi2=(STOPPED, Code.UNREACHABLE))), WARNING, HEALTHY, "To see which: picluster doctor"),
+    ],
     ConditionKind.SUCCESSOR_MEMORY: [
         (cluster(once(memory_mb=301), pi2={"free_memory_mb": 300}), WARNING, HEALTHY, "more memory.")
     ],

@@ -11,10 +11,11 @@ from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.events import Severity
 from picluster.core.model.snapshot import Health
 from picluster.core.texts.app_table import list_calm_apps
+from picluster.core.texts.services import describe_refusal
 from picluster.core.texts.survival import judge_survival
 from picluster.services.commands.service_lines import describe_service_states, service_to_json
 from tests.core.conditions import test_kinds
-from tests.core.conditions.snapshots import RUNNING, cluster, once
+from tests.core.conditions.snapshots import RUNNING, STOPPED, cluster, once
 
 
 class Answers(NamedTuple):
@@ -78,3 +79,12 @@ def test_health_and_headline_follow_from_the_conditions(snapshot):
     faults = [one for one in conditions if one.severity is Severity.BAD and one.kind is not ConditionKind.BOARD]
     assert not (faults and snapshot.health is Health.HEALTHY)
     assert not (any(fault.services for fault in faults) and judge_survival(snapshot).word == "SAFE")
+
+
+@pytest.mark.parametrize("code", [code for code, judgement in REASONS.items() if Effect.DOUBT in judgement.effects])
+def test_a_doubt_about_all_pis_disqualifies_none_and_is_shown(code):
+    doubted = (STOPPED, make_reason(code, "its image"))
+    snapshot = cluster(once(RUNNING, doubted, doubted))
+    assert ask(snapshot) == Answers(headline="AT RISK")
+    assert service_to_json(snapshot, snapshot.services[0])["if_it_died"].startswith("pi2 takes over, but may fail: ")
+    assert not describe_refusal(snapshot, "web", "pi3")

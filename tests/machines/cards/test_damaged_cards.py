@@ -66,7 +66,8 @@ def await_verification(house, name):
 
 def is_successor(house, name):
     cluster = fetch_local_status(house.world.run_dir("pi3")).cluster
-    return predict_service_succession(cluster, cluster.services[0]).successor == name
+    succession = predict_service_succession(cluster, cluster.services[0])
+    return succession.successor == name and not succession.doubts
 
 
 def becomes_successor(house, name):

@@ -51,14 +51,14 @@ def a_pi_mends_its_rules(home):
     assert home.run("pi2", "podman ps --quiet --filter=name=wiki") == container
 
 
-def a_closed_pi_is_no_successor(home):
+def a_closed_pi_is_a_doubted_successor(home):
     home.run("pi1", NO_FORWARDING)
     until_said(home, "doctor", "clients would not reach wiki on pi1")
     home.run("pi3", NO_FORWARDING)
-    until_said(home, "ps wiki", "no failover")
+    until_said(home, "ps wiki", "takes over, but may fail")
     until_said(home, "ps wiki", "a firewall keeps clients")
     home.run("pi3", "nft delete table inet own")
-    until_said(home, "ps wiki", "pi3")
+    until_said(home, "ps wiki", "pi3 takes over")
 
 
 def an_app_that_nobody_reaches_moves(home):
@@ -72,7 +72,8 @@ def an_app_that_nobody_reaches_moves(home):
 
 def the_last_pi_has_no_check_mark(home):
     home.run("pi3", NO_FORWARDING)
-    said = until_said(home, "ps wiki", "a firewall keeps clients from its port")
+    said = until_said(home, "ps wiki", "unwell on pi")
+    assert "a firewall keeps clients from its port" in " ".join(said.split())
     assert "✓ wiki" not in said
     for name in ("pi1", "pi2", "pi3"):
         home.run(name, "nft delete table inet own")
@@ -109,7 +110,7 @@ def test_other_pis_witness_the_way_of_a_client(stage):
         home.install("wiki")
         knocks_are_not_noticed(home)
         a_pi_mends_its_rules(home)
-        a_closed_pi_is_no_successor(home)
+        a_closed_pi_is_a_doubted_successor(home)
         an_app_that_nobody_reaches_moves(home)
         the_last_pi_has_no_check_mark(home)
 

@@ -223,11 +223,11 @@ def test_systemd_is_rarely_asked_about_a_service_that_runs_elsewhere(board):
 
 
 @pytest.mark.parametrize(("service", "is_affected"), [("", True), ("home", True), ("other", False)])
-def test_damage_on_the_card_keeps_a_service_away_and_lets_it_run_on(board, service, is_affected):
+def test_damage_on_the_card_is_a_doubt_and_lets_a_service_run(board, service, is_affected):
     reason = make_reason(Code.CARD_DAMAGED, "its image", service)
     board.details["own note"] = encode_reasons(reason)
     board.hears(Guard((HOME,)))
-    assert board.report() == ((ServiceState.MISSING, str(reason)) if is_affected else (ServiceState.STOPPED, ""))
+    assert board.report() == (ServiceState.STOPPED, str(reason) if is_affected else "")
     assert board.holds(HOME, 2) == 1, "if no other node takes the address"
     assert board.report()[0] is ServiceState.RUNNING
 

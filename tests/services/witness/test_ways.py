@@ -13,7 +13,7 @@ from picluster.core.model.services import ServiceReport
 from picluster.inventory import load
 from picluster.services.witness.system.knocks import knock, silence_port
 from picluster.services.witness.ways import DECOY_PORT, FAILURES, Way, Witness, list_ways
-from tests.core.conditions.snapshots import MISSING, NAMES, RUNNING, SILENT, STARTING, STOPPED, UNWELL, cluster, once
+from tests.core.conditions.snapshots import NAMES, RUNNING, SILENT, STARTING, STOPPED, UNWELL, cluster, once
 from tests.services.old_addresses.test_packet_rules import NODES, House
 
 HOME = """[cluster]
@@ -107,7 +107,7 @@ def test_a_node_believes_only_what_all_its_witnesses_say():
     assert judge(both, RUNNING, MENDING_NS) == (UNWELL, True)
     assert judge(both, RUNNING, MENDING_NS + PEER_KEPT_NS) == (RUNNING, False), "they have fallen silent"
     assert judge(both | {"pi3": ("pi2/wiki",)}, RUNNING, MENDING_NS) == (RUNNING, False)
-    assert judge({"pi2": ("pi1/",)}, STOPPED) == (MISSING, True)
+    assert judge({"pi2": ("pi1/",)}, STOPPED) == (STOPPED, True)
     assert judge({"pi2": ("pi1/",)}, RUNNING, MENDING_NS) == (RUNNING, False), "its own port answers"
 
 
