@@ -7,7 +7,7 @@
         7-12         a snapshot: the twelfth one of turn 7; `7-12.done` shows that it is complete
         7-9.base     the copies have confirmed a later snapshot, whose difference to 7-9 is in their spools
         turn         the turn in which `live` was used last
-        spare        space that the service cannot take, so that snapshots of a full volume succeed
+        spare*       space that the service cannot take, so that snapshots and starts of a full volume succeed
         anchor       keeps the first chunks of a growing volume (`picluster.volumes.space`)
         kept/        data that this node had beyond the others, or that an update set aside, for a week
         kept.held    this node has had no other data, so that week has not begun
@@ -25,7 +25,7 @@ import os
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -54,6 +54,7 @@ from picluster.volumes.system.btrfs_kernel import (
 from picluster.volumes.system.data_versions import STAMPS, keep_before_update, read_version_mark
 from picluster.volumes.system.file_systems.mounts import CARD_MOUNT_OPTIONS, grow_file_system, mount_disk, mount_file_system
 from picluster.volumes.system.file_systems.subvolumes import (
+    SPARE_MIB,
     copy_into_subvolume,
     copy_subvolumes,
     delete_snapshot,
@@ -136,7 +137,7 @@ class VolumeFiles:
         """Store the identity and ancestors of this node's copy durably, if they have changed."""
         if lineage != self.lineage(volume):
             top = self._get_mount_point(volume)
-            write_with_spare_space(top, lambda: os.setxattr(top, LINEAGE, json.dumps(to_plain(lineage)).encode()))
+            self._write_with_spare_space(volume, lambda: os.setxattr(top, LINEAGE, json.dumps(to_plain(lineage)).encode()))
             sync_directory_entries(top)
 
     def snapshots(self, volume: Volume) -> list[str]:
@@ -199,11 +200,14 @@ class VolumeFiles:
             data_description = "its own newest data"
         else:
             data_description = self._import_initial_data(volume)
-        write_with_spare_space(top, lambda: write_turn_file(top, turn))
+        self._write_with_spare_space(volume, lambda: write_turn_file(top, turn))
         if not self.is_mounted(volume):
             path.mkdir(parents=True, exist_ok=True)
             run("mount", "--bind", str(live), str(path))
         return data_description
+
+    def _write_with_spare_space(self, volume: Volume, write: Callable[[], object]) -> None:
+        write_with_spare_space(self._get_mount_point(volume), write, is_in_use=self.is_mounted(volume))
 
     def is_mounted(self, volume: Volume) -> bool:
         """Return whether the data is mounted at the volume's path, where services use it."""
@@ -345,7 +349,7 @@ class VolumeFiles:
             return ""
         if name == self.get_spooled_snapshot(volume):
             self.apply_spool(volume)
-        write_with_spare_space(top, lambda: self._kept.keep_copy(top / name, kept_path))
+        self._write_with_spare_space(volume, lambda: self._kept.keep_copy(top / name, kept_path))
         return str(kept_path)
 
     def drop_live(self, volume: Volume) -> None:
@@ -406,7 +410,7 @@ class VolumeFiles:
                 (top / f"{name}.done").touch()  # first, so that the snapshot's commit has it
                 take_snapshot(top / "live", top / name, read_only=True)
 
-        write_with_spare_space(top, take_marked_snapshot)
+        self._write_with_spare_space(volume, take_marked_snapshot)
         if is_continued and read_transactions(top / name).changed > read_transactions(top / names[-1]).changed:
             self._change_streaks[volume.name] = change_streak + 1
         return name
@@ -435,7 +439,8 @@ class VolumeFiles:
                 return
             pieces = unspooled
         replaces_damaged_spool = self.has_damaged_spool(volume)
-        (top / "spare").unlink(missing_ok=True)  # a copy of a full volume needs it
+        for spare in SPARE_MIB:  # a copy of a full volume needs their space
+            (top / spare).unlink(missing_ok=True)
         with self._guard_new_snapshot(volume, name):
             receive_stream(top, name, pieces)
             for earlier in list_applied(top)[-1:]:

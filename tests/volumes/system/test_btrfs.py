@@ -4,8 +4,9 @@ import itertools
 import os
 import subprocess
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ import pytest
 from picluster.errors import VolumeError
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.system.btrfs import VolumeFiles
+from picluster.volumes.system.btrfs_kernel import sync_file_system
 from picluster.volumes.system.file_systems import mounts
 from picluster.volumes.system.kept_data import KEPT_S, KeptData
 from tests.loops import MISSING, loop_device
@@ -48,6 +50,22 @@ def test_a_copy_that_was_confirmed_is_on_the_card(pis):
 def test_what_was_written_right_after_a_takeover_is_still_the_newest(pis):
     pis[1].open(2).write(b"newer")
     assert pis[1].after_a_power_cut().open(3).file.read_bytes() == b"newer"
+
+
+def test_an_app_starts_again_after_it_has_filled_its_volume_and_the_spare_space(tmp_path, last):
+    pi = Pi(tmp_path, last).open(1)
+    (pi.place / "diary/spare").unlink()  # as for a snapshot, while the app still writes
+    sync_file_system(pi.place / "diary")
+    block = os.urandom(65_536)
+    with pi.file.open("wb", buffering=0) as file, suppress(OSError):
+        while True:
+            file.write(block)
+    with suppress(OSError):
+        for number in count():
+            pi.file.with_name(str(number)).touch()
+    pi.files.close(pi.volume)
+    pi.files.snapshot(pi.volume, 1)
+    pi.open(2).file.unlink()
 
 
 def test_the_first_data_is_whole_when_its_service_starts(tmp_path, last):

@@ -170,7 +170,8 @@ def apply_spool(top: Path, spool: Path) -> None:
         snapshot = top / record.name
         if snapshot.exists():
             _run_btrfs("subvolume", "delete", str(snapshot))
-        (top / "spare").unlink(missing_ok=True)
+        for spare in top.glob("spare*"):
+            spare.unlink(missing_ok=True)
         _run_btrfs("receive", "--quiet", "--chroot", str(top), stream=zlib.decompress(record.packed))
         _run_btrfs("filesystem", "sync", str(top))
         with open_descriptor(top / f"{record.name}.done", os.O_WRONLY | os.O_CREAT) as mark:

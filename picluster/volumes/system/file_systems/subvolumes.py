@@ -20,7 +20,8 @@ from picluster.volumes.system.btrfs_kernel import (
 )
 
 LONGEST_COPY_S = 86_400.0
-SPARE_MIB = 8
+START_SPARE = "spare-for-start"
+SPARE_MIB = {START_SPARE: 4, "spare": 8}
 MIB = 1 << 20
 
 
@@ -77,25 +78,28 @@ def delete_snapshot(top: Path, name: str) -> None:
         delete_subvolume(top / name)
 
 
-def write_with_spare_space(top: Path, write: Callable[[], object]) -> None:
-    """Call `write`, and if it fails, free the volume's spare space and call it again. Then reserve that space anew.
+def write_with_spare_space(top: Path, write: Callable[[], object], *, is_in_use: bool) -> None:
+    """Call `write`, and if it fails, free the volume's spare space and call it again. Then reserve that space again.
 
-    Without a new snapshot the old one could not be deleted, and would keep the space of deleted files for ever. `top` is the
-    mount point of the volume's btrfs file system.
+    Without a new snapshot the old one could not be deleted, and would keep the space of deleted files forever. A running app
+    may take the freed space first, so a part of it is freed only while the volume is not in use: that lets the app start.
+    `top` is the mount point of the volume's btrfs file system.
     """
-    spare = top / "spare"
     try:
         write()
     except (VolumeError, OSError):
-        if not spare.exists():
+        spares = [top / name for name in SPARE_MIB if (top / name).exists() and not (is_in_use and name == START_SPARE)]
+        if not spares:
             raise
-        spare.unlink()
+        for spare in spares:
+            spare.unlink()
         sync_file_system(top)
         write()
     finally:
-        with suppress(OSError), spare.open("ab") as file:  # as much as there is; the next call takes the rest
-            for offset in range(file.tell(), SPARE_MIB * MIB, MIB):
-                os.posix_fallocate(file.fileno(), offset, MIB)
+        for name, size_mib in SPARE_MIB.items():
+            with suppress(OSError), (top / name).open("ab") as file:  # as much as there is; the next call takes the rest
+                for offset in range(file.tell(), size_mib * MIB, MIB):
+                    os.posix_fallocate(file.fileno(), offset, MIB)
 
 
 def write_turn_file(top: Path, turn: int) -> None:
