@@ -14,7 +14,7 @@ FIXED = (
 """How their names begin."""
 COVERED = {
     "addresses/test_histories": "services/firewall services/systemd services/old_addresses services/links agent discovery",
-    "addresses/test_network_managers": "services/old_addresses controller/old_addresses",
+    "addresses/test_network_managers": "services/old_addresses controller/old_addresses provision/systemd",
     "addresses/test_unchanged_devices": "services/old_addresses controller/old_addresses apps/links provision/ssh",
     "addresses/test_undisturbed_apps": "services/old_addresses services/links apps/moves volumes agent/hosting",
     "apps/test_as_under_docker": "apps/compose services/containers services/sections services/system services/rules",
@@ -31,7 +31,6 @@ COVERED = {
     "apps/test_new_settings": "services/updates controller/plan",
     "apps/test_older_copy": "core/conditions services/commands",
     "apps/test_writers_in_a_pause": "services/system services/files services/timers services/card backup/system",
-    "apps/test_outside_volumes": "services/layers services/systemd services/containers",
     "apps/test_slow_starts": "services/rules services/daemon",
     "apps/test_pauses": "agent failover services/daemon services/rules volumes/daemon",
     "apps/test_rehearsed_takeovers": "services/rehearsals services/daemon core/conditions",
@@ -57,7 +56,10 @@ COVERED = {
     "cluster/test_standing": "lab/booted lab/commands",
     "cluster/test_real_cuts": "lab/booted",
     "cluster/test_worst_days": "controller/recovery backup volumes",
-    "moves/test_container_layers": "apps/moves",
+    "layers/test_as_under_docker": "services/layers services/systemd services/updates apps/moves/layers",
+    "layers/test_common_apps": "services/layers services/checks",
+    "layers/test_docker_side": "apps/moves",
+    "layers/test_on_pis": "services/layers services/systemd services/containers",
     "moves/test_docker_settings": "apps/moves/settings",
     "moves/test_random_mounts": "apps/moves apps/mounts",
     "moves/test_old_side": "apps/moves",
