@@ -2,13 +2,14 @@
 #
 ## Most people need only these:
 ##   make demo                 virtual Pis on this machine: pull a plug, and watch the address move
-##   make quick                the fast tests, for use between edits; a minute
-##   make test                 all tests except the long ones; up to ten minutes on two cores. As root it installs the programs that they need
+##   make test                 the fast tests, and a failover between real agents; about three minutes on two cores
+##   make quick                the fast tests alone, as in: make quick ARGS=tests/inventory
 ##   make check                formatting, lint and types; the controller's types also for macOS and Windows
 ##   make format               fix what the formatter and the linter can fix
 ##   make clean                remove what make has set up here, and the tools' caches
 ##
 ## Longer tests (* needs root):
+##   make test-all             also the slow tests; up to ten minutes. As root it installs the programs that they need
 ##   make programs           * install what all tests need (tests/programs.py), with apt and without starting a daemon
 ##   make simulate             the failover rules under faults from new seeds, as in: make simulate SEEDS=2000 FIRST=0
 ##   make scenarios            faults of networks and machines on virtual Pis, and other tests that take seconds each
@@ -54,6 +55,7 @@ BINFMT := /proc/sys/fs/binfmt_misc
 SEEDS  ?= 200
 CUTS   ?= 100
 ARGS   ?=
+FAST   := not slow and not scenario and not machine and not timed
 PROGRAMS := $(PYTHON) -B -m tests.programs
 # Debian's Python comes without pip, but anybody may download the package that has it.
 WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && apt-get download -qq python3-pip-whl && \
@@ -63,7 +65,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: release-check bench-idle bench-planned-work bench-app-edit bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: release-check bench-idle bench-planned-work bench-app-edit bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test test-all scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n -E 's/^## ?//p' Makefile
 
@@ -71,8 +73,8 @@ help:
 $(VENV)/console: pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "picluster needs Python 3.11 or newer; set PYTHON=python3.x"; exit 1; }
 	@echo "setting up $(VENV) …"
-	@$(PROGRAMS) --if-root ensurepip
 	@test -x $(BIN)/pip || $(PYTHON) -m venv $(VENV) >/dev/null 2>&1 || ($(WITHOUT_ENSUREPIP)) || \
+	    { $(PROGRAMS) --if-root ensurepip && $(PYTHON) -m venv --clear $(VENV) >/dev/null 2>&1; } || \
 	    { echo "cannot make $(VENV) with pip in it. On Debian and Ubuntu: sudo apt install python3-venv"; exit 1; }
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[console]'
 	@touch $@
@@ -89,9 +91,12 @@ programs:
 	@$(PROGRAMS) all
 
 quick: $(VENV)/dev
-	@$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not scenario and not machine and not timed" $(ARGS)
+	@$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "$(FAST)" $(ARGS)
 
 test: $(VENV)/dev
+	@$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "smoke or ($(FAST))" $(ARGS)
+
+test-all: $(VENV)/dev
 	@$(PROGRAMS) --if-root test
 	@$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal $(ARGS)
 

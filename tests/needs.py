@@ -53,12 +53,12 @@ def closing_line(reasons, *, has_apt, without_long=False):
     install = "sudo make programs, which starts no daemon" if has_apt else f"on Debian: apt install {' '.join(packages)}"
     counts = {
         f"for missing programs ({install})": sum(bool(match["packages"]) for match in found),
-        "for lack of root (sudo make test)": sum(bool(match["root"]) and not match["packages"] for match in found),
+        "for lack of root (sudo make test-all)": sum(bool(match["root"]) and not match["packages"] for match in found),
         "for lack of history (a whole git clone)": sum(reason.endswith(NO_HISTORY) for reason in reasons),
     }
     counts["that this machine cannot run (ARGS=-rs says why)"] = len(reasons) - sum(counts.values())
     parts = [f"{count} {why}" for why, count in counts.items() if count]
-    parts += ["the long ones (make scenarios; sudo make machines)"] if without_long else []
+    parts += ["the long ones (make test-all scenarios; sudo make machines)"] if without_long else []
     return f"Tests left out: {', '.join(parts)}" if parts else ""
 
 

@@ -66,7 +66,7 @@ FOR_TEST = {
     "zsh": "zsh",
     "zstd": "zstd",
 }
-"""What `make test` needs: the packages by the name of a program. A name with a slash is a pattern for a file."""
+"""What `make test-all` needs: the packages by the name of a program. A name with a slash is a pattern for a file."""
 FOR_LONGER_TARGETS = {
     "/var/lib/dpkg/info/busybox-static.list": "busybox-static",
     "certutil": "libnss3-tools",

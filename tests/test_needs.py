@@ -22,7 +22,7 @@ def test_the_reason_names_root_and_the_packages(monkeypatch):
 
 def test_a_run_without_skips_names_the_long_tests_if_it_has_left_them_out():
     assert needs.closing_line([], has_apt=True) == ""
-    assert "(make scenarios; sudo make machines)" in needs.closing_line([], has_apt=True, without_long=True)
+    assert "(make test-all scenarios; sudo make machines)" in needs.closing_line([], has_apt=True, without_long=True)
 
 
 def test_a_program_has_to_be_in_the_list():

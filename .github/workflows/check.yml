@@ -31,4 +31,4 @@ jobs:
       - name: Allow the network namespaces that the tests run in
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make check
-      - run: make test
+      - run: make test-all

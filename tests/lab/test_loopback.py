@@ -68,6 +68,16 @@ def test_a_holder_cut_off_lets_go_before_another_takes_over(world: LoopbackWorld
     assert world.client.ledger.double_ms == 0
 
 
+@pytest.mark.smoke
+def test_another_agent_answers_after_the_holders_plug_is_pulled(world: LoopbackWorld) -> None:
+    Director(world).start()
+    first = holder(world)
+    world.cut(first)
+    until(world, lambda: answering(world) not in ("", first))
+    until(world, lambda: TAKEN in said(world, holder(world)))
+    assert world.client.ledger.double_ms == 0
+
+
 def test_a_frozen_holder_keeps_its_port_and_lets_go_before_anything_else_when_it_thaws(world: LoopbackWorld) -> None:
     Director(world).start()
     frozen = holder(world)

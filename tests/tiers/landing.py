@@ -1,6 +1,7 @@
 """What has to hold at every landing, within 25 minutes on two cores. It needs root, and installs what else it needs.
 
-It runs make demo, make check, make test, the fixed stories, and as many others as fit. The rest is for make release-check.
+It runs make demo, make check, make test, make test-all, the fixed stories, and as many others as fit. The rest is for
+make release-check.
 """
 
 import argparse
@@ -42,7 +43,7 @@ def changes_since(commit, checkout=ROOT):
 def list_stories(directory):
     """Those of the first tier, and those of the second."""
     file = directory / "tiers.json"
-    command = make("test", "--collect-only", "-qq", "-m", "", f"--list-stories={file}", WORKERS=0)
+    command = make("test-all", "--collect-only", "-qq", "-m", "", f"--list-stories={file}", WORKERS=0)
     done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode:
         sys.exit(f"the tests cannot be collected:\n{done.stdout[-5_000:]}")
@@ -87,9 +88,9 @@ class Landing:
         """Each runs once: as an ordinary user on a bare system if it can, else here."""
         with self.journal.path.open("a") as file:
             self.journal.path.chmod(0o666)  # that user reaches it by this descriptor alone
-            command = [".ci/bare", "nohup", *make("test", FEW_FAILURES, f"--journal=/dev/fd/{file.fileno()}")]
+            command = [".ci/bare", "nohup", *make("test", FEW_FAILURES, f"--journal=/dev/fd/{file.fileno()}"), "test-all"]
             self._stage("bare", command, descriptors=[file.fileno()])
-        self._stage("test", make("test", FEW_FAILURES, f"--journal={self.journal.path}"))
+        self._stage("test", make("test-all", FEW_FAILURES, f"--journal={self.journal.path}"))
 
     def _room_left_s(self, scenarios):
         """On a slower machine than the recorded one, fewer stories fit."""

@@ -37,7 +37,7 @@ def pytest_configure_node(node):
 
 
 def story_of(item):
-    """Empty for a test of `make test`."""
+    """Empty for a test of `make test-all`."""
     if item.get_closest_marker("machine") or is_second_tier(item):
         return item.nodeid.partition("[")[0]
     return item.nodeid.partition("::")[0] if item.get_closest_marker("scenario") else ""
