@@ -73,7 +73,7 @@ def test_a_cross_is_a_fault_and_so_is_no_answer(result, faults):
 
 
 def test_the_manual_lists_exactly_what_is_excused():
-    section = MANUAL.read_text().partition("## What cannot be had\n")[2].partition("\n## ")[0]
+    section = MANUAL.read_text().partition("## Differences from Docker\n")[2].partition("\n## ")[0]
     assert [" ".join(item.split()) for item in section.split("\n- ")[1:]] == list(LIMITS)
 
 
