@@ -15,7 +15,7 @@ def test_the_reason_names_root_and_the_packages(monkeypatch):
     reasons = [needs.lack("git", "root"), needs.lack("root", "btrfs"), needs.lack("sshd"), "no VLANs"]
     assert needs.closing_line([*reasons, needs.NO_HISTORY], has_apt=True) == (
         "Tests left out: 2 for missing programs (sudo make programs, which starts no daemon), 1 for lack of root (sudo make "
-        "test), 1 for lack of history (a whole git clone), 1 that this machine cannot run (ARGS=-rs says why)"
+        "test-all), 1 for lack of history (a whole git clone), 1 that this machine cannot run (ARGS=-rs says why)"
     )
     assert "(on Debian: apt install btrfs-progs openssh-server)" in needs.closing_line(reasons, has_apt=False)
 
