@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import IPv4Address
+from pathlib import Path
 
 from picluster.apps.compose.network import DOCKER_ADDRESS
 from picluster.apps.labels import list_scheduled_jobs
@@ -15,8 +16,8 @@ from picluster.core.model.services import Service
 from picluster.inventory.apps import AppSource, Weight, apps_of
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.inventory.survival import AppNeeds
+from picluster.provision.secrets import locate_secrets
 from picluster.services.containers.name_server import GATEWAY
-from picluster.services.install.service_files import list_missing_files
 from picluster.services.links.peers import DOCKER_GATEWAY, get_links, get_network
 
 HOME_ADDRESS = re.compile(r"(?<![\d.])(?:192\.168|10\.(?!88\.)\d{1,3})\.\d{1,3}\.\d{1,3}(?![\d.]|/\d)")
@@ -78,9 +79,19 @@ def _find_second_servers(inventory: Inventory) -> dict[str, list[tuple[Weight, s
 
 
 def _list_missing_files(app: AppSource, source: str) -> tuple[str, ...]:
-    files = [path for spec in app.specs for _, path in spec.files if path not in app.files]
-    secrets = [name for spec in app.specs for _, name in spec.secrets if name not in app.secrets]
-    return list_missing_files(source, files, secrets)
+    """Return the app's files and secrets that this machine lacks, by their paths from the inventory's folder."""
+    folder, secrets = Path(source).parent, locate_secrets(Path(source))
+    places = {path: folder / path for spec in app.specs for _, path in spec.files if path not in app.files}
+    names = (name for spec in app.specs for _, name in spec.secrets if name not in app.secrets)
+    places |= {f"{secrets.name}/{name}": secrets / name for name in names}
+    return tuple(name for name, place in places.items() if not _may_exist(place))
+
+
+def _may_exist(path: Path) -> bool:
+    try:
+        return path.exists()
+    except OSError:  # `up` says why it cannot be read
+        return True
 
 
 def _list_lost_jobs(app: AppSource, service: Service) -> Iterator[str]:

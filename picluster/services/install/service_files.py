@@ -6,7 +6,7 @@ All are read before any node is contacted, so that missing files are reported be
 from __future__ import annotations
 
 import stat
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import TypeVar
 
@@ -20,7 +20,7 @@ from picluster.core.portable.permissions import is_private, suggest_make_private
 from picluster.errors import InventoryError, Mistake, PiclusterError
 from picluster.inventory.apps import apps_of
 from picluster.provision.node_context import SourceFile
-from picluster.provision.secrets import Secrets, locate_secrets
+from picluster.provision.secrets import Secrets
 from picluster.provision.steps import MAX_INLINE_BYTES
 from picluster.services.install.seed_archives import pack_seed_archive
 
@@ -51,21 +51,6 @@ class ServiceFiles:
 
     files: Mapping[str, SourceFile]
     secrets: Mapping[str, bytes]
-
-
-def list_missing_files(inventory: str, files: Iterable[str], secrets: Iterable[str]) -> tuple[str, ...]:
-    """Return those of the files and secrets that this machine lacks, by their paths from the inventory's folder."""
-    path = Path(inventory)
-    places = {name: path.parent / name for name in files}
-    places |= {f"{locate_secrets(path).name}/{name}": locate_secrets(path) / name for name in secrets}
-    return tuple(name for name, place in places.items() if not _may_exist(place))
-
-
-def _may_exist(path: Path) -> bool:
-    try:
-        return path.exists()
-    except OSError:  # `up` says why it cannot be read
-        return True
 
 
 def read_service_files(
