@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from picluster.services.files.system.container_side import LAYER_OPTION
 from picluster.services.layers.places import DISPOSABLE, STORED_TARGET, TEMPORARY_PATHS
 from tests.podman import OWNER, own_podman
 
@@ -99,6 +100,11 @@ def test_a_known_directory_is_left_out_from_the_first_start(app):
     app.podman.script.write(f"{DISPOSABLE[1:]}/app", "/var/log/app/\n")
     assert app.run("mkdir -p /var/log/app; echo 1 >/var/log/app/big; ls /var/log/app") == "big\n"
     assert list(app.volume.rglob("big")) == []
+
+
+def test_cp_can_tell_the_layer_from_the_temporary_directories(app):
+    rows = [line.split() for line in app.run("cat /proc/mounts").splitlines()]
+    assert [row[1] for row in rows if LAYER_OPTION.decode() in row[3].split(",")] == ["/"]
 
 
 def test_no_link_leads_out_of_the_container(app):

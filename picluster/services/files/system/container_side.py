@@ -26,6 +26,8 @@ from picluster.services.files.system.unpacking import Owners, unpack_tree
 from picluster.services.system.container_entry import ContainerEntry, enter_container
 
 HAS_STOPPED = "the container has stopped. Try again when picluster ps shows it running"
+LAYER_OPTION = b"upperdir=files"
+"""`picluster-step` mounts the layer that a container keeps with this option."""
 
 
 def copy_files(order: CopyOrder, entry: ContainerEntry) -> None:
@@ -44,8 +46,8 @@ def copy_files(order: CopyOrder, entry: ContainerEntry) -> None:
         if order.is_upload:
             owners = Owners.SOURCE if order.keeps_owners else Owners.DESTINATION
             place = unpack_tree(sys.stdin.buffer, order.path, owners, is_one_tree=order.is_one_tree, mounts=mounts)
-            file_system = next(mounts[folder] for folder in (place, *place.parents) if folder in mounts)
-            print(json.dumps(to_plain(CopySummary(place=str(place), is_temporary=file_system in ("overlay", "tmpfs")))))
+            is_temporary = next(mounts[folder] for folder in (place, *place.parents) if folder in mounts)
+            print(json.dumps(to_plain(CopySummary(place=str(place), is_temporary=is_temporary))))
         else:
             tree = list_tree(order.path, follow_link=order.follow_link)
             print(json.dumps(to_plain(CopySummary(tree.size_bytes, tree.describe_left_out()))))
@@ -55,10 +57,14 @@ def copy_files(order: CopyOrder, entry: ContainerEntry) -> None:
         raise PiclusterError(HAS_STOPPED)
 
 
-def _read_mounts(pid: int) -> dict[Path, str]:
-    """Return the file system type of each mount point that the process sees (man 5 fstab)."""
+def _read_mounts(pid: int) -> dict[Path, bool]:
+    """Return for each mount point that the process sees whether its files are temporary (man 5 fstab)."""
     rows = map(bytes.split, Path(f"/proc/{pid}/mounts").read_bytes().splitlines())
-    return {Path(os.fsdecode(row[1].decode("unicode_escape").encode("latin-1"))): row[2].decode() for row in rows}
+    return {
+        Path(os.fsdecode(path.decode("unicode_escape").encode("latin-1"))): kind in (b"overlay", b"tmpfs")
+        and LAYER_OPTION not in options.split(b",")
+        for _, path, kind, options, *_ in rows
+    }
 
 
 def _interrupt_when_process_ends(pidfd: int) -> None:
