@@ -3,6 +3,7 @@ LEDs show is read from the GPIO controller's registers."""
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -68,7 +69,7 @@ class Owner:
         for _ in range(4):
             self.pi.let_pass(5)
             said = self.type("up", "--yes", code=None)
-            if "nothing was received for" not in said and "sends nothing for" not in said:
+            if not re.search(r"(nothing was received for|sends nothing for|within) \d+ s", said):
                 break
         assert "the address web is held by pi1" in said
         assert "✗" not in said
