@@ -2,7 +2,7 @@
 
     picluster docs              list the pages by purpose, with their titles
     picluster docs backup       show one page; its path in the repository works too
-    picluster docs changelog    show what is new, and what to mind before an upgrade
+    picluster docs changelog    show what is new, and what to know before an upgrade
 
 On a terminal, a page opens in your pager (PAGER).
 """

@@ -18,7 +18,7 @@ VERBS = {
     "vpn": "list, add or remove the devices that may connect from outside",
     "backup": "back up the data of services, and list the versions",
     "restore": "restore a service's data from a backup",
-    "recover": "get the cluster back after Pis, cards or this computer are lost",
+    "recover": "recover the cluster after losing Pis, cards or this computer",
     "rehearse": "test a restore without touching the running service",
     "status": "show the state; exit code 0 healthy, 1 degraded, 2 down",
     "watch": "show the live dashboard of a running cluster",
@@ -29,7 +29,7 @@ VERBS = {
     "lights": "explain the status LEDs, or show how each board is lit",
     "identify": "make a board's LEDs blink so that you can find it",
     "move": "move a floating address to another node",
-    "standby": "let a node hold no address, but keep voting",
+    "standby": "move addresses off a node; it keeps voting",
     "active": "end a node's standby",
     "maintenance": "leave services alone while you work on nodes",
     "run": "run a command on all nodes in parallel",
@@ -67,7 +67,7 @@ COMPOSE_WORDS = {
     "exec": "run a command or a shell in an app's container",
     "cp": "copy files into an app's container, or out of it",
     "update": "look for newer images of your apps; `up` installs them",
-    "rollback": "undo an app's last update, also in its data",
+    "rollback": "undo an app's last update, data included",
 }
 """Parts of `services` that work without that word, with their help lines."""
 EVERYDAY = {
@@ -76,21 +76,21 @@ EVERYDAY = {
         "new, image": "create a cluster; write its SD cards",
         "services": "add and remove containers and Compose apps",
         "up": "set up the Pis, or apply your changes; asks first",
-        "notify, drill": "get failures on your phone; crash a Pi as a test",
+        "notify, drill": "get alerts on your phone; crash a Pi as a test",
     },
     "Every day": {
-        "status, watch": "show whether all is well; open the live dashboard",
+        "status, watch": "show the cluster's health; open the live dashboard",
         "ps, logs": "list your apps; show the log of an app or a Pi",
         "stop, start, restart": "stop an app, start it again, or both",
         "exec, cp": "run a command in a container; copy files in or out",
         "update, rollback": "look for newer images; undo an app's last update",
         "system-update": "install Debian's updates, one Pi at a time",
-        "backup, restore": "back up the data of your apps; get it back",
+        "backup, restore": "back up the data of your apps; restore it",
     },
     "When something is wrong": {
         "doctor": "find problems and fixes; --report for a bug report",
         "node": "replace, add or remove a Pi",
-        "recover": "get all back after Pis or this computer were lost",
+        "recover": "recover after losing Pis or this computer",
     },
 }
 """The sections of `picluster --help`, which has to fit one screen."""

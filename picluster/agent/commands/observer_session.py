@@ -63,7 +63,7 @@ class ObserverOptions(InventoryOption):
         parse=seconds,
         default=3.0,
         metavar="S",
-        help="wait at most so many seconds for the nodes to report (default: 3)",
+        help="how many seconds to wait for the nodes to report (default: 3)",
     )
 
 

@@ -54,7 +54,7 @@ class AddOptions(InventoryOption, AnswerOptions, JsonOption, VerboseOption):
     docker_host: str | None = option(
         "--from",
         metavar="USER@HOST",
-        help="add the apps that Docker runs on the named machine; `picluster up` then moves them in",
+        help="add the apps that Docker runs on the named machine; `picluster up` then migrates them",
     )
 
 

@@ -3,8 +3,8 @@
     picluster backup                back up all services, each on the node where it runs
     picluster backup wiki           back up only this service
     picluster backup --list         list the versions, and when each service was last rehearsed
-    picluster backup --repair       read the whole repository, and mend what is damaged
-    picluster backup --sheet        show the sheet to print: all that picluster recover needs if everything is lost
+    picluster backup --repair       read the whole repository, and fix any damage
+    picluster backup --sheet        show a printable sheet with what picluster recover needs after a total loss
 
 Backups also run every night. To set them up, or to restore without picluster, see docs/guides/backup.md.
 
@@ -48,7 +48,7 @@ class BackupOptions(InventoryOption, PlaceOptions):
         "SERVICE", completes=Completion.SERVICES, help="the apps or services to back up or list (default: all)"
     )
     list: bool = flag("--list", exclusive="action", help="list the stored versions of each service, and make no backup")
-    repair: bool = flag("--repair", exclusive="action", help="read the whole repository, and mend any damage")
+    repair: bool = flag("--repair", exclusive="action", help="read the whole repository, and fix any damage")
     sheet: bool = flag(
         "--sheet", exclusive="action", help="show the backup password and the steps to recover a lost cluster, for printing"
     )

@@ -261,7 +261,7 @@ COMMAND = CommandGroup(
         "write the SD cards of nodes",
         Command(FlashOptions, run_flash),
         "Each card gets the operating system, and the name, login and keys of its node. All data on the card is lost.\n"
-        "On Windows and macOS the command leads you through Raspberry Pi Imager. See docs/guides/cards.md.\n\n"
+        "On Windows and macOS the command guides you through Raspberry Pi Imager. See docs/guides/cards.md.\n\n"
         "    picluster image flash pi1                                     write one card, and ask which disk it is\n"
         "    picluster image flash pi1=sdb pi2=sdc --image bookworm-arm64  write two cards at once, with another system",
     ),

@@ -3,9 +3,9 @@
     picluster float 192.168.1.11           the Pis answer at this address; if it is a Pi's, that Pi gets another
     picluster float 192.168.1.11 --undo    give it back
 
-Each former port leads to its app. A machine that is no node has to be switched off first. See docs/guides/old-address.md.
+Each old port is forwarded to its app. If the machine is not a node, switch it off first. See docs/guides/old-address.md.
 
-Exit code 0: done, or declined; 1: done, but not all is well; 2: refused.
+Exit code 0: done, or declined; 1: done, but with problems; 2: refused.
 """
 
 from __future__ import annotations

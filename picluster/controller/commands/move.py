@@ -4,7 +4,7 @@
     picluster move web --to pi3 -i home    move web in the cluster home, if you have several inventories
     picluster move --balance               spread the apps over the Pis, one at a time
 
-An address alone does not answer for a few milliseconds. Services keep running while their data is copied, then stop, and
+A bare address is down for a few milliseconds. Services keep running while their data is copied, then stop, and
 start on the other node. If that node could not run them, or does not get all data, they stay where they are.
 See docs/guides/nodes.md.
 
@@ -33,10 +33,10 @@ class MoveOptions(AgentOptions):
     address: str | None = word(
         "ADDRESS", completes=Completion.ADDRESSES, default=None, help="the floating address's name, such as web"
     )
-    to: str | None = option("--to", completes=Completion.NODES, metavar="NODE", help="the node that is to hold the address")
+    to: str | None = option("--to", completes=Completion.NODES, metavar="NODE", help="the node to move the address to")
     force: bool = flag("--force", help="move even to a node where a service has failed; no data is lost")
-    no_wait: bool = flag("--no-wait", help="return as soon as the move has begun")
-    balance: bool = flag("--balance", help="move apps from the Pis with most to those with fewest")
+    no_wait: bool = flag("--no-wait", help="return as soon as the move starts")
+    balance: bool = flag("--balance", help="spread the apps evenly over the Pis")
     dry_run: bool = flag("--dry-run", help="with --balance, only show the moves")
     json: bool = flag("--json", help="with --balance, print the moves as JSON")
 

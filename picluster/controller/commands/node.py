@@ -64,7 +64,7 @@ class AddOptions(InstallOptions):
 class RemoveOptions(InventoryWord, OwnMachineOption, YesOption):
     node: str = word("NODE", completes=Completion.NODES, help="the name of the node, such as pi3")
     reset: bool = flag("--reset", help="also uninstall picluster from the node")
-    gone: bool = flag("--gone", help="do not wait for the node's vote, since it is switched off for good")
+    gone: bool = flag("--gone", help="do not wait for the node's vote, since it is permanently off")
 
 
 class ReplaceOptions(InstallOptions):
@@ -307,7 +307,7 @@ COMMAND = CommandGroup(
         "move a node's addresses away, and take the node out of the cluster",
         Command(RemoveOptions, run_remove),
         "    picluster node remove pi3 --reset    remove pi3, and uninstall picluster there\n"
-        "    picluster node remove pi3 --gone     remove a Pi that is switched off for good\n\n"
+        "    picluster node remove pi3 --gone     remove a Pi that is permanently off\n\n"
         "After an interruption, run the command again. See docs/guides/nodes.md.",
     ),
     Subcommand(

@@ -1,12 +1,12 @@
-"""Bring the cluster back after Pis, cards or this computer were lost.
+"""Recover the cluster after losing Pis, cards or this computer.
 
-    picluster recover                                look at what is left, ask, and go on with it
+    picluster recover                                find what is left, ask, and recover from it
     picluster recover --dry-run                      only say what was found, and what would be lost
-    picluster recover --use wiki=3fa9c1d2            choose the data of a service, where it asks you to
+    picluster recover --use wiki=3fa9c1d2            choose which data a service uses, when asked to
     picluster recover --from sftp:me@nas:/backup     on a new computer: get inventory and secrets from the backup first
     picluster recover --from 192.168.1.23            get inventory and secrets from the Pi that keeps the backups
 
-It lets a minority go on alone, takes the newest of copies, disks and backups, and sets up new cards. It deletes no
+It lets a minority run alone, picks the newest data from copies, disks and backups, and sets up new cards. It deletes no
 data. After an interruption, run it again. See docs/guides/lost.md.
 
 Exit code 0: all services run; 1: some do not, or no Pi answers; 2: nothing was done.
@@ -50,7 +50,7 @@ class RecoverOptions(InventoryWord, YesOption):
         "--use",
         parse=_parse_data_choice,
         metavar="NAME=DATA",
-        help="go on with this data of a service; recover prints the choices",
+        help="use this data for a service; recover prints the choices",
     )
     with_edits: bool = flag(
         "--with-edits", help="install the services of this inventory (default: those that the Pis run now)"

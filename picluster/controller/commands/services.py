@@ -18,8 +18,8 @@ COMMAND = CommandGroup(
         "ps",
         "list apps and services, and where each runs",
         "picluster.services.commands.list_services:PS",
-        "    picluster services ps              list all apps and services, with one row for each that is well\n"
-        "    picluster services ps immich       show all about one app\n"
+        "    picluster services ps              list all apps and services, one row for each healthy one\n"
+        "    picluster services ps immich       show one app in detail\n"
         "    picluster services ps immich -w    watch one app until Ctrl-C\n\n"
         "See docs/guides/services.md.",
     ),
@@ -60,9 +60,9 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "remove",
-        "take an app, service or site out of the inventory; its data stays",
+        "remove an app, service or site from the inventory; its data is kept",
         "picluster.apps.commands.remove_service",
-        "    picluster services remove wiki             take wiki out of the inventory\n"
+        "    picluster services remove wiki             remove wiki from the inventory\n"
         "    picluster services remove --delete-data    list the data that removed services have left\n\n"
         "`picluster up` then removes the service from the Pis. See docs/guides/services.md.",
     ),
@@ -80,7 +80,7 @@ COMMAND = CommandGroup(
         "update a service to the current version of its recipe; your changes stay",
         "picluster.apps.commands.renew_service",
         "    picluster services renew --dry-run    show what has changed in the recipes of your services\n"
-        "    picluster services renew mosquitto    take over the fixes for one service\n\n"
+        "    picluster services renew mosquitto    apply the fixes to one service\n\n"
         "See docs/guides/recipes.md.",
     ),
     Subcommand(
@@ -96,8 +96,8 @@ COMMAND = CommandGroup(
         "rollback",
         "return an app or service to the version and data from before its last update",
         "picluster.services.commands.rollback",
-        "    picluster services rollback wiki                go back to the earlier version and the earlier data\n"
-        "    picluster services rollback wiki --keep-data    go back to the earlier version, with the present data\n\n"
+        "    picluster services rollback wiki                restore the previous version and its data\n"
+        "    picluster services rollback wiki --keep-data    restore the previous version, keep the current data\n\n"
         "See docs/guides/updates.md.",
     ),
     Subcommand(
@@ -105,8 +105,8 @@ COMMAND = CommandGroup(
         "list, restore or delete the earlier data that picluster has set aside",
         "picluster.services.commands.kept_data",
         "    picluster services kept                       list that data on all nodes, with age and size\n"
-        "    picluster services kept --restore 3fa9c1d2    bring this data back, and set the present data aside\n"
-        "    picluster services kept --delete 3fa9c1d2     delete this data for good\n\n"
+        "    picluster services kept --restore 3fa9c1d2    restore this data, and set the current data aside\n"
+        "    picluster services kept --delete 3fa9c1d2     permanently delete this data\n\n"
         "See docs/guides/volumes.md.",
     ),
     Subcommand(
@@ -117,15 +117,15 @@ COMMAND = CommandGroup(
         "    picluster services rehearse immich    test the takeover of one app\n\n"
         "That node starts the app on a snapshot of its copy of the data, while the real app keeps running. To test\n"
         "the restore of a backup instead, use `picluster rehearse`. See docs/guides/takeovers.md. Exit code 0: each\n"
-        "app was tried, and answered.",
+        "app passed its rehearsal.",
     ),
     Subcommand(
         "accept",
-        "let a service start on an older copy of its data, or in a version that has had no trial",
+        "let a service start on an older copy of its data, or in an untested version",
         "picluster.services.commands.accept_version",
         "    picluster services accept wiki --dry-run    show what would be accepted\n"
         "    picluster services accept wiki              let wiki start with what the Pis have\n\n"
-        "If a machine with Docker is lost, this also lets the Pis start an app that they await from it or have\n"
+        "If a machine with Docker is lost, this also lets the Pis start an app that they were to get from it or have\n"
         "exported to it. See docs/guides/lost.md and docs/guides/updates.md.",
     ),
     Subcommand(
@@ -160,7 +160,7 @@ COMMAND = CommandGroup(
         "picluster.services.commands.exec_in_container",
         "    picluster services exec immich/server             open a shell in this container\n"
         "    picluster services exec immich/server ls /data    run one command there\n\n"
-        "As with Docker, -w is --workdir, and options stand before the name. -it is understood, and not needed. See\n"
+        "As with Docker, -w is --workdir, and options come before the name. -it is accepted, but not needed. See\n"
         "docs/guides/compose.md.",
     ),
     Subcommand(

@@ -2,7 +2,7 @@
 cluster.
 
     picluster up                        set up all nodes, including new Pis
-    picluster up immich                 apply only the edits of this app; other apps and services stay as they run
+    picluster up immich                 apply only the edits of this app; other apps and services are left unchanged
     picluster up --dry-run --diff       only show the plan and the changes to files
     picluster up --limit pi1,pi2        set up only these nodes
     picluster up --only agent,ssh       apply only these parts
@@ -13,7 +13,7 @@ If a node fails, the others continue. After an interruption, run it again. Runni
 a time. It ends when all services answer, and undoes an update of a service that fails. See docs/guides/up.md and
 docs/guides/updates.md.
 
-Exit code 0: as the inventory says, and healthy (with --dry-run: all nodes were planned); 1: something is left, or
+Exit code 0: applied, and healthy (with --dry-run: all nodes were planned); 1: work remains, or
 the cluster has problems; 2: all nodes failed, an edit was refused, or the command line was wrong.
 """
 
@@ -84,7 +84,7 @@ class UpOptions(
         metavar="TIME",
         help="how long to wait for missing nodes, such as 10m (default: do not wait)",
     )
-    no_rehearsal: bool = flag("--no-rehearsal", help="try no new version on a copy first, and wait for no rehearsal")
+    no_rehearsal: bool = flag("--no-rehearsal", help="do not test new versions on a copy, or wait for rehearsals")
     no_undo: bool = flag("--no-undo", help="keep new versions of services, even if they fail")
     overwrite: bool = flag(
         "--overwrite", help="undo what was applied from another copy of the inventory; --yes is not enough"

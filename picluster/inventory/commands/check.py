@@ -2,7 +2,7 @@
 load.
 
     picluster check                   check the only inventory here; no Pi is contacted
-    picluster check home --expand     show the sections that the apps of home.toml stand for
+    picluster check home --expand     show the sections that the apps of home.toml expand to
 
 The output ends with a line for each app and service that says whether it can fail over. Every mistake is reported
 with its line and its fix. docs/reference/inventory.md lists all keys.
@@ -26,7 +26,7 @@ from picluster.inventory.survival import describe_survival_of_all, list_possible
 
 
 class CheckOptions(InventoryWord):
-    expand: bool = flag("--expand", help="print the sections that each app stands for, and how the app differs from Docker")
+    expand: bool = flag("--expand", help="print the sections that each app expands to, and how the app differs from Docker")
     json: bool = flag("--json", help="print the whole inventory as JSON, with all defaults filled in")
 
 

@@ -1,13 +1,13 @@
 """Run a cluster of virtual Pis on this machine. Pull a plug, and watch another Pi take over.
 
     picluster demo                       open the dashboard of three virtual Pis
-    picluster demo --nodes 5 --script    play several faults on five Pis, and print the outages
+    picluster demo --nodes 5 --script    inject faults into five Pis, and print the outages
 
 The demo needs no Pi, no root and no configuration. In a terminal it opens the dashboard, where `?` lists the keys.
-Without a terminal, or with --script, it plays several faults by itself and prints the outages. See
+Without a terminal, or with --script, it injects several faults and prints the outages. See
 docs/start/demo.md.
 
-Exit code 0: all went well; 1: two Pis answered at once, or none took over.
+Exit code 0: success; 1: two Pis answered at once, or none took over.
 """
 
 from __future__ import annotations
@@ -43,13 +43,13 @@ class DemoOptions(Options):
         default="auto",
         help="how the Pis are connected; auto uses namespaces if they work, otherwise loopback (default: auto)",
     )
-    script: bool = flag("--script", help="play several faults without the dashboard, and print the outages")
-    json: bool = flag("--json", help="play the faults of --script, and print the results as JSON")
+    script: bool = flag("--script", help="inject faults without the dashboard, and print the outages")
+    json: bool = flag("--json", help="run as with --script, and print the results as JSON")
     picture: Path | None = option(
         "--picture",
         parse=Path,
         metavar="FILE",
-        help="play the faults of --script, and save the dashboard after the power cut as SVG",
+        help="run as with --script, and save the dashboard after the power cut as SVG",
     )
     animation: Path | None = option(
         "--animation", parse=Path, metavar="FILE", help="cut one Pi's power, and save the takeover as an animated SVG"

@@ -63,7 +63,7 @@ class LabUpOptions(JsonOption):
         "--like",
         choices=tuple(PROFILES),
         default="",
-        help="limit processor, memory and card to those of this board (default: no limits)",
+        help="limit CPU, memory and card to those of this board (default: no limits)",
     )
     debian: tuple[str, ...] = repeated(
         "--debian", metavar="[PI=]RELEASE", help="the release of Debian, 12 or 13, for all Pis or for one (default: 13)"
@@ -352,7 +352,7 @@ COMMAND = CommandGroup(
         "switch",
         "turn the lab's network switch, or one of its ports, off or on",
         Command(SwitchOptions, run_switch),
-        "    picluster lab switch off pi1    take the link from pi1\n"
+        "    picluster lab switch off pi1    disconnect pi1\n"
         "    picluster lab switch on         turn all ports on again",
     ),
     Subcommand(

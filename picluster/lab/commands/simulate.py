@@ -5,7 +5,7 @@ delays and repeats datagrams, machines that freeze, crash and lose power, moves 
     picluster simulate --seed 17 --transcript    print one simulation line by line
     picluster simulate --services --seeds 100    add services that may not run twice
     picluster simulate --gateway --seeds 100     simulate two nodes whose gateway breaks their tie
-    picluster simulate --recovery --seeds 100    let a majority die, be given up, and return
+    picluster simulate --recovery --seeds 100    lose a majority, recover, and let it return
 
 Two nodes must never answer for one address or run such a service, and after the last fault every address has to be held
 within the guaranteed time. If a simulation violates that, the exit code is 1, and the command that repeats it is printed.
@@ -42,7 +42,7 @@ class SimulateOptions(Options):
         "--jobs",
         parse=parse_count,
         metavar="N",
-        help="the number of simulations that run at once (default: one for each processor)",
+        help="the number of simulations that run at once (default: one per CPU)",
     )
     json: bool = flag("--json", help="print the report as JSON")
     seed: int | None = option("--seed", parse=int, metavar="N", help="run only the simulation with this seed")

@@ -1,4 +1,4 @@
-"""Run the notifier in the foreground. This daemon tells the owner of faults; `picluster notify add` sets it up.
+"""Run the notifier in the foreground. This daemon sends alerts about faults; `picluster notify add` sets it up.
 
     picluster notifier --status     print the state of the notifier that runs on this node
     picluster notifier --test 60    make it send a test message, and wait up to a minute for the result

@@ -1,11 +1,11 @@
-"""Get a message when something fails, and one when it is over.
+"""Get a message when something fails, and when it recovers.
 
     picluster notify -i home    check that the cluster home can reach its receivers
 
 A receiver's URL is a secret, so it is asked for or read from a file. `add` and `remove` update the nodes as
 `picluster up --only packages,agent` does. See docs/guides/notifications.md.
 
-Exit code 0: all is well; 1: a node or a receiver has a problem; 2: the command failed.
+Exit code 0: healthy; 1: a node or a receiver has a problem; 2: the command failed.
 """
 
 from __future__ import annotations

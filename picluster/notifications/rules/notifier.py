@@ -256,7 +256,7 @@ class Notifier:
     def queue_test_message(self, message_id: str, wall_s: float) -> None:
         """Queue a test message with this ID for all receivers, and end their pauses between retries. `wall_s` dates the
         message, in seconds since 1970."""
-        text = f"This is a test from {self._start.node}. You get one message when something fails, and one when it is over."
+        text = f"This is a test from {self._start.node}. You get one message when something fails, and when it recovers."
         message = Message(message_id, "Notifications work", text, Severity.INFO, wall_s, ("test",))
         self.ledger = self.ledger.with_message(message, self._receivers)
         for outbox in self.outboxes.values():

@@ -59,7 +59,7 @@ class PowerOptions(InventoryOption, YesOption, OwnMachineOption):
         "|".join(ACTIONS), choices=ACTIONS, help="switch the power on, off, or off and on again, or show its state"
     )
     force: bool = flag("--force", help="skip the checks, and cut the power even if no majority of voters is left")
-    dry_run: bool = flag("--dry-run", help="only show the outlets that would be switched, and their present state")
+    dry_run: bool = flag("--dry-run", help="only show the outlets that would be switched, and their current state")
     json: bool = flag("--json", help="print the result as JSON (off and cycle need --yes)")
 
 

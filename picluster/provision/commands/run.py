@@ -40,7 +40,7 @@ def parse_timeout(text: str) -> float:
 
 
 class RunOptions(InventoryOption, LimitOption):
-    root: bool = flag("--root", help="run the command as root, by sudo (default: as the login user)")
+    root: bool = flag("--root", help="run the command as root, with sudo (default: as the login user)")
     timeout: float | None = option(
         "--timeout",
         parse=parse_timeout,

@@ -1,4 +1,4 @@
-"""`picluster services accept`: starts a service on an older copy, or in a version that has had no trial on its data.
+"""`picluster services accept`: starts a service on an older copy, or in an untested version on its data.
 
 It also lets the Pis start an app that they await from Docker or have given away, if that machine is lost.
 """

@@ -40,7 +40,7 @@ class ExecOptions(ServiceArgument):
         "-e", "--env", metavar="NAME=VALUE", help="set this environment variable for the command; may be repeated"
     )
     no_tty: bool = flag(
-        "-T", "--no-tty", help="give the command no terminal (default: it gets one if you are at a terminal)"
+        "-T", "--no-tty", help="do not allocate a terminal (default: allocate one if you are at a terminal)"
     )
 
 

@@ -63,10 +63,10 @@ class KeptOptions(OptionalServiceArgument, YesOption, DryRunOption, JsonOption):
         "--restore",
         metavar="ID",
         exclusive="action",
-        help="put the kept data with this ID back into its volume; the present data is set aside",
+        help="put the kept data with this ID back into its volume; the current data is set aside",
     )
     delete: str | None = option(
-        "--delete", metavar="ID", exclusive="action", help="delete the kept data with this ID for good"
+        "--delete", metavar="ID", exclusive="action", help="permanently delete the kept data with this ID"
     )
     into: str | None = option(
         "--into",
@@ -75,7 +75,7 @@ class KeptOptions(OptionalServiceArgument, YesOption, DryRunOption, JsonOption):
         "For what a container had outside its mounts, a path such as /data restores only that directory",
     )
     any_version: bool = flag(
-        "--any-version", help="let --restore bring data back even if a later version of the service has written it"
+        "--any-version", help="let --restore restore data even if a later version of the service has written it"
     )
 
 

@@ -50,7 +50,7 @@ def new_update_id() -> str:
 
 class RollbackOptions(ServiceArgument, YesOption, DryRunOption, JsonOption):
     keep_data: bool = flag(
-        "--keep-data", help="go back to the earlier version, but keep the present data (default: the data goes back too)"
+        "--keep-data", help="restore the previous version, but keep the current data (default: roll the data back too)"
     )
 
 

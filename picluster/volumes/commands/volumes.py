@@ -153,9 +153,9 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "accept",
-        "use a node's older copy, if the node with the newest data is lost for good",
-        "The node must hold the service's address. The service goes on without the newer changes.\n\n"
-        "    picluster volumes accept pages --node pi2    go on with pi2's older copy",
+        "use a node's older copy, if the node with the newest data is permanently lost",
+        "The node must hold the service's address. The service continues without the newer changes.\n\n"
+        "    picluster volumes accept pages --node pi2    use pi2's older copy",
     ),
     _build_action(
         "check",
@@ -166,7 +166,7 @@ COMMAND = CommandGroup(
     _build_action(
         "discard",
         "give up a node's data, so that the data of another node can replace it",
-        "Use this for an outdated copy beside which a new one does not fit. Until that has arrived, the node has no copy.\n"
+        "Use this if an outdated copy leaves no room for a new one. The node has no copy until the new one arrives.\n"
         "For a mirror, use it after the other node's older copy was accepted, which then overwrites the newer data.\n\n"
         "    picluster volumes discard pages --node pi1    let the other copy replace pi1's",
     ),

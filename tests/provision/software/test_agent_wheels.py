@@ -173,7 +173,7 @@ def say(environment: Path, *words: str, **more: str) -> str:
 def test_what_is_sent_to_a_node_runs_there(installed: Path) -> None:
     assert say(installed, "picluster", "--version") == f"picluster {picluster.__version__}\n"
     assert "/etc/picluster/agent.toml" in say(installed, "picluster", "agent", "--help")
-    assert "let a node hold no address" in say(installed, "picluster", "help", "all")
+    assert "move addresses off a node" in say(installed, "picluster", "help", "all")
     assert "usage: picluster standby" in say(installed, "picluster", "standby", "--help")
     where = say(
         installed, "python", "-c", "import picluster.agent.daemon, picluster.discovery.system.mdns as m; print(m.__file__)"
