@@ -103,5 +103,5 @@ def test_the_template_of_the_vpn_keeps_all_of_its_lines(tmp_path):
     assert "DNS = 192.0.2.1, home\nExcludedApplications = a.b\n" in interface
     assert "AllowedIPs = 192.0.2.0/24, 10.0.0.0/8\n" in peer
     file.write_text(f"{lines}AllowedIPs = 192.0.2.0/24,\n    10.0.0.0/8\n")
-    with pytest.raises(PiclusterError, match=r"line 8 of device\.conf is no setting"):
+    with pytest.raises(PiclusterError, match=r"line 8 of device\.conf is not a setting"):
         configuration_of(file)

@@ -42,7 +42,7 @@ class HandoverChecks:
                 and moving
                 and (refusal := self.find_obstacle(inventory, held.address, self._member.choose_successor(now_ns, floating)))
             ):
-                raise ValueError(f"{refusal}. To go on without it: picluster services stop {moving[0].name}")
+                raise ValueError(f"{refusal}. To continue without it: picluster services stop {moving[0].name}")
             self.cancel_reasons.pop(held.address, None)
 
     def approve_move(self, now_ns: int, inventory: Inventory, address: str, to: str, *, force: bool) -> None:

@@ -206,7 +206,7 @@ class AddressInterfaces:
     def list_notices(self) -> tuple[str, ...]:
         """Return a sentence for each address that goes on another interface than the inventory names."""
         return tuple(
-            f"{floating.name} goes on {floating.interface} here: {configured}, which the inventory names, cannot carry it"
+            f"{floating.name} uses {floating.interface} here: {configured}, which the inventory names, cannot carry it"
             for floating in self._floating_by_name.values()
             if floating.priority_of(self._node) is not None
             and (configured := self._configured_interfaces[floating.name]) not in (AUTO, floating.interface)

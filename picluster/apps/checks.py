@@ -26,7 +26,7 @@ def check_old_side(examined: ExaminedNode, evidence: Evidence) -> Iterator[Findi
             names = shlex.join(side.running)
             yield bad(
                 f"{join_with_and(side.running)} runs under Docker too, on its old data",
-                "Stop it there. What it has written since the move is not on the Pis",
+                "Stop it there. What it has written since the migration is not on the Pis",
                 evidence.build_root_command(shlex.quote(f"docker update --restart=no {names} && docker stop {names}")),
             )
         if side.startable:
@@ -41,7 +41,7 @@ def check_old_side(examined: ExaminedNode, evidence: Evidence) -> Iterator[Findi
         if side.bypassed and evidence.inventory:
             yield _warn_of_bypass(evidence.inventory, find_unlisted_address(evidence.inventory, examined), side.bypassed)
         if side == OldSide():
-            yield good("Docker starts no app that has moved in")
+            yield good("Docker cannot start any migrated app")
 
 
 def _warn_of_bypass(inventory: Inventory, address: str, bypassed: Sequence[str]) -> Finding:
@@ -78,9 +78,9 @@ def check_old_addresses(evidence: Evidence) -> Iterator[Finding]:
                 f"{old} does not fail over, and {' and '.join(uses)}", f"Replace it {changes}. Or let it float", command
             )
         elif sides:
-            yield good(f"no device has used a moved app at {old} within a day")
+            yield good(f"no device has used a migrated app at {old} within a day")
     if not tasks and not any(node.new_address for node in inventory.nodes):
-        yield good("no app depends on the own address of its old machine")
+        yield good("no app depends on the address of its old machine")
 
 
 WHY = "an app that also runs under Docker does its work twice, and clients may write to its old data"

@@ -44,7 +44,7 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
     for place, damage in damages.items():
         yield warning(f"the backups at {place} failed their check", damage)
     if inventory.backup.node and not inventory.backup.also:
-        fix = 'A surge, fire or theft would take all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
+        fix = 'A surge, fire or theft would lose all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
         yield hint("every copy of the data and every backup is in these Pis", fix)
     now_s = median_low([patient.asked_s or patient.facts.clock_s for patient in evidence.patients] or [0.0])
     views = [view for patient in evidence.patients if patient.snapshot for view in patient.snapshot.services]
@@ -93,7 +93,7 @@ def _judge_service_record(name: str, record: Record, now_s: float, inventory_opt
     elif not record.rehearsed_s or now_s - record.rehearsed_s > REHEARSAL_DUE_S:
         ago = f"{format_duration(now_s - record.rehearsed_s)} ago" if record.rehearsed_s else "never"
         text = f"{name}: last backup {format_duration(age_s)} ago, rehearsed {ago}"
-        yield hint(text, "Try whether a restore would work", f"picluster rehearse {name}{inventory_option}")
+        yield hint(text, "Test whether a restore works", f"picluster rehearse {name}{inventory_option}")
     elif not record.rehearsed_well:
         yield warning(
             f"{name} would not run with its restored data: {record.rehearsal}",

@@ -112,9 +112,7 @@ def _warn_of_places(section: Table, places: Mapping[str, str], services: Sequenc
         section.warn("also", "this is the first place too", "Name another disk or server")
     for key, place in normalised_places.items():
         for volume in {volume for service in services for volume in service.volumes if is_within(place, volume.path)}:
-            section.warn(
-                key, f"it lies within the volume {volume.name}, and is lost with that", "Name another disk or server"
-            )
+            section.warn(key, f"it is inside the volume {volume.name}, and is lost with that", "Name another disk or server")
 
 
 def _parse_netloc(url: str) -> str | None:

@@ -65,7 +65,7 @@ def choose_target_volumes(service: Service, version: Version, into: Mapping[str,
         option = f"--into {unassigned_paths[0]}="
         fix = f"Name its volume with {option}{free_volumes[0].name}, or leave it out with {option}"
         raise DoesNotFitError(
-            f"this version has {unassigned_paths[0]}, which is no volume of {service.name} any more. {fix}"
+            f"this version has {unassigned_paths[0]}, which is not a volume of {service.name} any more. {fix}"
         )
     if not targets:
         raise DoesNotFitError(f"nothing of this version goes into a volume of {service.name}. Extract it with --to DIR")
@@ -157,7 +157,7 @@ class Restorer:
         """
         targets = {volume.path: volume for volume in plan.targets.values()}
         undo_plan = replace(self._measure_by_reading(self._job.list_versions([service])[-1], list(targets)), targets=targets)
-        self._require_fit_when_emptied(service, undo_plan, "the present data, if it had to come back,")
+        self._require_fit_when_emptied(service, undo_plan, "the current data, in case of a rollback,")
         return undo_plan
 
     def clear_volumes(self, plan: RestorePlan) -> None:

@@ -31,7 +31,7 @@ FIRST_BOOT = "init=/usr/lib/raspberrypi-sys-mods/firstboot"
 """The program that bookworm's kernel runs instead of init at the first boot."""
 PRESEED_PARAMETER = "rpi_preseed.config="
 UBUNTU_ROOT = "root=LABEL=writable"
-NEWER_IMAGE_ADVICE = "Use a newer image: `picluster image list` names them"
+NEWER_IMAGE_ADVICE = "Use a newer image: `picluster image list` shows them"
 
 
 class Mechanism(enum.Enum):

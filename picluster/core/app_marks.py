@@ -90,10 +90,10 @@ def describe_absence(mark: AppMark) -> str:
 def advise_on_absence(mark: AppMark) -> tuple[str, str]:
     """Return what the owner can do about an app that the Pis may not start, and the command for that."""
     if mark.place is AppPlace.AWAITED:
-        return "To move it in", "picluster up"
+        return "To migrate it", "picluster up"
     if mark.place.is_in_export:
         return "If that was interrupted", f"picluster services export {mark.app} --to {mark.host}"
-    return f'To move it in again, write from = "{mark.host}" in [apps.{mark.app}], and run', "picluster up"
+    return f'To migrate it again, write from = "{mark.host}" in [apps.{mark.app}], and run', "picluster up"
 
 
 def advise_on_lost_host(app: str) -> str:

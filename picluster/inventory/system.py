@@ -94,7 +94,7 @@ def _read_wifi(section: Table) -> WifiNetwork | None:
         return None
     ssid = wifi.read_string("ssid", '"home"', required=True)
     if ssid is not None and (not 1 <= len(ssid.encode()) <= LONGEST_SSID or "\0" in ssid):
-        wifi.add("ssid", f"{quote_value(ssid)} is no Wi-Fi name", f"Write the network's name, 1 to {LONGEST_SSID} bytes")
+        wifi.add("ssid", f"{quote_value(ssid)} is not a Wi-Fi name", f"Write the network's name, 1 to {LONGEST_SSID} bytes")
     secret = wifi.read_string("secret", '"wifi"')
     if secret is not None and not SECRET.fullmatch(secret):
         fix = 'Write the passphrase into a file in the cluster\'s secrets, and its name here, secret = "wifi"'

@@ -77,7 +77,7 @@ LIGHTS: Mapping[NodeState, Light] = {
 }
 IDENTIFYING = Light(Colour.BLUE, Pattern.CALL, "marked by `identify` or its button, to be found")
 """Blue, as on servers in racks. Lamps without blue show all their colours at once."""
-SERVICE_DOWN = Light(Colour.AMBER, Pattern.SOLID, "the address is here, and a service on this board is not well")
+SERVICE_DOWN = Light(Colour.AMBER, Pattern.SOLID, "the address is here, and a service on this board is unhealthy")
 """A board without an address shows the same problem as degraded."""
 NO_AGENT = Light(Colour.RED, Pattern.FAST, "no agent answers on this board: it can hold nothing")
 LOST = Light(Colour.RED, Pattern.BLIP, "gone: without power, or out of reach")
@@ -99,9 +99,9 @@ def light_of(node: NodeView | None, *, unwell: bool = False) -> Light:
     if node.unwell_services and node.state is NodeState.HOLDER:
         light = SERVICE_DOWN
     elif node.unwell_services and node.state is NodeState.READY:
-        light = replace(LIGHTS[NodeState.DEGRADED], reason="alive, and a service on this board is not well")
+        light = replace(LIGHTS[NodeState.DEGRADED], reason="alive, and a service on this board is unhealthy")
     if unwell and light.colour is not None:
-        return replace(light, colour=Colour.RED, reason=f"{light.reason}; red: the board is unwell")
+        return replace(light, colour=Colour.RED, reason=f"{light.reason}; red: the board is unhealthy")
     return light
 
 

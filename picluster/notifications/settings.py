@@ -90,10 +90,10 @@ def check_receiver(receiver: Receiver) -> None:
         raise PiclusterError(f"the token of {receiver.name} has spaces or special characters. Copy it again")
     if receiver.kind is Kind.APPRISE:
         if not (APPRISE_URL.fullmatch(receiver.url) and receiver.url.isprintable()):
-            raise PiclusterError(f"the address of {receiver.name} is no URL of Apprise, such as tgram://TOKEN/CHAT")
+            raise PiclusterError(f"the address of {receiver.name} is not an Apprise URL, such as tgram://TOKEN/CHAT")
     elif not _is_web_address(receiver.url):
         raise PiclusterError(
-            f"the address of {receiver.name} is no URL such as https://example.org/path. Write special characters as %XX"
+            f"the address of {receiver.name} is not a URL such as https://example.org/path. Write special characters as %XX"
         )
     elif receiver.kind is Kind.NTFY and not TOPIC.fullmatch(urlsplit(receiver.url).path.rpartition("/")[2]):
         raise PiclusterError(f"the address of {receiver.name} does not end with a topic, as https://ntfy.example.org/TOPIC")

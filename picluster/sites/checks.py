@@ -36,7 +36,7 @@ def check_site_names(evidence: Evidence) -> Iterator[Finding]:
     for name, addresses in lookups.addresses.items():
         if wrong_addresses := sorted({*addresses} - {*right_addresses}):
             fix = f"Correct it in your router, or wherever your home's DNS is: → {lookups.address}"
-            yield warning(f"{name} leads to {' and '.join(wrong_addresses)}", fix)
+            yield warning(f"{name} resolves to {' and '.join(wrong_addresses)}", fix)
 
 
 def check_ports(examined_node: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
@@ -45,25 +45,25 @@ def check_ports(examined_node: ExaminedNode, evidence: Evidence) -> Iterator[Fin
     node = inventory.node(examined_node.node) if inventory else None
     if not inventory or not node or not any(service.answers_at for service in list_planned_services(inventory, node)):
         if evidence.find_gathered(ResolvedSiteNames):
-            yield good("the front door does not run here")
+            yield good("the reverse proxy does not run here")
         return
     rivals = find_rivals(examined_node.facts.listeners, inventory)
     is_left_out = examined_node.facts.stamps.get(STAMP)
     if rivals and is_left_out:
-        yield warning(f"{describe_rivals(rivals)}, so the front door leaves this Pi out", advise_on_rivals(rivals))
+        yield warning(f"{describe_rivals(rivals)}, so the reverse proxy skips this Pi", advise_on_rivals(rivals))
     elif rivals:
         yield warning(
-            f"{describe_rivals(rivals)}, which the front door needs", "To leave this Pi out", evidence.build_up_command()
+            f"{describe_rivals(rivals)}, which the reverse proxy needs", "To skip this Pi", evidence.build_up_command()
         )
     elif is_left_out:
-        yield warning("the front door still leaves this Pi out, though its ports are free", "", evidence.build_up_command())
+        yield warning("the reverse proxy still skips this Pi, though its ports are free", "", evidence.build_up_command())
     elif examined_node.facts.listeners:
-        yield good("no other program has a port of the front door")
+        yield good("no other program uses the reverse proxy's ports")
 
 
 PART = Checks(
     (
         Check("site names", "services", "devices open a site by its name", check_site_names),
-        Check("site ports", "services", "the front door needs ports 80 and 443", for_each_node(check_ports)),
+        Check("site ports", "services", "the reverse proxy needs ports 80 and 443", for_each_node(check_ports)),
     )
 )

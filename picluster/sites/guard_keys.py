@@ -79,14 +79,17 @@ def _find_bypasses(site: Site, sites: Mapping[str, Site], inventory: Inventory) 
     for service in (service for service in inventory.services if service.name == site.service):
         if _is_port_open(service, site.port):
             fix = "Delete the port from ports in its Compose file" if service.app else "Use the program's own login as well"
-            yield f"visitors get past this guard at port {site.port} of {service.name}, which is open to your network", fix
+            yield (
+                f"visitors bypass this access rule at port {site.port} of {service.name}, which is open to your network",
+                fix,
+            )
     for twin in sites.values():
         is_same_target = (twin.service, twin.host, twin.port) == (site.service, site.host, site.port)
         if twin.name == site.name or twin.is_guarded or not is_same_target:
             continue
         path = max(site.path, twin.path, key=len)
         if all(_find_serving_site(one.name, path, sites) is one for one in (site, twin)):
-            yield f"visitors get past this guard by {twin.key}, which leads to the same port", "Guard that site too"
+            yield f"visitors bypass this access rule via {twin.key}, which uses the same port", "Restrict that site too"
 
 
 def _find_serving_site(name: str, path: str, sites: Mapping[str, Site]) -> Site | None:

@@ -73,7 +73,7 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
         service.container and service.container.door_ports for service in inventory.services
     ):
         sites_table.warn(
-            "address", "with IPv6, the front door reaches only published ports", "Publish them in the Compose files"
+            "address", "with IPv6, the reverse proxy reaches only published ports", "Publish them in the Compose files"
         )
     _check_door_name_is_free(sites_table, inventory)
     _check_ports(sites_table, sections, sites, inventory, floating)
@@ -168,7 +168,7 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
         )
         if (host.startswith("127.") or host == "[::1]" or any(possible_door_addresses)) and port in (*HTTP_PORTS, listen):
             section.warn(
-                "to", "the front door may answer there itself, and would forward in a circle", "Write the other machine"
+                "to", "the reverse proxy may answer there itself, which would cause a loop", "Write the other machine"
             )
         return Site(name, port, None, host, sticky, listen, visitor_address, https) if host else None
     elif service is None:
@@ -344,7 +344,7 @@ def _check_ports(
     }
     for site in sites.sites:
         if site.listen in table_by_door_port:
-            sections[site.key].add("listen", f"the front door already uses port {site.listen}", "Choose another port")
+            sections[site.key].add("listen", f"the reverse proxy already uses port {site.listen}", "Choose another port")
         elif site.listen in reserved_ports:
             sections[site.key].add("listen", f"SSH or picluster uses port {site.listen} on the Pis", "Choose another port")
         elif site.listen is not None:
@@ -355,7 +355,7 @@ def _check_ports(
         ]
         for port in sorted(set(_list_ports_at_door_address(service, sites, floating)) & table_by_door_port.keys()):
             if shared_nodes:
-                problem = f"the front door and {service.name} both want port {port} on {shared_nodes[0]}"
+                problem = f"the reverse proxy and {service.name} both want port {port} on {shared_nodes[0]}"
                 table = table_by_door_port[port]
                 fix = f"Choose another port for {service.name}, or candidates that the two do not share"
                 if table is sites_table:

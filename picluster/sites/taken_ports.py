@@ -86,7 +86,7 @@ def runs_front_door(context: NodeContext) -> bool:
 def list_notes(context: NodeContext) -> Iterator[str]:
     """Yield a note for the plan if the front door already leaves this node out, and its ports are still taken."""
     if context.facts.stamps.get(STAMP) and (rivals := _find_node_rivals(context)):
-        yield f"the front door leaves it out, since {describe_rivals(rivals)}"
+        yield f"the reverse proxy skips it, since {describe_rivals(rivals)}"
 
 
 def keep_door_stopped(context: NodeContext, handlers: Iterable[Resource]) -> Iterator[Resource]:
@@ -129,10 +129,10 @@ class TakenPorts:
             return
         stamp = (steps.Stamp(STAMP, self.conflict),)
         if self.conflict:
-            meaning = f"{self.conflict}. It goes on serving, and the front door and its address leave this Pi out meanwhile"
+            meaning = f"{self.conflict}. It keeps serving; while it does, the reverse proxy and its address skip this Pi"
             yield Change(PART, "front door", "its ports are taken", stamp, meaning=meaning)
         else:
-            yield Change(PART, "front door", "its ports are free now", stamp, meaning="the front door answers here too")
+            yield Change(PART, "front door", "its ports are free now", stamp, meaning="the reverse proxy answers here too")
 
 
 @frozen_dataclass
@@ -147,7 +147,7 @@ class ConfirmedGuards:
         drop_in = facts.files.get(DROP_IN)
         if GUARDS_CONFIRMED.encode() not in ((drop_in and drop_in.content) or b""):
             step = steps.Run("install", "-D", "--mode=644", "/dev/null", GUARDS_CONFIRMED)
-            yield Change(PART, "front door", "may start with these guards", (step,))
+            yield Change(PART, "front door", "may start with these access rules", (step,))
 
 
 @frozen_dataclass

@@ -176,7 +176,7 @@ def test_an_interface_that_is_missing_here_is_told_once() -> None:
     bench.run(2_000)
     assert bench.keeper.held == {"web"}
     [told] = bench.told(EventKind.FITNESS)
-    assert "web goes on eth0 here: eth7" in told.text
+    assert "web uses eth0 here: eth7" in told.text
     assert told.text in bench.agent.build_snapshot("12:00").notices
 
 

@@ -35,7 +35,7 @@ ON_RUNNING_PIS = [
     ("services start", "album", "this would start"),
     ("services restart", "album", "this would restart"),
     ("services update", "album --to 1 --yes", "album:2"),
-    ("services rollback", "album --yes", "goes back to the version"),
+    ("services rollback", "album --yes", "rolls back to the version"),
     ("services kept", "--restore {kept} --yes", "Replace"),
     ("services kept", "--delete {kept} --yes", "Delete this data"),
     ("services copy", "album --stopped --yes", "→ /srv/album"),

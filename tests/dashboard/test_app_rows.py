@@ -53,7 +53,7 @@ def thirty(failed=()):
 
 
 def test_thirty_apps_are_usable_in_80_by_24():
-    assert "21 more, all well" in screen(thirty(), 80, 24)
+    assert "21 more, healthy" in screen(thirty(), 80, 24)
     assert "✕ app27   failed" in screen(thirty({"app27"}), 80, 24)
     for browsing in (Navigation(chosen=row_key("app25")), Navigation(filter="app2")):
         assert "● app25" in screen(thirty(), 80, 24, View(browsing=browsing))

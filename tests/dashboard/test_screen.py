@@ -204,7 +204,7 @@ def test_a_service_has_one_row_with_its_successor_and_its_data() -> None:
 def test_the_page_of_a_service_has_its_nodes_and_its_address() -> None:
     view = replace(VIEW, browsing=Navigation(Page.NODE, row_key("names")))
     drawn = screen(SCENES["services"], 80, 24, view)
-    for part in ("none: unwell on pi4", "unwell for 12 s: no answer for router.lan", "192.168.1.53", "lease"):
+    for part in ("none: unhealthy on pi4", "unwell for 12 s: no answer for router.lan", "192.168.1.53", "lease"):
         assert part in drawn
 
 

@@ -236,7 +236,7 @@ class Owner:
             self.read(line)
             if (found := re.match(r"\s*(\w+): .*at most", line)) and (app := app_of(found[1])) in self.oracle.last:
                 self.oracle.agree_to_loss(app, self.oracle.last[app], "more lost than promised")
-            if self._chosen and (found := re.match(r"\s*(\w+): it goes on .*, which may be empty", line)):
+            if self._chosen and (found := re.match(r"\s*(\w+): it continues .*, which may be empty", line)):
                 self.oracle.give_up(app_of(found[1]))
             if found := re.match(r"A disk of \w+ also has the volume (\w+?)v*\b", line):
                 self.oracle.agree_to_loss(app_of(found[1]))

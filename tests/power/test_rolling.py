@@ -116,7 +116,7 @@ def test_where_one_is_not_heard_again_the_rest_is_left_as_it_is(stack: Stack) ->
     assert stack.order == ["pi4", "pi2"]
     assert outcomes["pi4"].ok
     assert "does not reach a majority" in str(outcomes["pi2"].failure)
-    assert "left as it was: pi2 did not come back well" in str(outcomes["pi1"].failure)
+    assert "left as it was: pi2 did not recover" in str(outcomes["pi1"].failure)
     assert stack.heard.of("pi3", ProgressKind.FAILED), "told"
 
 

@@ -56,7 +56,7 @@ def test_an_agent_cannot_start_where_it_cannot_write_and_says_so(stage: Stage) -
     stage.world.end_agent(other, signal.SIGKILL)
     with mount_read_only(stage.world.directory / other):
         stage.world.start_agent(other)
-        with pytest.raises(LabError, match="has ended by itself"):
+        with pytest.raises(LabError, match="exited unexpectedly"):
             stage.go_on(PATIENCE_S)
     assert stage.said(other, "Read-only file system")
     stage.world.end_agent(other)

@@ -34,7 +34,7 @@ address = "web"
     [
         (("192.168.1.50",), Verdict.GOOD, "nas.home → 192.168.1.50"),
         ((), Verdict.WARNING, "finds no address for nas.home"),
-        (("192.168.1.20", "192.168.1.50"), Verdict.WARNING, "nas.home leads to 192.168.1.20"),
+        (("192.168.1.20", "192.168.1.50"), Verdict.WARNING, "nas.home resolves to 192.168.1.20"),
     ],
 )
 def test_where_names_lead(addresses, verdict, says):

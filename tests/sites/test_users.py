@@ -44,8 +44,12 @@ def test_a_doubtful_guard_is_a_mistake(keys, problem):
 
 def test_a_way_past_a_guard_is_named():
     assert list_inventory_warnings(SITE + LOGIN, "home.toml") == []
-    assert "past this guard at port 2342 of photos" in str(list_inventory_warnings(CLUSTER + SITES + LOGIN, "home.toml"))
-    assert "past this guard by b.home" in str(list_inventory_warnings(f'{SITE}{LOGIN}[sites."b.home"]\n{TO}', "home.toml"))
+    assert "bypass this access rule at port 2342 of photos" in str(
+        list_inventory_warnings(CLUSTER + SITES + LOGIN, "home.toml")
+    )
+    assert "bypass this access rule via b.home" in str(
+        list_inventory_warnings(f'{SITE}{LOGIN}[sites."b.home"]\n{TO}', "home.toml")
+    )
 
 
 @pytest.mark.parametrize(
@@ -65,7 +69,7 @@ def test_another_name_for_a_guarded_path_is_a_bypass(guarded, unguarded, bypasse
     rules = dict.fromkeys(guarded, "192.168.1.0/28") | dict.fromkeys(unguarded, "everyone")
     sites = "".join(f'[sites."{key}"]\nto = "192.168.1.77:631"\nallow = ["{rule}"]\n' for key, rule in rules.items())
     warnings = str(list_inventory_warnings(SITE + sites, "home.toml"))
-    assert [key for key in unguarded if f"past this guard by {key}," in warnings] == bypasses
+    assert [key for key in unguarded if f"bypass this access rule via {key}," in warnings] == bypasses
 
 
 @pytest.fixture

@@ -272,7 +272,7 @@ class Cluster(Agents):
             if service is None:
                 return bool(refusals) and status.leaving is not None  # agents of 0.2.0 hand over as well when they stop
         if going is None:
-            raise ControlError(f"{refusals[str(service)]}. To go on without it: picluster services stop {service}")
+            raise ControlError(f"{refusals[str(service)]}. To continue without it: picluster services stop {service}")
         return False
 
     # ── all nodes ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -336,7 +336,7 @@ class Cluster(Agents):
             goes_down = node.name not in awake
             obstacle = ""
             if failed_node:
-                obstacle = f"{failed_node} did not come back well"
+                obstacle = f"{failed_node} did not recover"
             elif goes_down:
                 obstacle = self._explain_why_needed(reports, node)
             if obstacle:

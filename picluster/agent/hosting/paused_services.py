@@ -106,5 +106,5 @@ class PausedServices:
                 text = f"{name} on {self._node} was {kill}"
                 yield Event(EventKind.SERVICE_KILLED, Severity.WARNING, text, address, reason=kill.code.value, service=name)
             elif report.state is ServiceState.RUNNING:
-                text = f"{name} goes on after a pause of {format_duration(paused_ns / NS_PER_S)} on {self._node}"
+                text = f"{name} resumes after a pause of {format_duration(paused_ns / NS_PER_S)} on {self._node}"
                 yield Event(EventKind.SERVICE_UP, Severity.INFO, text, address, service=name)

@@ -108,7 +108,7 @@ class ServiceEvents:
             event = Event(EventKind.SERVICE_UP, Severity.INFO, f"{name} runs on {node}", address, service=name)
             return self._paused.explain_start(event)
         headline = {
-            ServiceState.UNWELL: f"{name} is unwell on {node}",
+            ServiceState.UNWELL: f"{name} is unhealthy on {node}",
             ServiceState.FAILED: f"{name} has failed on {node}",
         }.get(state, f"{name} does not run on {node} any more")
         severity = Severity.INFO if state in (ServiceState.STOPPING, ServiceState.STOPPED) else Severity.BAD

@@ -94,7 +94,7 @@ class SnapshotDiff:
             elif before.state in _AWAY and node.state not in _AWAY and not arriving:
                 yield ClusterChange(Severity.INFO, f"{node.name} {_describe_return(before, node)}")
             elif before.state not in _WELL and before.state not in _AWAY:
-                yield ClusterChange(Severity.INFO, f"{node.name} is well again")
+                yield ClusterChange(Severity.INFO, f"{node.name} is healthy again")
 
     def _describe_address_moves(self, snapshot: ClusterSnapshot, arriving: bool) -> Iterator[ClusterChange]:
         """Yield a message for each floating address that has a new holder. While the observer is `arriving`, only moves

@@ -90,7 +90,7 @@ def add_app(
         qualify_verdict(planned.add_doubts(describe_survival(after, name, services)), planned.sites.decisions),
     )
     if backup_file:
-        removal = [f"Take it out again: picluster services remove {name}"]
+        removal = [f"To remove it: picluster services remove {name}"]
         show_next_steps(*(removal if has_only_tools(project) else _describe_next_steps(path, planned)))
     return 0
 
@@ -123,7 +123,7 @@ def _describe_next_steps(path: Path, planned: PlannedApp) -> Iterator[str]:
     data_bytes = planned.data_bytes
     if planned.obstacle or find_app_needs(planned.after, name).missing_files:
         yield "Fix that, and run: picluster check"
-    yield f"To bring it to the Pis, now and after each edit: {format_up_command(path)}"
+    yield f"To deploy it, now and after each edit: {format_up_command(path)}"
     if has_volume and data_bytes == 0:
         yield f"If it has data on another machine: picluster services copy {name} --from USER@HOST:FOLDER"
     elif has_volume:

@@ -147,7 +147,7 @@ def add_recipe(
             print(f"{secrets / question.secret}  {question.words[0].lower()}{question.words[1:]}")
     if services := services_named(new_inventory, recipe.key):
         show_lines(*keep_lines, describe_survival(new_inventory, recipe.key, services))
-    show_next_steps(f"To bring it to the Pis: {format_up_command(path)}", filled.then)
+    show_next_steps(f"To deploy it: {format_up_command(path)}", filled.then)
     return 0
 
 

@@ -133,7 +133,7 @@ class PlannedApp:
                 if (port := find_known_image(draft.image).setup_port) and not _find_open_port(draft, port, self.after)
             ]
             if parts := self._list_parts_without_proxy():
-                doubts.append(f"no site or proxy leads to the exposed ports of {join_first_few(parts)}")
+                doubts.append(f"no site or proxy uses the exposed ports of {join_first_few(parts)}")
         return append_doubt(verdict, ". Also, ".join(doubts)) if doubts and verdict.startswith("✓") else verdict
 
     def _list_parts_without_proxy(self) -> list[str]:

@@ -118,7 +118,7 @@ class AppSites:
         first_name = next((route.name for route in routes if DOMAIN.fullmatch(route.name)), "")
         for name in dict.fromkeys(name for name, _ in names_and_paths):
             if not DOMAIN.fullmatch(name):
-                raise PiclusterError(f"{name!r} is no name of a site. Write one such as photos.home")
+                raise PiclusterError(f"{name!r} is not a site name. Write one such as photos.home")
             matching_routes = [route for route in routes if route.name == name]
             if not matching_routes:
                 matching_routes = [replace(route, name=name) for route in routes if route.name == first_name]
@@ -213,12 +213,12 @@ def warn_of_unread_proxy(routes: Sequence[Route]) -> str:
     """
     first_route = routes[0]
     if len(routes) == 1:
-        guarded_state = "has only the guards of its labels"
+        guarded_state = "has only its labels' access rules"
         fix = f'If they have a login for it, add users to [sites."{first_route.key}"] before picluster up'
     else:
-        guarded_state = "have only the guards of their labels"
+        guarded_state = "have only their labels' access rules"
         fix = 'If they have a login for a site, add users to its [sites."NAME"] before picluster up'
-    state = guarded_state if has_guards(first_route) else "will be open to everybody at home"
+    state = guarded_state if has_guards(first_route) else "will be open to your whole network"
     return (
         f"! {', '.join(route.key for route in routes)} {state}, and {first_route.proxy}'s own settings were not read. {fix}"
     )

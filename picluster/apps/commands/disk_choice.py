@@ -84,7 +84,7 @@ class DiskChoice:
 
     def _explain_lack_of_room(self) -> str:
         if self._room_bytes is None:
-            return f"no Pi has told its free space, and the data would exceed {format_size(ASSUMED_ROOM_BYTES)}"
+            return f"no Pi reported its free space, and the data would exceed {format_size(ASSUMED_ROOM_BYTES)}"
         return f"the data would exceed the {format_size(self._room_bytes)} for which the Pis have room"
 
 

@@ -108,8 +108,7 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
         if not as_json:
             steps = [f"To take it off the Pis: {format_up_command(path)}"]
             steps += [
-                f"If its data is to go too: picluster services remove {volume.name} --delete-data"
-                for volume in unused_volumes
+                f"To delete its data too: picluster services remove {volume.name} --delete-data" for volume in unused_volumes
             ]
             show_lines(f"✓ {name} is out of the inventory (as it was before: {backup_file.name})", *format_next_steps(steps))
     if as_json:

@@ -48,7 +48,7 @@ def run(options: RenewOptions) -> int:
     if not changed:
         show_lines(f"{path} has no service from a recipe")
     if any(changed):
-        show_lines(*format_next_steps([f"To bring it to the Pis: {format_up_command(path)}"]))
+        show_lines(*format_next_steps([f"To deploy it: {format_up_command(path)}"]))
     return 0
 
 

@@ -231,7 +231,7 @@ def _can_convert_service(name: str, section: Section, stack: Stack) -> bool:
     has_image = "image" in section or name in stack.target.part_images
     active_profiles = {name.strip() for name in notes.variables.get("COMPOSE_PROFILES", "").split(",")}
     if not has_image and "build" in section:
-        fix = f"Build it for the Pis' processor, push it to a registry, and write image: REGISTRY/{name}:1 here"
+        fix = f"Build it for the Pis' architecture, push it to a registry, and write image: REGISTRY/{name}:1 here"
         if stack.target.is_app:
             fix += ". Or take the one that Docker has built: picluster services add --from USER@HOST"
         notes.add_unsupported(

@@ -89,7 +89,7 @@ def _read_limits(section: Section, fields: Mapping[str, str], draft: ServiceDraf
                 limits = replace(draft.container.limits, **{field: parse(text)})
             except ValueError:
                 section.notes.add_mistake(
-                    section.path_of(key), f"{quote_value(text)} is no such limit", 'Write a number, or "512m"'
+                    section.path_of(key), f"{quote_value(text)} is not a valid limit", 'Write a number, or "512m"'
                 )
             else:
                 draft.container = replace(draft.container, limits=limits)

@@ -153,7 +153,7 @@ def _note_local_image(name: str, section: Section, draft: ServiceDraft, stack: S
         section.notes.add_unsupported(
             section.path_of("build" if is_built else "pull_policy"),
             f"picluster builds no images, so a registry has to have {draft.image}",
-            f"Build it for the Pis' processor, and push it{new_name}",
+            f"Build it for the Pis' architecture, and push it{new_name}",
             Weight.DOES_NOT_WORK if is_built and not has_owner else Weight.DOUBTFUL,
         )
 
@@ -177,7 +177,7 @@ def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         elif arguments:
             draft.container = replace(draft.container, entrypoint=tuple(arguments))
         if has_password(arguments) and not stack.target.is_app:
-            problem = "a password stands in the command, and so in the inventory"
+            problem = "a password appears in the command, and so in the inventory"
             section.notes.add_difference(
                 section.path_of(key), problem, "Let the program read it from a variable or a file, if it can"
             )

@@ -55,7 +55,7 @@ def add_volumes_from(section: Section, draft: ServiceDraft, services: Mapping[st
     for text in section.read_texts("volumes_from"):
         name, _, mode = text.removeprefix("service:").partition(":")
         if (other := services.get(name)) is None:
-            problem = f"{quote_value(text)} is no service that is imported with it"
+            problem = f"{quote_value(text)} is not a service imported with it"
             stack.notes.add_unsupported(
                 section.path_of("volumes_from"), problem, "Name its volumes here too", Weight.DOUBTFUL
             )

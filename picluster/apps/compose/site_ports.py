@@ -83,7 +83,9 @@ def _publish_route_ports(
                 and route.name not in restricted_names
                 and (number := _publish_port(target.port, draft, services))
             ):
-                fix = f'The front door does that, with [sites."{route.name}"], service = "{draft.name}" and port = {number}'
+                fix = (
+                    f'The reverse proxy does that, with [sites."{route.name}"], service = "{draft.name}" and port = {number}'
+                )
                 stack.notes.add_difference(place, f"{route.proxy} does not forward {route.name} to it", fix)
                 continue
         fix = f"Write a site for {route.key}, or use picluster services add, which keeps logins and paths"

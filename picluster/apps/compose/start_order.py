@@ -47,7 +47,7 @@ def read_dependencies(services: Mapping[str, Section], converted_services: Mappi
             is_required = dependency.read_text("required") != "false"
             if condition not in CONDITIONS:
                 fix = suggest_option(condition, CONDITIONS)
-                stack.notes.add_mistake(dependency.path_of("condition"), f"{quote_value(condition)} is no condition", fix)
+                stack.notes.add_mistake(dependency.path_of("condition"), f"{quote_value(condition)} is not a condition", fix)
             elif other not in services and is_required:
                 stack.notes.add_mistake(
                     dependency.path, f"the file has no service {quote_value(other)}", suggest_option(other, [*services])
@@ -110,7 +110,7 @@ def _read_restart_policy(name: str, section: Section, draft: ServiceDraft, stack
     policy = {"unless-stopped": "always", "false": "no", "on-failure:0": "on-failure"}.get(written_policy, written_policy)
     if written_policy and not RESTART.fullmatch(policy):
         fix = suggest_option(written_policy, ("no", "always", "unless-stopped", "on-failure"))
-        section.notes.add_mistake(section.path_of("restart"), f"{quote_value(written_policy)} is no policy", fix)
+        section.notes.add_mistake(section.path_of("restart"), f"{quote_value(written_policy)} is not a policy", fix)
     elif not written_policy:
         is_server = (
             bool(draft.ports or draft.host_network) or name in stack.network_owners or name in stack.network_owners.values()

@@ -141,7 +141,7 @@ def decide_link_decision(link: OldLink, new_links: Sequence[Link], machine: OldM
         )
     new_target, advice = _find_replacement_target(link, machine)
     if staying_container := next((container.name for container in (caller, callee) if not container.service), ""):
-        text = f"{call}. That breaks, since {staying_container} stays with Docker. {advice}, or move both"
+        text = f"{call}. That breaks, since {staying_container} stays with Docker. {advice}, or migrate both"
     else:
         text = f"{call}. That breaks, since {link.host} does not lead there on the Pis. {advice}"
     return LinkDecision(

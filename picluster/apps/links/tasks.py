@@ -52,7 +52,7 @@ def write_new_address(text: str, node: str, old: str, new: str = "") -> str:
 
 def describe_floating(node: str, old: str, new: str) -> tuple[str, str]:
     return (
-        f"{old} can float: devices keep their settings, also while {node} is off. SSH and the like still lead to {node}.",
+        f"{old} can float: devices keep their settings, even while {node} is off. SSH and other ports still go to {node}.",
         f"{node} then gets {new}, and open connections to it end. Your router must give neither address to another device.",
     )
 

@@ -151,7 +151,7 @@ class _Planner:
             )
         warnings = warn_of_staying_folder(self._app.name, path, machine, node) + lost_files
         if source in around_projects and not lost_files:
-            warnings += ("Of apps that move in, it keeps only the old files.",)
+            warnings += ("Of migrated apps, it keeps only the old files.",)
         explanation = f"stays on {machine}, since {reason}"
         return MountDecision(self._app.name, path, MountOutcome.LEFT, explanation, size_bytes, warnings)
 
@@ -169,7 +169,7 @@ class _Planner:
         """
         if self._app.shares is not None:
             is_named = any(is_within(path, share) for path in (source, volume.origin) for share in self._app.shares)
-            return "--set shares names it" if is_named else ""
+            return "--set shares lists it" if is_named else ""
         if self._old_folders.is_on_file_server(source) and not source.startswith(DOCKER_VOLUMES):
             return "it is on a file server"
         if any(placed.place and placed.source and is_within(source, placed.source) for placed in self._placed_folders):
@@ -321,7 +321,7 @@ class _Planner:
             if self._old_folders.machine and (
                 moved_apps := [placed.app.name for placed in inner_folders if not placed.app.origin]
             ):
-                return f"{moved_apps[0]} has moved in with a part of it. Export and remove that app, and add both together"
+                return f"{moved_apps[0]} was migrated with a part of it. Export and remove that app, and add both together"
             affected = (
                 placed
                 for placed in self._placed_folders

@@ -102,7 +102,7 @@ def choose_copies(
     for match in missing_on_pis:
         if users := [app for path, app in paths_in_use if is_within(path, match.path_on_node)]:
             problem = f"the copy of {match.pair.source} would replace data that {users[0]} has on the Pis"
-            raise PiclusterError(f"{problem}. Export {users[0]} first, and move both in together")
+            raise PiclusterError(f"{problem}. Export {users[0]} first, and migrate both together")
     return _group_pairs_by_volume(missing_on_pis, matches)
 
 

@@ -108,8 +108,7 @@ class ProxyDecision:
             return
         if self.frees_ports:
             yield (
-                f"  {self.proxy_names} stops for good with its last route, "
-                f"and the sites then answer at {self._address_text} too"
+                f"  {self.proxy_names} is retired with its last route, and the sites then answer at {self._address_text} too"
             )
         elif keys := [site.key for site in self._list_sites_of(self.moving.values())]:
             reason = f", since {self.find_reason_to_stay()}" if self.has_door else ""
@@ -147,7 +146,7 @@ class ProxyDecision:
         """Yield lines that announce that an export gives ports 80 and 443 back from the front door to Docker, if it
         does."""
         if self.has_door and self.needs_ports and not any(proxy.is_running for proxy in self.proxies):
-            yield f"{self.proxy_names or 'Docker'} gets ports 80 and 443 of {self.machine} back from the front door."
+            yield f"{self.proxy_names or 'Docker'} gets ports 80 and 443 of {self.machine} back from the reverse proxy."
             yield from self._advise_on_other_sites()
 
     def _advise_on_other_sites(self) -> Iterator[str]:

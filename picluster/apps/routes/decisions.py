@@ -62,9 +62,9 @@ class RouteDecision:
         """Return a sentence that says which site the route becomes and with which guards, or why it becomes none."""
         access = self.route.access
         if self.outcome is RouteOutcome.CLOSED:
-            return f"{self.route.key} becomes no site, since {access.objection}"
+            return f"{self.route.key} cannot become a site, since {access.objection}"
         if self.outcome is RouteOutcome.STRANDED:
-            return f"{self.route.key} leads to the old machine, and stops answering with the move"
+            return f"{self.route.key} points to the old machine, and stops working after the migration"
         if self.outcome is RouteOutcome.EXISTS:
             return f"{self.route.key} is a site already, and stays as it is"
         sentence = f"{self.route.key} becomes a site for {self.destination}"
@@ -77,7 +77,7 @@ class RouteDecision:
         if access.allow is not None:
             sentence += f", only from {' and '.join(access.format_allow()) or 'no address'}"
         if self.outcome is RouteOutcome.STAYS and (access.login or access.allow is not None):
-            sentence += ". That address itself has no guard"
+            sentence += ". That address has no access rule"
         if access.lost_effects:
             sentence += f". Not carried over: {', '.join(access.lost_effects)}"
         return sentence
@@ -110,7 +110,7 @@ def qualify_verdict(verdict: str, decisions: Sequence[RouteDecision]) -> str:
     """Return an app's failover verdict, extended by those of its routes that will not answer as before."""
     doubts = [f"{decision.route.key} stays closed" for decision in decisions if decision.outcome is RouteOutcome.CLOSED]
     doubts += [
-        f"{decision.route.key} leads to the old machine"
+        f"{decision.route.key} points to the old machine"
         for decision in decisions
         if decision.outcome is RouteOutcome.STRANDED
     ]

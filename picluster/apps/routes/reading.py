@@ -33,6 +33,6 @@ def read_routes(
     routes_by_key: dict[str, list[Route]] = {}
     for route in routes:
         routes_by_key.setdefault(route.key, []).append(
-            route if DOMAIN.fullmatch(route.name) else route.close("that is no host name")
+            route if DOMAIN.fullmatch(route.name) else route.close("that is not a host name")
         )
     return [merge_routes(alternatives) for alternatives in routes_by_key.values()]

@@ -143,10 +143,10 @@ def merge_routes(routes: Sequence[Route]) -> Route:
     for route in routes:
         access = access.combine(route.access)
     if any((route.access.login, route.access.allow) != (access.login, access.allow) for route in routes):
-        access = access.combine(Access(lost_effects=("the way in that had fewer guards",)))
+        access = access.combine(Access(lost_effects=("the route with fewer access rules",)))
     merged = replace(routes[0], access=access, projects=frozenset().union(*(route.projects for route in routes)))
     merged = replace(merged, is_internal=all(route.is_internal for route in routes))
-    return merged.close("it leads to several places") if len({route.target for route in routes}) > 1 else merged
+    return merged.close("it has several backends") if len({route.target for route in routes}) > 1 else merged
 
 
 def parse_port(text: str) -> int:

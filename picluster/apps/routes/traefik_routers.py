@@ -136,7 +136,7 @@ class RouterReader:
             priority = int(options.get("priority", "0")) or len(rule.encode())
         except ValueError:
             priority = 2**63
-            route = route.close("its priority is no number")
+            route = route.close("its priority is not a number")
         return Router(
             route,
             matches=tuple(parse_rule(rule, allows_lists=allows_lists)),

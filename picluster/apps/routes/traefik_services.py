@@ -30,7 +30,7 @@ def find_target(
     port, if there is one.
     """
     if has_option(options, "loadbalancer.servers.1"):
-        raise PiclusterError("it leads to several places")
+        raise PiclusterError("it has several backends")
     if unknown := find_unknown_option(options, PORT, SCHEME, *URLS, PASS_HOST, *LOST_OPTIONS, "middlewares"):
         raise PiclusterError(f"sites lack the option {unknown} of its service")
     url = next((options[key] for key in URLS if key in options), "")
@@ -76,8 +76,8 @@ def _resolve_url(url: str, containers: Sequence[LabelledContainer], machine_addr
     try:
         address = ipaddress.ip_address(host.strip("[]"))
     except ValueError:
-        raise PiclusterError(f"it leads to the name {host}, and a site needs an IP address") from None
+        raise PiclusterError(f"it points to the name {host}, and a site needs an IP address") from None
     is_in_docker = address in DOCKER_NETWORKS and host.split(".")[:2] != machine_address.split(".")[:2]
     if address.is_loopback or address.is_unspecified or is_in_docker:
-        raise PiclusterError(f"it leads to {host}, which only the old machine reaches")
+        raise PiclusterError(f"it points to {host}, which only the old machine reaches")
     return AddressTarget(f"[{address}]:{port}" if address.version == 6 else f"{address}:{port}", https)

@@ -118,7 +118,7 @@ class DataReplacement:
         if not plan.beside:
             require_current_copies(service)
             print_progress(
-                f"there is no room for this version beside the present data, "
+                f"there is no room for this version beside the current data, "
                 f"so {service.app_name} is stopped during the download"
             )
         else:
@@ -130,7 +130,7 @@ class DataReplacement:
         keeps_present_data = self._has_data_worth_keeping()
         unreadable_note = ""
         if keeps_present_data:
-            print_progress("keeping its present data as a version")
+            print_progress("keeping its current data as a version")
             unreadable_note = node.job.back_up_before_restore(service)
         if plan.beside:
             node.restoring.swap_in_version(service, plan)

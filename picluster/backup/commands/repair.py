@@ -57,7 +57,7 @@ def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bo
     show_progress("reading all of the repository")
     run_step("remove")
     was_fully_read = not failures
-    show_progress("storing the present data again")
+    show_progress("storing the current data again")
     run_step("store")
     lost_versions = run_step("judge") if was_fully_read else {}  # only then does a sound structure prove sound data
     descriptions = [f"{version.service} of {describe_version(version)}" for version in lost_versions.values()]
@@ -67,7 +67,7 @@ def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bo
     )
     still_damaged = lost_versions
     if lost_versions and failures:
-        show_message("no version is deleted, since data that was not stored again might mend it")
+        show_message("no version is deleted, since data that was not stored again might fix it")
     elif lost_versions and confirm(question, yes=yes):
         run_step("forget")
         still_damaged = run_step("judge")

@@ -207,8 +207,8 @@ def build_restore_question(service: Service, version: Version, node: str, into: 
     whose = "that" if version.service == service.name else f"that of {version.service}"
     return (
         f"Replace the data of {service.app_name} on {node} by {whose} of {describe_version(version)}?"
-        f"{describe_paths(service, version, into)} It stops meanwhile. "
-        "Its present data is backed up first, as far as it can be read."
+        f"{describe_paths(service, version, into)} It stops for this. "
+        "Its current data is backed up first, as far as it can be read."
     )
 
 

@@ -31,7 +31,7 @@ from picluster.inventory.loader import load_for_nodes
 from picluster.inventory.toml.editor import Setting, TomlEditor
 from picluster.provision.nodes.pool import Outcome
 
-UNFINISHED_ADVICE = "The step is begun, but not final. Bring these back, and run this again: it continues here"
+UNFINISHED_ADVICE = "The step has not finished. Bring these back, and run this again: it continues here"
 
 
 @frozen_dataclass

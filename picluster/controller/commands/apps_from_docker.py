@@ -81,7 +81,7 @@ class ArrivingApps:
                 try:
                     pin_images(session.path, read_inventory(session.path), app, host, project)
                 except PiclusterError as error:
-                    self._abandon_move([app.name], f"{app.name} has not moved in: {error}")
+                    self._abandon_move([app.name], f"{app.name} was not migrated: {error}")
 
     def move_in(
         self, report: Report, architectures: Mapping[str, str], install: Callable[[Sequence[str]], Report]
@@ -102,7 +102,7 @@ class ArrivingApps:
                 final_report = install(list(self._moved))
             except PiclusterError as error:
                 final_report = replace(
-                    report, troubles=(*report.troubles, f"the Pis have not got the new inventory: {error}")
+                    report, troubles=(*report.troubles, f"the Pis did not get the new inventory: {error}")
                 )
             report = replace(
                 report,
@@ -126,7 +126,7 @@ class ArrivingApps:
             )
         for machine in dict.fromkeys(self._moved.values()):
             names = " ".join(name for name, origin in self._moved.items() if origin == machine)
-            lines.append(f"Nothing on {machine} was deleted. To go back: picluster services export {names} --to {machine}")
+            lines.append(f"Nothing on {machine} was deleted. To revert: picluster services export {names} --to {machine}")
         return replace(
             report,
             updates=(*report.updates, *lines),
@@ -157,7 +157,7 @@ class ArrivingApps:
             advice = advise_on_lost_host(app.name)
             if mark and mark.place is AppPlace.UNPROVED_HERE:
                 advice = f"The Pis run it. If that machine is lost for good, remove the key from of [apps.{app.name}]"
-            self._troubles.append(f"{app.name} has not moved in: {error}\n{advice}")
+            self._troubles.append(f"{app.name} was not migrated: {error}\n{advice}")
             return
         if mark and mark.place is AppPlace.GIVEN_AWAY and mark.host not in (machine, host.name):
             self._troubles.append(f"{host.name} has only older data, since {describe_refusal(mark)}")
@@ -176,7 +176,7 @@ class ArrivingApps:
         names = [app.name for app in group if app.name in self._waiting]
         if len(names) < len(group) and marks[names[0]].place is AppPlace.UNPROVED_HERE:
             self._abandon_move(
-                names, f"the move of {join_with_and(app.name for app in group)} can be finished only for all of them"
+                names, f"the migration of {join_with_and(app.name for app in group)} can be finished only for all of them"
             )
         else:
             self._attempt_move(names, resume_move)
@@ -208,7 +208,7 @@ class ArrivingApps:
         try:
             behind_proxies = group_apps_behind_retiring_proxies(inventory, list(self._waiting.values()))
         except PiclusterError as error:
-            self._abandon_move(list(self._waiting), f"no app has moved in: {error}")
+            self._abandon_move(list(self._waiting), f"no app was migrated: {error}")
             return
         servers = list_name_servers(inventory)
         ranks = {name: -1 if host.node else 1 for name, (_, host, _) in self._waiting.items() if name in servers}
@@ -217,7 +217,7 @@ class ArrivingApps:
             machines = {name: self._waiting[name][1].name for name in group if name in self._waiting}
             lacking = [name for name in group if name not in machines]
             if machines and lacking:
-                problem = f"{join_with_and(machines)} can move only together with {join_with_and(lacking)}"
+                problem = f"{join_with_and(machines)} must migrate together with {join_with_and(lacking)}"
                 self._abandon_move(list(machines), f"{problem}: picluster up {' '.join(group)}")
                 continue
             for machine in dict.fromkeys(machines.values()):
@@ -238,7 +238,8 @@ class ArrivingApps:
                 lines = move(group, self._consent)
         except UnfinishedMoveError as error:
             self._abandon_move(
-                names, f"the move of {join_with_and(names)} is not finished: {error}\nCorrect that, and run: picluster up"
+                names,
+                f"the migration of {join_with_and(names)} is not finished: {error}\nCorrect that, and run: picluster up",
             )
         except PiclusterError as error:
             self._abandon_move(

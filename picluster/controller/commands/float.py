@@ -39,7 +39,7 @@ def parse_address(text: str) -> str:
     try:
         return str(IPv4Address(text))
     except ValueError:
-        raise InvalidValueError(f"{text!r} is no IPv4 address; write one such as 192.168.1.248") from None
+        raise InvalidValueError(f"{text!r} is not an IPv4 address; write one such as 192.168.1.248") from None
 
 
 class FloatOptions(InventoryOption, YesOption, DryRunOption):
@@ -80,7 +80,7 @@ def _check_old_address(inventory: Inventory, address: str) -> None:
         choice = f"Name {' or '.join(known)}" if known else "A move from Docker writes that key"
         raise PiclusterError(f"{address} is the old_address of no app. {choice}")
     if awaited := list_awaited_apps(inventory, address):
-        raise PiclusterError(f"the move of {join_with_and(awaited)} from {address} comes first: picluster up")
+        raise PiclusterError(f"the migration of {join_with_and(awaited)} from {address} comes first: picluster up")
     if (floating := find_floating(inventory, address)) and (services := inventory.services_of(floating.name)):
         raise PiclusterError(f"{address} floats already, as the address of {services[0].app_name}")
 
@@ -90,7 +90,7 @@ def _agrees(handover: Handover, options: FloatOptions, *plan: str) -> bool:
     show_lines(*plan)
     if options.dry_run:
         return False
-    if not (is_agreed := confirm("Go on?", yes=options.yes)):
+    if not (is_agreed := confirm("Continue?", yes=options.yes)):
         show_message("nothing was done")
     return is_agreed
 

@@ -167,7 +167,7 @@ def complete_existing_cluster(inventory_path: Path, *, dry_run: bool, as_json: b
     """
     inventory = read_inventory(inventory_path)
     if dry_run:
-        show_message(f"{inventory_path} exists, and would not be changed; missing keys would be made")
+        show_message(f"{inventory_path} exists, and would not be changed; missing keys would be added")
         return 0
     new_secrets = create_missing_secrets(inventory_path, inventory.node_names)
     show_message(f"{inventory_path} exists, and was not changed")
@@ -237,7 +237,7 @@ def scan_network() -> NetworkScan:
         services = browse(KINDS, LISTEN_S, DEFAULT_NAMES)
         return merge_into_hosts(services, look_up_neighbours(services))
 
-    show_message("looking for Pis in this network …")
+    show_message("looking for Pis on this network …")
     try:
         hosts = scan_until_stable(scan_once)
     except KernelError as error:

@@ -106,7 +106,7 @@ def run_replace(options: ReplaceOptions) -> int:
     if retired is None:
         return 0
     code, installed = retired
-    show_message(f"  if you stop here, go on with: picluster image flash {name}, then: picluster node add {name}")
+    show_message(f"  if you stop here, resume with: picluster image flash {name}, then: picluster node add {name}")
     if not options.wait_s:
         if options.yes or not ask_yes_or_no(f"Write the new card of {name} now?"):
             return code

@@ -29,4 +29,6 @@ class WheelsOption(Options):
 
 
 class DowngradeOption(Options):
-    allow_downgrade: bool = flag("--allow-downgrade", help="replace newer software on nodes with this machine's older version")
+    allow_downgrade: bool = flag(
+        "--allow-downgrade", help="replace newer software on nodes with this machine's older version"
+    )

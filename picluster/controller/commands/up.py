@@ -100,7 +100,7 @@ class UpOptions(
 def run(options: UpOptions) -> int:
     """Check that the options fit together, set the nodes up, and return the exit code."""
     if options.wait_s and options.dry_run:
-        raise PiclusterError("--wait and --dry-run exclude each other: a missing node has no plan; leave one out")
+        raise PiclusterError("--wait and --dry-run cannot be combined: a missing node has no plan; leave one out")
     path, app_names = split_inventory_and_names(options.inventory, options.targets)
     if app_names and (options.no_undo or options.wait_s):
         raise PiclusterError("--no-undo and --wait are for all apps and services; leave out the name")

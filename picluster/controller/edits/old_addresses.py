@@ -21,7 +21,7 @@ def judge_old_addresses(situation: EditSituation) -> Iterator[Refusal]:
             continue
         installed = ((inventory, find_floating(inventory, address)) for _, inventory in situation.list_inventories())
         if any(earlier and is_only_passed_on(inventory, earlier) for inventory, earlier in installed):
-            reason = f"all ports of the old address {address}, such as SSH, would lead to the Pi that holds it"
+            reason = f"all ports of the old address {address}, such as SSH, would go to the Pi that holds it"
             section = format_toml_key((KEY, address, "ports"))
             way = f"To keep them closed, add the line [{section}]. Or delete [addresses.{floating.name}]"
             yield Refusal(RefusalCode.OPENS_PORTS, floating.name, reason, way)

@@ -259,7 +259,7 @@ def judge_backups(situation: EditSituation) -> Iterator[Notice]:
     new = situation.asked.backup
     for old in (inventory.backup for _, inventory in situation.list_inventories() if inventory.backup):
         if new is None or new.to != old.to:
-            change = "backups end" if new is None else f"backups begin anew in {new.to}"
+            change = "backups end" if new is None else f"backups start over in {new.to}"
             yield Notice(f"{change}. The versions so far stay in {old.to}, and restore needs that in [backup] to find them")
         if new is None:
             continue

@@ -54,7 +54,7 @@ def refuse_unclear_rename(situation: EditSituation, volume: Volume, unclaimed: l
         advice = f'To give it that data, write was = "{unclaimed[0]}" in {section}. To begin empty, write was = ""'
         yield Refusal(RefusalCode.UNCLEAR_RENAME, volume.name, reason, advice)
     elif volume.was and any(situation.list_inventories()):
-        reason = f"{volume.name} is to get the data of {volume.was}, which no node has"
+        reason = f"{volume.name} would get the data of {volume.was}, which no node has"
         yield Refusal(
             RefusalCode.UNCLEAR_RENAME, volume.name, reason, f'Correct was in {section}. To begin empty, write was = ""'
         )

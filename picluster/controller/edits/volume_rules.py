@@ -193,7 +193,7 @@ def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: 
         and situation.latest_record(old.name).turn
         and kinds == {storage_kind_of(volume)}
     ):
-        yield Notice(f"{volume.name} goes back to the data that it had when it was last copied, not that in {old.path}")
+        yield Notice(f"{volume.name} reverts to the data that it had when it was last copied, not that in {old.path}")
         return
     keepers = tuple(node for node in home.nodes if node in (volume.nodes[:1] if volume.is_copied else volume.nodes))
     if home.nodes and not keepers:

@@ -42,7 +42,7 @@ def find_new_apps(inventory: Inventory, facts: Mapping[str, Facts]) -> dict[str,
 def describe_new_apps(inventory: Inventory, facts: Mapping[str, Facts], *, verbose: bool = False) -> Iterator[str]:
     """Yield a line for each app that no node has yet. Many share a line, unless `verbose` is set."""
     apps = find_new_apps(inventory, facts)
-    for is_held, verb in () if verbose else ((True, "move in"), (False, "start")):
+    for is_held, verb in () if verbose else ((True, "migrate"), (False, "start")):
         names = [name for name, services in apps.items() if services[0].is_held == is_held]
         if len(names) > MOST_LINES:
             yield f"{len(names)} apps {verb}: {', '.join(names)}"
@@ -52,7 +52,7 @@ def describe_new_apps(inventory: Inventory, facts: Mapping[str, Facts], *, verbo
         data_nodes = list(dict.fromkeys(node for service in services for volume in service.volumes for node in volume.nodes))
         count = f" with {len(services)} containers" if len(services) > 1 else ""
         place = f" at {floating.address}" if floating else ""
-        yield f"{name} {'moves in' if services[0].is_held else 'starts'}{count}{place}" + (
+        yield f"{name} {'migrates' if services[0].is_held else 'starts'}{count}{place}" + (
             f", and keeps its data on {join_with_and(data_nodes)}" if data_nodes else ""
         )
 

@@ -36,7 +36,7 @@ def suggest_next_commands(
         condition = f"you have fixed {join_with_and(failed) if failed else 'that'}"
         commands.append(f"When {condition}, run again: picluster {verb}{inventory}{option}")
     elif report.not_moved:
-        commands.append(f"To move the rest: picluster up{inventory}")
+        commands.append(f"To migrate the rest: picluster up{inventory}")
     if report.troubles and failed:
         commands.append(f"To see what else is affected: picluster doctor{inventory_option}")
     if any(node.awaits_reboot for node in report.nodes):

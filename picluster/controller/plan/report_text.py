@@ -38,7 +38,7 @@ def _describe_successors(report: Report) -> list[str]:
     lines = format_app_table(rows)
     if moved := [row.app for row in report.tried if row not in rows]:
         subject = "each of them" if len(moved) == len(report.moved) > 1 else join_with_and(moved)
-        lines.append(f"✓ another Pi can take over {subject}, and has tried that")
+        lines.append(f"✓ another Pi can take over {subject}, and has rehearsed it")
     return [*lines, *report.untried]
 
 
@@ -76,5 +76,5 @@ def _summarize(report: Report) -> str:
         return f"nothing was changed {duration}"
     summary = "done" if report.changed else "nothing to do"
     if count := len(report.moved) + len(report.not_moved):
-        summary = f"moved {len(report.moved)} of {count} app{'s' * (count > 1)}"
-    return f"{summary} {duration}{', but not all is well' if report.troubles or report.unmet else ''}"
+        summary = f"migrated {len(report.moved)} of {count} app{'s' * (count > 1)}"
+    return f"{summary} {duration}{', but problems remain' if report.troubles or report.unmet else ''}"

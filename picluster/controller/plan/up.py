@@ -503,7 +503,7 @@ def find_duplicate_nodes(facts: Mapping[str, Facts]) -> dict[str, str]:
     """
     count = Counter(node_facts.boot_id for node_facts in facts.values() if node_facts.boot_id)
     return {
-        name: f"{_join_duplicate_names(name, facts)} lead to the same machine (host name {node_facts.host_name}); "
+        name: f"{_join_duplicate_names(name, facts)} point to the same machine (host name {node_facts.host_name}); "
         "give each node its own address"
         for name, node_facts in facts.items()
         if count[node_facts.boot_id] > 1

@@ -129,7 +129,7 @@ class _UpgradeProgress:
             self.standing = report.standing
             self.troubles = report.troubles
         if failure := self._describe_failure(report, plan.node):
-            self._stopped = f"{plan.node} did not come back well"
+            self._stopped = f"{plan.node} did not recover"
             failed_report = replace(self.reports[plan.node], state=State.FAILED, text=failure)
             self.reports[plan.node] = failed_report
 

@@ -64,7 +64,7 @@ def describe_data_choices(state: SurvivingState, decision: RecoveryDecision) -> 
     """Yield the owner's choices of data for each undecided service, each with its `recover --use` command. The command
     repeats what was chosen for other services."""
     for rescue in (rescue for rescue in decision.rescues if rescue.choices):
-        yield f"To go on with {rescue.name}:"
+        yield f"To continue with {rescue.name}:"
         for choice in rescue.choices:
             options = " ".join(f"--use {name}={chosen}" for name, chosen in {**state.choices, rescue.name: choice}.items())
             yield f"  {_describe_choice(state, rescue, choice)}"
@@ -101,9 +101,9 @@ def _describe_rescue(state: SurvivingState, rescue: Rescue) -> str:
                 f", except for the last {format_duration(lag_s)} at most" if lag_s and is_gone else ""
             )
         case DataOrigin.CURRENT:
-            return f"it goes on with {_describe_copy(state, rescue, node)}. What other Pis have written since is lost."
+            return f"it continues with {_describe_copy(state, rescue, node)}. What other Pis have written since is lost."
         case DataOrigin.OLDER_COPY:
-            return f"it goes on with {_describe_copy(state, rescue, node, 'older copy')}. Later changes are lost."
+            return f"it continues with {_describe_copy(state, rescue, node, 'older copy')}. Later changes are lost."
         case DataOrigin.BACKUP if rescue.version:
             unrestored = "".join(
                 f" {volume.path} {'begins empty' if volume in rescue.emptied else 'stays'}." for volume in rescue.kept
@@ -117,7 +117,7 @@ def _describe_rescue(state: SurvivingState, rescue: Rescue) -> str:
                 f"it begins on {node} with nothing in {join_with_and(volume.path for volume in rescue.emptied or volumes)}"
             )
         case DataOrigin.UNDECIDED:
-            unseen = f"{'; '.join(rescue.unseen)}. Mend that, and run this again"
+            unseen = f"{'; '.join(rescue.unseen)}. Fix that, and run this again"
             return f"it waits, since {unseen if rescue.unseen else 'only you know which data is right'}"
         case DataOrigin.NO_NODE:
             return f"it waits for a new {' or '.join(volumes[0].nodes)}, since no other node can have its data"
@@ -193,7 +193,7 @@ def _format_time_and_age(state: SurvivingState, time_s: float) -> str:
 def phrase_confirmation(state: SurvivingState) -> str:
     """Return the question before a recovery: whether the silent nodes are off for good, or "Go on?" if all answer."""
     if not state.silent_nodes:
-        return "Go on?"
+        return "Continue?"
     return f"{'Is' if len(state.silent_nodes) == 1 else 'Are'} {join_with_and(state.silent_nodes)} switched off for good?"
 
 
@@ -242,4 +242,4 @@ def describe_steps_after_recovery(state: SurvivingState, voters: tuple[str, ...]
             yield f"  to let {name} vote again: picluster node add {name}{vote}"
     backup = state.inventory.backup
     if backup is not None and backup.node in (*state.silent_nodes, *state.fresh_nodes):
-        yield f"  once {backup.node} runs with a new card, begin its backups anew: picluster backup --new-repository"
+        yield f"  once {backup.node} runs with a new card, start its backups over: picluster backup --new-repository"

@@ -258,7 +258,7 @@ def advise_on_failed_rehearsal(service: ServiceView, rehearsal: Rehearsal) -> tu
     return (
         f"{rehearsal.cure}. Then"
         if rehearsal.cure
-        else f"Mend that on {rehearsal.node}. To try again and see the app's last lines",
+        else f"Fix that on {rehearsal.node}. To try again and see the app's last lines",
         f"picluster services rehearse {service.app_name}",
     )
 
@@ -289,12 +289,12 @@ def _check_backup(service: ServiceView) -> Iterator[Condition]:
         return
     build = partial(make_condition, subject=name, command=f"picluster backup {name}")
     if data.absent_repository:
-        text = f"The backups are out of reach, since they are on {data.absent_repository}"
+        text = f"The backups are unreachable, since they are on {data.absent_repository}"
         yield make_condition(
             ConditionKind.BACKUP_UNREACHABLE,
             data.absent_repository,
             text,
-            "Name a second place as also in [backup]",
+            "Set also in [backup] to a second place",
         )
     if data.backup is BackupState.FAILED:
         yield build(ConditionKind.BACKUP_FAILED, text=f"{name}: its last backup failed", advice="To see why")
@@ -324,7 +324,7 @@ def _check_successors(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     conditions_by_key: dict[object, list[Condition]] = {}
     for name, services, takeover in takeovers:
         if takeover.hindrance:
-            text = f"{name} has no successor: {takeover.hindrance}"
+            text = f"{name} cannot fail over: {takeover.hindrance}"
             explained = LAST_MAJORITY in takeover.reasons or bool(takeover.verdict)
             advice = CURES[Code.NO_SHARE][0] if any(cause.code is Code.NO_SHARE for cause in takeover.reasons) else ""
             condition = make_condition(

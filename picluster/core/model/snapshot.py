@@ -23,7 +23,7 @@ from picluster.core.model.vitals import PartFailure, Vitals
 
 STATE_PHRASES = {
     ServiceState.STARTING: "starts on",
-    ServiceState.UNWELL: "unwell on",
+    ServiceState.UNWELL: "unhealthy on",
     ServiceState.STOPPING: "stops on",
     ServiceState.FAILED: "failed on",
 }

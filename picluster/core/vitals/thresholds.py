@@ -52,7 +52,7 @@ TEMPERATURE = Scale(
     "temperature",
     "temperature_c",
     "{:.1f} °C",
-    Level(80, "from 80 °C on a Pi slows itself down"),
+    Level(80, "a Pi throttles at 80 °C and above"),
     Level(85, "85 °C is the limit of every Pi"),
     "cool it: a fan, a heat sink, a case that is open, a place away from the others",
 )
@@ -69,14 +69,14 @@ MEMORY = Scale(
     "memory_percent",
     "{} % taken",
     Level(90, "little is left, so files are read from the card again and again"),
-    Level(97, "the kernel is about to end programs"),
+    Level(97, "the kernel is about to kill programs"),
     "see which programs use it: ps aux --sort -rss | head",
 )
 SWAP = Scale(
     "swap",
     "swap_percent",
     "{} % taken",
-    Level(80, "when it is full, the kernel ends programs"),
+    Level(80, "when it is full, the kernel kills programs"),
     NEVER,
     "see which programs use the memory: ps aux --sort -rss | head",
 )
@@ -84,7 +84,7 @@ PROCESSOR_PRESSURE = Scale(
     "processor pressure",
     "processor_pressure_percent",
     "{} % of the time a program waits",
-    Level(60, "programs wait for a processor more than they run"),
+    Level(60, "programs wait for a CPU more than they run"),
     NEVER,
     "see what runs there: top",
 )
@@ -103,7 +103,7 @@ DISK_PRESSURE = Scale(
     "{} % of the time a program waits",
     Level(60, "programs wait for the card or disk more than they run"),
     NEVER,
-    "see which programs write: iotop -ao; move what writes much to an SSD",
+    "see which programs write: iotop -ao; move heavy writers to an SSD",
 )
 DISK = Scale(
     "disk",

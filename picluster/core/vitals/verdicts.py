@@ -69,7 +69,7 @@ def _judge_voltage(vitals: Vitals) -> Reading:
     bits = vitals.throttled
     if bits is None:
         return _make_unknown_reading("voltage")
-    fix = "use the board's own power supply and a short, thick cable; take USB disks to a hub with its own supply"
+    fix = "use the board's own power supply and a short, thick cable; connect USB disks to a powered hub"
     if bits & UNDER_VOLTAGE:
         return Reading("voltage", "too low now", Verdict.BAD, "below 4.63 V a Pi may crash or damage its card", fix)
     if bits & UNDER_VOLTAGE << SINCE_START:
@@ -82,9 +82,9 @@ def _judge_throttling(vitals: Vitals) -> Reading:
     bits = vitals.throttled
     if bits is None:
         return _make_unknown_reading("throttling")
-    fix = "look at its temperature and its voltage: one of them is the cause"
+    fix = "check its temperature and its voltage: one of them is the cause"
     if bits & SLOWED:
-        return Reading("throttling", "slowed down now", Verdict.WARNING, "the firmware keeps the processor slow", fix)
+        return Reading("throttling", "slowed down now", Verdict.WARNING, "the firmware is throttling the CPU", fix)
     # A 3B+ reaches its soft limit from 60 °C on in normal operation, so that is not reported afterwards.
     if bits & (CAPPED | THROTTLED) << SINCE_START:
         return Reading("throttling", "was slowed down", Verdict.WARNING, "the firmware has slowed it since its start", fix)
@@ -145,7 +145,7 @@ def _judge_link(vitals: Vitals) -> Reading:
     text = f"{speed_mbps} Mbit/s" + (", half duplex" if vitals.link_full_duplex is False else "")
     if vitals.link_full_duplex is False:
         reason = "if the two ends disagree on duplex, frames are lost whenever both send"
-        return Reading("link", text, Verdict.BAD, reason, "let the switch's port negotiate by itself; try another cable")
+        return Reading("link", text, Verdict.BAD, reason, "set the switch's port to auto-negotiate; try another cable")
     if limit_mbps is not None and speed_mbps < min(limit_mbps, 1_000):
         reason = f"this interface can do {limit_mbps} Mbit/s"
         return Reading("link", text, Verdict.WARNING, reason, "try another cable, then another port of the switch")

@@ -165,7 +165,7 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     lines += [_draw_row(row, name_width, widths, gap, frame) for row in rows[first : first + room]]
     if hidden_rows := [*rows[:first], *rows[first + room :]]:
         problem_count = sum(_find_worst_severity(row) is not Severity.INFO for row in hidden_rows)
-        text = f"{len(hidden_rows)} more, " + (f"{problem_count} of them with problems" if problem_count else "all well")
+        text = f"{len(hidden_rows)} more, " + (f"{problem_count} of them with problems" if problem_count else "healthy")
         lines.append(frame.draw_row((f"{frame.glyphs.up_down} {text}", WARNING if problem_count else QUIET)))
     return lines[:height]
 

@@ -59,7 +59,7 @@ def _describe_local_causes(interface_checks: Sequence[MdnsReception], system: st
     if any(check.echo is Echo.HELD for check in interface_checks):
         yield (
             "no mDNS is received: another program uses UDP port 5353 exclusively, since binding it fails. "
-            "`ss -lunp sport = 5353` as root names it; avahi does so with disallow-other-stacks=yes"
+            "`ss -lunp sport = 5353` as root shows it; avahi does so with disallow-other-stacks=yes"
         )
     for check in interface_checks:
         if check.echo is Echo.UNSENT:

@@ -40,7 +40,7 @@ def run(options: CheckOptions) -> int:
         show_message(f"warning: {warning}")
     if options.expand and not options.json:
         for app in apps_of(inventory).values():
-            print(f"# [apps.{app.name}] stands for:", *(f"# {note}" for note in app.changed), app.sections, sep="\n")
+            print(f"# [apps.{app.name}] expands to:", *(f"# {note}" for note in app.changed), app.sections, sep="\n")
         return 0
     print(export_inventory_json(inventory) if options.json else describe_inventory(inventory))
     return 0

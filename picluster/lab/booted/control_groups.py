@@ -34,7 +34,7 @@ OWN_GROUPS_FILE = Path("/proc/self/cgroup")
 PREFIX = "picluster-lab-"
 NO_MEMORY_CONTROLLER = "this system does not delegate the memory controller of control groups"
 NO_DISK_CONTROLLER = "this system does not delegate the controller for disks (io) of control groups"
-NO_PROCESSOR_CONTROLLER = "this system does not delegate the controller for the processor (cpu) of control groups"
+NO_PROCESSOR_CONTROLLER = "this system does not delegate the cpu controller of control groups"
 CPU_QUOTA_FILE = "cpu.cfs_quota_us"
 """The file with the CPU quota in version 1 (Documentation/scheduler/sched-bwc.rst)."""
 DISK_LIMIT_FILES = ("blkio.throttle.read_bps_device", "blkio.throttle.write_bps_device")

@@ -352,8 +352,7 @@ COMMAND = CommandGroup(
         "switch",
         "turn the lab's network switch, or one of its ports, off or on",
         Command(SwitchOptions, run_switch),
-        "    picluster lab switch off pi1    disconnect pi1\n"
-        "    picluster lab switch on         turn all ports on again",
+        "    picluster lab switch off pi1    disconnect pi1\n    picluster lab switch on         turn all ports on again",
     ),
     Subcommand(
         "shell",

@@ -88,8 +88,8 @@ class DemoOperator:
             ),
             KeyMeaning("s", "standby", "the holder of web steps aside; again: it takes part again"),
             KeyMeaning("m", "move", "hand web to the next Pi"),
-            KeyMeaning("p", "partition", "cut the holder off from the others; again: mend the network"),
-            KeyMeaning("f", "freeze", "let the holder's agent hang; again: it goes on"),
+            KeyMeaning("p", "partition", "cut the holder off from the others; again: fix the network"),
+            KeyMeaning("f", "freeze", "let the holder's agent hang; again: resume it"),
             KeyMeaning("l", "loss", f"lose {LOSS_PERCENT} % of the packets between the Pis; again: lose none"),
             KeyMeaning("h", "heat", "let the holder's board get too hot; again: it cools down"),
         )
@@ -165,8 +165,8 @@ class DemoOperator:
         holder = web.holder if web else None
         suggestions = (
             *((not self._has_power(name), f"{digit} to plug {name} in again") for name, digit in digits.items()),
-            (world.isolated_pis, "p to mend the network"),
-            (world.frozen, "f to let the frozen agent go on"),
+            (world.isolated_pis, "p to fix the network"),
+            (world.frozen, "f to resume the frozen agent"),
             (world.loss_percent, "l to end the loss of packets"),
             (world.hot, "h to cool the hot Pi down"),
             (any(node.state is NodeState.STANDBY for node in snapshot.nodes), "s to end the standby"),
@@ -245,7 +245,7 @@ class DemoOperator:
             frozen = sorted(self._world.frozen)
             for name in frozen:
                 self._world.thaw(name)
-            return f"{', '.join(frozen)}: agent goes on"
+            return f"{', '.join(frozen)}: agent resumes"
         holder = self._require_holder()
         self._world.freeze(holder)
         return f"{holder}: agent frozen"

@@ -267,7 +267,7 @@ class Director:
                 return True
             self._world.client.read_records(POLL_INTERVAL_S)
             for name in self._world.list_crashed_pis():
-                raise LabError(f"the agent of {name} has ended by itself. See its log")
+                raise LabError(f"the agent of {name} exited unexpectedly. See its log")
         return False
 
 

@@ -50,14 +50,14 @@ CHECKS: Sequence[Check] = (
     Check(
         "security updates",
         "nodes",
-        "known flaws stay open until their updates are installed",
+        "known bugs stay unfixed until their updates are installed",
         system_checks.check_security_updates,
     ),
     # ── boards ──────────────────────────────────────────────────────────────────────────────────────────────────────────
     Check("sensors", "boards", "without readings, heat and low voltage go unnoticed", check_sensors),
     Check("companion", "boards", "it runs the LEDs, the button, sensors and health checks", check_companion),
     Check("power supply", "boards", "under-voltage crashes Pis and damages cards", make_readings_check("voltage", "supply")),
-    Check("heat", "boards", "a hot Pi slows itself down", make_readings_check("temperature", "throttling", "fan")),
+    Check("heat", "boards", "a hot Pi throttles its CPU", make_readings_check("temperature", "throttling", "fan")),
     Check("card", "boards", "cards fail, and most report errors before", make_readings_check("file system", "wear")),
     Check("disk space", "boards", "on a full disk services stop, and logs end", make_readings_check("disk")),
     Check(
@@ -66,7 +66,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "load",
         "boards",
-        "programs that wait for a processor or a disk answer late",
+        "programs that wait for a CPU or a disk answer late",
         make_readings_check("load", "processor pressure", "disk pressure"),
     ),
     Check("watchdog", "boards", "it restarts a Pi whose kernel hangs", system_checks.check_watchdog),

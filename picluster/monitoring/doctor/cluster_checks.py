@@ -49,7 +49,9 @@ def _advise_on_unreached(evidence: Evidence, name: str) -> str:
     hosts = evidence.network.hosts if evidence.network else ()
     places += [host.address for host in hosts if host.agent and (host.agent.cluster, host.agent.node) == (cluster, name)]
     if place := next(filter(None, places), ""):
-        return f"It has power and a network: its agent answers at {place}. Check its SSH server, and the way to it from here"
+        return (
+            f"It has power and a network: its agent answers at {place}. Check its SSH server, and the route to it from here"
+        )
     return "Check its power, its cable and its address: picluster discover"
 
 

@@ -77,9 +77,7 @@ def _report_duplicate_address(evidence: Evidence, address: str, macs: set[str]) 
         observation = f"{machines} answer for {address}"
         return bad(observation, "Find that machine (your router lists MACs) and change its address, or the range of DHCP")
     if len(nodes) == 1:
-        observation = (
-            f"two interfaces of {nodes[0]} answer for {address}, so its neighbours use sometimes one, sometimes the other"
-        )
+        observation = f"two interfaces of {nodes[0]} answer for {address}, so its neighbours alternate between them"
         return warning(observation, command=evidence.build_up_command("--only", "network", nodes=nodes[0]))
     observation = f"{' and '.join(nodes)} answer for {address}"
     if _is_floating_address(evidence, address):
@@ -196,7 +194,7 @@ def _report_renamed_nodes(evidence: Evidence) -> Iterator[Finding]:
         name = examined.facts.host_name
         if node and name not in ("", node.name) and (node.role is not Role.WITNESS or is_raspberry_pi(examined.facts)):
             command = evidence.build_up_command("--only", "system", nodes=node.name)
-            observation = f"its host name is {name}, so {node.name}.local does not lead to it"
+            observation = f"its host name is {name}, so {node.name}.local does not point to it"
             yield warning(observation, "To set it back", command, node.name)
 
 
@@ -216,7 +214,7 @@ def check_duplicate_names(evidence: Evidence) -> Iterator[Finding]:
         if name and len(nodes) > 1 and " and ".join(nodes) not in same_machines
     ]
     for node_names in same_machines:
-        yield bad(f"the addresses of {node_names} lead to the same machine", "Give each its own address in the inventory")
+        yield bad(f"the addresses of {node_names} point to the same machine", "Give each its own address in the inventory")
     for name, nodes in same_names:
         yield warning(
             f"{' and '.join(nodes)} are both called {name}",
@@ -303,7 +301,7 @@ def check_client_ways(evidence: Evidence) -> Iterator[Finding]:
             observation = f"clients would not reach {', '.join(names)} on {examined.node}"
             yield bad(observation, advice, evidence.build_root_command("nft list ruleset"), examined.node)
         elif any(reports.values()):
-            yield replace(good("no other node reports a blocked way"), about=examined.node)
+            yield replace(good("no other node reports a blocked path"), about=examined.node)
 
 
 def _list_active_firewalls(examined: ExaminedNode) -> list[str]:

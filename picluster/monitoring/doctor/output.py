@@ -160,6 +160,6 @@ def _format_summary(diagnoses: Sequence[Diagnosis]) -> str:
         for verdict in SIGNS
     }
     phrases = [f"{counts[Verdict.BAD]} bad"] if counts[Verdict.BAD] else []
-    phrases += [f"{counts[Verdict.WARNING]} worth a look"] if counts[Verdict.WARNING] else []
+    phrases += [f"{counts[Verdict.WARNING]} to review"] if counts[Verdict.WARNING] else []
     unchecked_note = f"; {counts[Verdict.UNKNOWN]} could not be checked" if counts[Verdict.UNKNOWN] else ""
     return f"{len(diagnoses)} topics examined; {' and '.join(phrases) or 'nothing to fix'}{unchecked_note}"

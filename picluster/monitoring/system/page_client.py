@@ -35,4 +35,4 @@ def fetch_json(host: str, port: int, path: str, timeout_s: float) -> dict[str, A
     page = json.loads(body) if head.split()[1:2] == [b"200"] else None
     if isinstance(page, dict):
         return page
-    raise ValueError("the answer is no JSON object")
+    raise ValueError("the answer is not a JSON object")

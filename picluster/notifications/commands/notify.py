@@ -167,7 +167,7 @@ def run_show(options: ShowOptions) -> int:
     path, _ = open_inventory(options.inventory)
     receiver = select_receiver(require_receivers(path), options.name)
     if receiver.kind is not Kind.NTFY:
-        raise PiclusterError(f"{receiver.name} is no topic of ntfy, so there is nothing to subscribe to")
+        raise PiclusterError(f"{receiver.name} is not an ntfy topic, so there is nothing to subscribe to")
     show_subscription(receiver)
     return 0
 

@@ -218,7 +218,7 @@ def find_site(inventory: Inventory, service: Service) -> Site:
     for site in relay.list_relayed_sites(inventory, sites) if sites else ():
         if site.service == service.name:
             return site
-    raise PiclusterError(f"no site leads to {service.app_name}, and it publishes no port. Try --address {service.address}")
+    raise PiclusterError(f"no site points to {service.app_name}, and it publishes no port. Try --address {service.address}")
 
 
 class DrillRun:

@@ -108,7 +108,7 @@ def run(options: SystemUpdateOptions) -> int:
     elif will_install:
         show_lines(*describe_results(results))
     elif due_nodes and not options.dry_run:
-        show_message("nothing was installed. To go on without a node that has failed, name the others with --limit")
+        show_message("nothing was installed. To continue without a failed node, list the others with --limit")
     were_listed = [not (result.error or result.updates.stale_lists) for result in results.values()]
     successes = were_listed if options.dry_run else [result.is_current for result in results.values()]
     if all(successes):
@@ -128,7 +128,7 @@ def exclude_non_pi_witnesses(session: Session, nodes: Sequence[Node]) -> list[No
     )
     guests = [name for name, outcome in boards.items() if outcome.value is False]
     for name in guests:
-        show_message(f"{name} is left out, since it is no Pi and only votes. To update it: --limit {name}")
+        show_message(f"{name} is left out, since it is not a Pi and only votes. To update it: --limit {name}")
     return [node for node in nodes if node.name not in guests]
 
 

@@ -65,7 +65,7 @@ class ServiceResult:
         width = min(width, WIDTH)
         if not outage.reached:
             target = f"{self.floating.address}, port {find_client_port(self.service)}"
-            target = "the front door, which may need picluster up" if is_behind_door(self.service) else target
+            target = "the reverse proxy, which may need picluster up" if is_behind_door(self.service) else target
             text = f"? {name} was not timed: even before the cut it accepted no connection from this machine at {target}"
             return _wrap_with_command(text, width)
         if outage.away_ms is None:

@@ -86,7 +86,7 @@ def check_successors(evidence: Evidence) -> Iterator[Finding]:
     }
     absences = list_conditions_of_kind(snapshot, ConditionKind.NODE_SILENT, ConditionKind.NODE_LEFT)
     absent = join_with_and(absence.subject for absence in absences)
-    usual_cure = f"First get {absent} running again" if absent else "Fix that, or let a further Pi run it"
+    usual_cure = f"First get {absent} running again" if absent else "Fix that, or let another Pi run it"
     for service in snapshot.services:
         name = service.app_name
         takeover = predict_service_succession(snapshot, service)

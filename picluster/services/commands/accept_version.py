@@ -87,7 +87,7 @@ def run(options: AcceptOptions) -> int:
             return _accept_older_copy(cluster, group.services, options.service, dry_run=options.dry_run, yes=options.yes)
         question = f"Let the version of {name} on {join_with_and(node.name for node in nodes)} start without a trial?"
         question += " A later version has written that data." * any(report.find_reason(Code.OUTDATED) for report in reports)
-        if options.dry_run or not confirm(f"{question} It may change the data for good.", yes=options.yes):
+        if options.dry_run or not confirm(f"{question} It may change the data permanently.", yes=options.yes):
             show_message("nothing was done")
             return 0
         for node, outcome in session.pool.run_on_each(nodes, store_consent, ANSWER_S, quietly=True).items():

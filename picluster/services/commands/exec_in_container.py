@@ -39,9 +39,7 @@ class ExecOptions(ServiceArgument):
     env: tuple[str, ...] = repeated(
         "-e", "--env", metavar="NAME=VALUE", help="set this environment variable for the command; may be repeated"
     )
-    no_tty: bool = flag(
-        "-T", "--no-tty", help="do not allocate a terminal (default: allocate one if you are at a terminal)"
-    )
+    no_tty: bool = flag("-T", "--no-tty", help="do not allocate a terminal (default: allocate one if you are at a terminal)")
 
 
 def run(options: ExecOptions) -> int:

@@ -174,7 +174,7 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
     """
     warning = " Without it, that update cannot be rolled back there." * (piece.kind == "before-update")
     question = (
-        f"Delete this data of {piece.volume} on {piece.node} for good: {_describe_piece(piece, time.time())}?{warning}"
+        f"Permanently delete this data of {piece.volume} on {piece.node}: {_describe_piece(piece, time.time())}?{warning}"
     )
     if not ask_owner(question):
         return 0
@@ -223,7 +223,7 @@ def _restore_piece(
         raise PiclusterError(f"a later version of {name} has written this data. Install that first, or add --any-version")
     paths = " and ".join(volume.path + folder for folder in piece.folders)
     description = _describe_piece(piece, time.time())
-    effect = f"{name} stops meanwhile; its present data is kept."
+    effect = f"{name} stops for this; its current data is kept."
     question = f"Replace {paths} on {piece.node} by this data: {description}? {effect}"
     if not ask_owner(question):
         return 0
@@ -255,7 +255,7 @@ def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str]
         raise PiclusterError(f"{problem}. See {piece.place} on {piece.node}")
     subject = f"Copy the files in {directory} into {service.name}: {_describe_piece(piece, time.time())}?"
     risk = " They replace files of its image too; to restore one directory, add --into /PATH." * (directory == "/")
-    if not ask_owner(f"{subject}{risk} {service.app_name} stops meanwhile; its present data is kept."):
+    if not ask_owner(f"{subject}{risk} {service.app_name} stops for this; its current data is kept."):
         return 0
     request = StageKeptLayer(identify_controller(), session.inventory, piece.node, piece.place, volume, folders, directory)
     return swap_data(session, volume, folders, lambda shell: send(shell, request), piece.node)

@@ -61,7 +61,7 @@ def delete_leftover_data(inventory_path: Path | None, name: str | None, *, dry_r
         folder = find_deletable_folder(volume, inventory)
         if not folder and not volume.is_copied and any(describe_card_usage(volume, traces_by_node)):
             raise PiclusterError(f"{volume.path} may have other files too, so delete it yourself. Then run this again")
-        if dry_run or not confirm(f"Delete the data of {name} for good? Its backups stay.", yes=yes):
+        if dry_run or not confirm(f"Permanently delete the data of {name}? Its backups stay.", yes=yes):
             show_message("nothing was done")
             return 0
         for node in inventory.nodes:  # one voter at a time, since its replicator restarts

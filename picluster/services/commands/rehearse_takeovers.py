@@ -119,7 +119,7 @@ def run_takeover_rehearsals(
         print(json.dumps({name: json_by_app.get(name) for name in names}, indent=2))
     for name in () if as_json else names:
         if name in pending_apps:
-            show_lines(f"! {name}: its successor is busy, or could not set the rehearsal up. It will try again by itself")
+            show_lines(f"! {name}: its successor is busy, or could not set the rehearsal up. It will retry automatically")
         elif name in takeovers_by_app:
             show_lines(*format_takeover_lines(name, *takeovers_by_app[name], app_lines.get(name, ())))
         else:

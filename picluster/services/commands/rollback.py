@@ -92,7 +92,7 @@ def run(options: RollbackOptions) -> int:
         )
         with_data = last_update.uses_data and not options.keep_data
         if with_data and (users := list_data_users(inventory, group)):
-            warnings.append(f"whatever {' and '.join(users)} wrote to it since its update goes back too")
+            warnings.append(f"whatever {' and '.join(users)} wrote to it since its update is rolled back too")
         must_move = with_data and node not in active_nodes
         session.watcher.clear_display()
         if not options.json:
@@ -198,7 +198,7 @@ def _fetch_last_update(
     other_nodes = [node for node in nodes if node not in updates_by_node]
     if unaware := rollout.find_nodes_without_version_check([node for node in other_nodes if node not in unable], reachable):
         raise PiclusterError(
-            f"{' and '.join(unaware)} might go on with the present version of {name}. {MANUAL_ROLLBACK_HINT}"
+            f"{' and '.join(unaware)} might keep running the current version of {name}. {MANUAL_ROLLBACK_HINT}"
         )
     return active_nodes, updates_by_node, other_nodes
 
@@ -218,7 +218,7 @@ def _choose_rollback_node(
     With `keeps_data`, the present data stays and the earlier data is not needed.
     """
     names = sorted(updates_by_node, key=lambda name: (not updates_by_node[name].has_data, name not in active_nodes))
-    alternative = f"add --keep-data to go back with the present data, or see picluster restore {group.name}"
+    alternative = f"add --keep-data to keep the current data, or see picluster restore {group.name}"
     if keeps_data or not updates_by_node[names[0]].uses_data:
         return names[0]
     sources = [Source(name, Stamp() if updates_by_node[name].has_data else None) for name in names]
@@ -253,14 +253,14 @@ def _describe_rollback(previous: LastUpdate, group: ServiceGroup, *, keeps_data:
     ago = f" {format_duration(max(0.0, time.time() - previous.tried_s))} ago" if previous.tried_s else ""
     apps = {service.name: service.app_name for service in group.services}
     name = " and ".join(dict.fromkeys(apps.get(name, group.app_name) for name in previous.changed))
-    yield f"{name} goes back to the version from before its update{ago}, and restarts"
+    yield f"{name} rolls back to the version from before its update{ago}, and restarts"
     if previous.uses_data and keeps_data:
-        yield "it keeps its present data, which the earlier version may not be able to read"
+        yield "it keeps its current data, which the earlier version may not be able to read"
     elif previous.uses_data:
         count = previous.written
         others = [other.name for other in group.services if other.name not in previous.changed]
         amount = "1 file" if count == 1 else f"{count} files"
-        yield f"its data goes back too. All changes since then are set aside for a week, in {amount}"
+        yield f"its data is rolled back too. All changes since then are set aside for a week, in {amount}"
         yield from (f"    {name}" for name in previous.newest)
         if unlisted_count := count - len(previous.newest):
             yield f"    and {unlisted_count} more"

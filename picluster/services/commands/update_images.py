@@ -42,7 +42,7 @@ from picluster.services.system.image_registry import TAG, ImageRegistry
 
 NEWEST = "newest"
 MOST_CURRENT_LINES = 3
-DATABASE_WARNING = "A new major version may not open its data: make a dump first, as its makers describe"
+DATABASE_WARNING = "A new major version may not open its data: make a dump first, as its manual describes"
 
 
 @dataclass(slots=True)
@@ -232,11 +232,11 @@ def _describe_finding(finding: ImageUpdates, *, asks: bool) -> Iterator[str]:
     update_command = f"picluster services update {name} --to"
     if finding.is_held_back:
         advice = DATABASE_WARNING if is_database(finding.image) else "Take each major version between them first, by its tag"
-        yield f"! {prefix} has a new version{change}, which stays out. {advice}. Then: {update_command} {finding.tag}"
+        yield f"! {prefix} has a new version{change}, which is skipped. {advice}. Then: {update_command} {finding.tag}"
     elif finding.has_moved:
         yield f"{prefix} has a new version{change}"
     elif not newer:
-        state = "is up to date" if finding.latest else "is fixed to one version"
+        state = "is up to date" if finding.latest else "is pinned to one version"
         yield f"{prefix} {'is unchanged' if finding.problem else state}"
     if newer.same_major:
         yield f"{prefix} → {newer.same_major}" + ("" if asks else f"     {update_command} {newer.same_major}")

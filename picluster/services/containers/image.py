@@ -183,7 +183,7 @@ def _read_digest(descriptor: dict[str, Any]) -> str:
     """Return the hexadecimal digest in an entry of an index or manifest. Raises ProvisionError unless it is a SHA-256."""
     match = DIGEST.fullmatch(str(descriptor["digest"]))
     if match is None:
-        raise ProvisionError("the registry names it by another digest than SHA-256")
+        raise ProvisionError("the registry uses a digest other than SHA-256 for it")
     return match[1]
 
 

@@ -149,7 +149,7 @@ def _parse_links(text: str) -> Links:
             tuple(map(int, fields.get("old_ports", ()))),
         )
     except (AttributeError, TypeError) as error:
-        raise ValueError("these are no links") from error
+        raise ValueError("these are not valid links") from error
 
 
 def _set_field(container: Container, field: str, value: Any) -> Container:
@@ -194,7 +194,7 @@ def _parse_ports(text: str) -> PortRange:
     """Parse a value of `--publish`, `[[ADDRESS:][OUTER]:]INNER[/PROTOCOL]`, with ports or ranges. Raises ValueError."""
     match = PORTS.fullmatch(text)
     if match is None:
-        raise ValueError("these are no ports")
+        raise ValueError("these are not valid ports")
     inner = parse_port_numbers(match["inner"])
     outer = parse_port_numbers(match["outer"]) if match["outer"] else range(len(inner))
     if not inner or len(outer) != len(inner):

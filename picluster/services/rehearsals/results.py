@@ -71,7 +71,7 @@ def judge_failure(
     blames_room = any(map(NO_ROOM.search, ending.lines)) and not ending.has_small_folders
     relevant_lines = [line for line in ending.lines if OTHER_PROCESSOR.search(line) or NO_ROOM.search(line)]
     if blames_processor:
-        cure = f"The processor of {node} cannot run that image. Choose another tag, or other nodes for it"
+        cure = f"The CPU of {node} cannot run that image. Choose another tag, or other nodes for it"
     elif blames_room:
         cure = advise_on_room()
     else:

@@ -252,7 +252,7 @@ def _read_target(table: Table, kind: CheckKind) -> tuple[str, ...]:
     if target is None:
         return ()
     if kind is CheckKind.HTTP and not _is_url(target):
-        table.add("http", f"{quote_value(target)} is no URL", f"Write http = {example}")
+        table.add("http", f"{quote_value(target)} is not a URL", f"Write http = {example}")
         return ()
     if kind is CheckKind.DNS and not HOST.fullmatch(target):
         table.add("dns", f"{quote_value(target)} is not a name", f"Write dns = {example}")

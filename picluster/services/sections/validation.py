@@ -40,7 +40,7 @@ def check_spec(section: Table, spec: ServiceSpec, volumes: Collection[str], held
         section.add("restart", "this key is only for an app's containers that are not oneshot", "Delete it")
     elif spec.restart and not RESTART.fullmatch(spec.restart):
         section.add(
-            "restart", f"{quote_value(spec.restart)} is no policy", 'Write "always", "no", "on-failure" or "on-failure:3"'
+            "restart", f"{quote_value(spec.restart)} is not a policy", 'Write "always", "no", "on-failure" or "on-failure:3"'
         )
 
 

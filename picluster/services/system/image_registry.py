@@ -132,7 +132,7 @@ class ImageRegistry:
             try:
                 page = dict.fromkeys(tag for tag in json.loads(answer)["tags"] or () if TAG.fullmatch(tag))
             except (ValueError, LookupError, TypeError):
-                raise ImageError(f"{url} is no list of tags") from None
+                raise ImageError(f"{url} is not a list of tags") from None
             is_last = not link and (has_links or page.keys() <= tags.keys())
             tags |= page
             if is_last:

@@ -147,7 +147,7 @@ class Rollout:
             result = tried[name] if tried else self._run_trial(group, name, outcome, options)
             if result.verdict is Verdict.UNSAVED:
                 risk = f"{' and '.join(result.unsaved)} on {name} is too large to copy, and has no backup: {result.reason}"
-                if not self._confirm(f"{risk}. If the new version fails, this data cannot go back. Go on?"):
+                if not self._confirm(f"{risk}. If the new version fails, this data cannot be rolled back. Continue?"):
                     outcome.failure = f"{outcome.subject} stays as it was, since {risk}"
                     break
                 options = replace(options, unsaved=True)

@@ -130,7 +130,7 @@ class Update:
             return
         names = _join_names(self.changed)
         if others := _join_names(service for service in restarted.services if service not in self.changed):
-            yield f"the update of {names} also restarts {others}, so that all of their data can go back if it fails"
+            yield f"the update of {names} also restarts {others}, so that all their data can be rolled back if it fails"
         if restarted.outside:
             reason = "which keeps running" if self.untouched_services else "which does not move with it"
             yield f"if the update of {names} fails, the data of {_join_names(restarted.outside)}, {reason}, is not put back"

@@ -68,9 +68,9 @@ SystemCallArchitectures=native
 WantedBy=multi-user.target
 """
 TEXT_KEYS = {
-    "provider": (r"(?!manual$)[a-z0-9][a-z0-9-]*", "desec", "is no code of a DNS provider that lego can use unattended"),
-    "email": (r"[^\s@/\\.-][^\s@/\\]*@[A-Za-z0-9.-]+", "me@example.org", "is no e-mail address"),
-    "server": (r"https://[!-~]+", LETS_ENCRYPT, "is no HTTPS address of an ACME directory"),
+    "provider": (r"(?!manual$)[a-z0-9][a-z0-9-]*", "desec", "is not a DNS provider that lego can use unattended"),
+    "email": (r"[^\s@/\\.-][^\s@/\\]*@[A-Za-z0-9.-]+", "me@example.org", "is not an e-mail address"),
+    "server": (r"https://[!-~]+", LETS_ENCRYPT, "is not an ACME directory's HTTPS URL"),
 }
 """The keys with a text value, each with its pattern, an example, and the message for a value that does not match."""
 RESOLVER = re.compile(r"(?:[\w.-]+|\[[\da-fA-F:]+\])(?::\d{1,5})?|[\da-fA-F:]+")
@@ -91,7 +91,7 @@ def read_domains(root: Table, sites: Sequence[str]) -> tuple[Domain, ...]:
         domain = _read_domain(name, section, [site for site in sites if domain_by_site[site] == name])
         if "." not in name or private_domain_of(f"site.{name}"):
             fix = "Delete the section: picluster itself certifies sites in private domains"
-            section.findings.add(section.path, f"{name} is no public domain", fix)
+            section.findings.add(section.path, f"{name} is not a public domain", fix)
         elif domain.names:
             domains.append(domain)
         else:
@@ -118,7 +118,7 @@ def _read_resolvers(section: Table) -> tuple[str, ...]:
     resolvers = section.read_strings("resolvers", json.dumps(RESOLVERS))
     for resolver in (resolver for resolver in resolvers if not RESOLVER.fullmatch(resolver)):
         section.warn(
-            "resolvers", f"{quote_value(resolver)} is not one name server", f"Write each by itself: {json.dumps(RESOLVERS)}"
+            "resolvers", f"{quote_value(resolver)} is not one name server", f"List each separately: {json.dumps(RESOLVERS)}"
         )
     return resolvers
 

@@ -137,7 +137,7 @@ def render_device_configuration(template: str, source: str, inventory: Inventory
         if key.title() in ("[Interface]", "[Peer]"):
             section = key.title()[1:-1]
         elif not equals:
-            raise PiclusterError(f"line {number} of {source} is no setting. Write it like MTU = 1280, or begin it with #")
+            raise PiclusterError(f"line {number} of {source} is not a setting. Write it like MTU = 1280, or start it with #")
         elif key.lower() not in handled_keys:
             lines[section].append(f"{key} = {value}")
     return "\n".join(f"[{name}]\n" + "".join(f"{line}\n" for line in section_lines) for name, section_lines in lines.items())

@@ -283,7 +283,7 @@ class Mirrors:
             ends = node.disks.find_new_ends(volume)
         self._path_checks[volume.name] = (node.now_ns() + PATH_CHECK_S * NS_PER_S, ends)
         if ends is not None and ends == earlier_ends:
-            node.log(f"{volume.name}: connecting anew, from {ends[0][0]} to {ends[1][0]}")
+            node.log(f"{volume.name}: reconnecting, from {ends[0][0]} to {ends[1][0]}")
             try:
                 node.disks.break_connection(volume)
             except VolumeError as error:  # the copy is as usable as before

@@ -184,7 +184,7 @@ class DamageChecks:
         try:
             drop()
             self._save_record(replace(self._record, damaged=()))
-            self._node.log(f"{self._volume.name}: the damaged copy here was dropped, and is sent anew")
+            self._node.log(f"{self._volume.name}: the damaged copy here was dropped, and is sent again")
         except (OSError, VolumeError) as error:
             self._node.log(f"{self._volume.name}: the damaged copy here cannot be dropped: {error}")
         finally:

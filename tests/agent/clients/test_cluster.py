@@ -87,7 +87,7 @@ def test_a_program_that_does_not_come_back_keeps_running_on_the_other_nodes(pis,
     pis.failing.add("pi2")
     assert [str(outcome.failure) for outcome in cluster.run_one_by_one(INVENTORY.nodes, pis.reboot, 60.0, "").values()] == [
         "names is not back: failed on pi2. See picluster services logs names",
-        *["left as it was: pi2 did not come back well"] * 2,
+        *["left as it was: pi2 did not recover"] * 2,
     ]
 
 

@@ -88,7 +88,7 @@ def test_a_pause_fails_no_check():
 
     services.record_check(bench.clock.ns, "home", "no answer", passed=False)
     assert state_after_a_failed_check(180) is ServiceState.RUNNING
-    assert bench.told(EventKind.SERVICE_UP)[-1].text.startswith("home goes on after a pause of 3 min")
+    assert bench.told(EventKind.SERVICE_UP)[-1].text.startswith("home resumes after a pause of 3 min")
     assert len(bench.told(EventKind.SERVICE_DOWN)) == 1
     assert state_after_a_failed_check(20) is ServiceState.UNWELL
 

@@ -31,6 +31,6 @@ def test_a_service_begins_elsewhere():
 
 def test_a_service_is_unwell_or_was_stopped():
     unwell = picture(pi1=ServiceState.UNWELL)
-    assert news(RUNS, unwell, unwell) == [(Severity.BAD, "home unwell on pi1: no answer")]
+    assert news(RUNS, unwell, unwell) == [(Severity.BAD, "home unhealthy on pi1: no answer")]
     stopped = picture(stopped=True, pi1=ServiceState.STOPPED)
     assert news(RUNS, stopped, stopped) == [(Severity.INFO, "home was stopped by hand")]

@@ -373,7 +373,7 @@ def test_each_change_of_a_service_is_told_once():
         (EventKind.SERVICE_DOWN, Severity.INFO, "stopping"),
         (EventKind.SERVICE_DOWN, Severity.BAD, "failed"),
     ]
-    assert (told[0].text, told[0].address, told[0].service) == ("home is unwell on pi1: no answer", "web", "home")
+    assert (told[0].text, told[0].address, told[0].service) == ("home is unhealthy on pi1: no answer", "web", "home")
 
 
 def test_who_would_take_over_is_known_beforehand():

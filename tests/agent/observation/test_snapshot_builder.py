@@ -258,7 +258,7 @@ def test_nothing_happened() -> None:
         (silent("pi2"), changed("pi2", uptime_us=5_000_000), "pi2 is back after 9 s: its agent has restarted"),
         (well(), changed("pi2", leaving=True), "pi2 was stopped"),
         (well(), changed("pi2", standby=True), "pi2 is on standby"),
-        (changed("pi2", standby=True), well(), "pi2 is well again"),
+        (changed("pi2", standby=True), well(), "pi2 is healthy again"),
         (well(), changed("pi2", fit=False, note="eth0 has no link"), "pi2 is unfit: eth0 has no link"),
         (well(), changed("pi2", fit=False), "pi2 is unfit: no reason given"),
         (well(), changed("pi2", hearings=()), "pi2 reaches no majority of the voters"),

@@ -115,7 +115,7 @@ def test_a_named_share_is_left_and_a_name_of_traefik_becomes_a_site(desk, capsys
     labels = "['traefik.http.routers.a.rule=Host(`news.home`)', traefik.http.services.a.loadbalancer.server.port=8080]"
     desk.write({"news/compose.override.yml": f"services: {{web: {{labels: {labels}, volumes: {mounts}}}}}"})
     assert main([*ADD, "--set=shares=/mnt/nas"]) == 0
-    assert "! news.home will be open to everybody at home" in capsys.readouterr().out
+    assert "! news.home will be open to your whole network" in capsys.readouterr().out
     web = desk.services()["news-web"]
     assert (web.sites, web.container.shares) == (("http://news.home/",), ("/mnt/nas/a",))
     (desk.folder / "news/compose.yml").unlink()
@@ -129,7 +129,7 @@ def test_a_container_behind_a_middleware_is_not_opened(desk, capsys):
     desk.write({"news/compose.yml": f"services: {{news: {{image: a, labels: {{{labels}, {port}}}}}}}"})
     assert main(ADD) == 0
     assert desk.services()["news"].ports == ()
-    assert "a.home becomes no site, since the middleware login may be" in capsys.readouterr().out
+    assert "a.home cannot become a site, since the middleware login may be" in capsys.readouterr().out
 
 
 def test_imported_services_become_an_app_with_their_names_and_volumes(desk):

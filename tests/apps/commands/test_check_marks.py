@@ -168,7 +168,7 @@ def test_a_router_for_a_published_port_needs_no_warning(desk, capsys, port, is_w
 def test_the_sites_of_one_app_share_a_warning(desk, capsys):
     write_service(desk, f"{WEB}, labels: ['traefik.http.routers.a.rule=Host(`a.home`) || Host(`b.home`)']", app="wiki")
     assert main(["services", "add", "./wiki", "--yes"]) == 0
-    assert "! a.home, b.home will be open to everybody" in capsys.readouterr().out
+    assert "! a.home, b.home will be open to your whole network" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(("variables", "is_doubted"), [("{}", True), ("{UPSTREAM: 10.5.0.3}", False)])
@@ -184,7 +184,7 @@ def test_one_open_port_does_not_hide_programs_that_wait_for_a_proxy(desk, capsys
     services = "torrent: {image: a, ports: [6881]}, player: {image: b, expose: [8096], ports: [2222], networks: [front]}"
     desk.write({"media/compose.yml": f"services: {{{services}}}{FRONT}"})
     assert main(["services", "add", "./media", "--yes"]) == 0
-    assert ("leads to the exposed ports of player" in capsys.readouterr().out) is not has_proxy
+    assert ("uses the exposed ports of player" in capsys.readouterr().out) is not has_proxy
 
 
 def test_a_folder_in_the_place_of_a_file_is_doubted(desk, capsys):

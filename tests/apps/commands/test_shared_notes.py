@@ -44,7 +44,7 @@ def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
     shared = output.partition("For notes, photos, wiki:")[2]
     for phrase in ("no such limit", "are writable", "Not needed here", "have to fit", "To leave one", "were not read"):
         assert output.count(phrase) == shared.count(phrase) == 1, phrase
-    assert "notes.home, photos.home, wiki.home will be open to everybody at home" in shared
+    assert "notes.home, photos.home, wiki.home will be open to your whole network" in shared
     assert all(f"compose.yml:2: services.{name}.cpu_count" in shared for name in names)
 
 

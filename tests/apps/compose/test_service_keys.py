@@ -136,9 +136,9 @@ def test_what_is_not_carried_over_is_named_with_its_line(keys, says):
         ("volumes: ['/etc/timezone:/etc/timezone:ro']", "Debian 13 has no /etc/timezone"),
         ("environment: {MAIL: '${MAIL}'}", "MAIL has no value, so it is empty"),
         ("volumes: [../media:/media]", "../media becomes a volume of these services alone"),
-        ("command: [sh, -c, 'serve postgres://me:sesame@db']", "a password stands in the command"),
+        ("command: [sh, -c, 'serve postgres://me:sesame@db']", "a password appears in the command"),
         ("command: prepare && serve", "all from & on is dropped"),
-        ("command: serve --token abc", "a password stands in the command"),
+        ("command: serve --token abc", "a password appears in the command"),
     ],
 )
 def test_what_works_differently_is_said(keys, says):
@@ -164,7 +164,7 @@ def test_what_works_differently_is_said(keys, says):
         ("env_file: db.env", 4, "there is no file db.env"),
         ("environment:\n  ONE: 1\n  TWO: ${TWO:?}", 6, "TWO has no value"),
         ("volumes: ['${DATA}:/data']", 4, "DATA has no value"),
-        ("mem_limit: much", 4, "no such limit"),
+        ("mem_limit: much", 4, "not a valid limit"),
         ("depends_on: [db]", 4, 'no service "db"'),
         ("configs: [a]", 4, "the file has no a below configs"),
     ],

@@ -122,7 +122,7 @@ def test_each_port_is_listed_with_its_old_and_new_address(tmp_path):
         f"! {OLD}:99 is closed, since dns does not publish it on the Pis",
         f"  {OLD}:6000-6099 becomes {NEW}:6000-6099, for dns",
         f"  {OLD}:32768 becomes {NEW}:80, for dns",
-        "  127.0.0.1:90 stays closed to the house, on the Pi that runs dns",
+        "  127.0.0.1:90 stays closed to your network, on the Pi that runs dns",
         f"  {OLD}:53/udp becomes {NEW}:53/udp, for dns",
         f"  {OLD}:81 stays with Docker, as long as other runs there",
         (

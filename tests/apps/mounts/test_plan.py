@@ -139,7 +139,7 @@ def test_an_app_that_comes_later_never_replaces_what_the_pis_have(tmp_path):
     assert home.sources("player")["/new"] == "/srv/fetcher/data/in/new"
     assert "It gets the files that fetcher has on the Pis" in home.plan("player")
     assert [volume.name for volume in choose_copies(home.inventory, home.group("player"), {})] == ["player"]
-    with pytest.raises(PiclusterError, match="fetcher has moved in with a part of it"):
+    with pytest.raises(PiclusterError, match="fetcher was migrated with a part of it"):
         home.add("saver")
     home.edit('"fetcher/data/in/new"', '"fetcher/data"')
     with pytest.raises(PiclusterError, match="would replace data that fetcher has"):

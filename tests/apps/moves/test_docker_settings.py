@@ -137,7 +137,7 @@ def test_dockers_value_is_taken_where_the_owner_can_edit_it(old, keys, place):
     assert (old.variables, old.check()) == ({"MODE": "closed"}, [])
     assert (old.path.parent / "notes/compose.yml").read_text().startswith(FILE)
     old.edit(place, "closed", "later")
-    assert (old.variables, old.check()) == ({"MODE": "later"}, ["notes moves with the edits of the variable MODE of web"])
+    assert (old.variables, old.check()) == ({"MODE": "later"}, ["notes migrates with the edits of the variable MODE of web"])
 
 
 @pytest.mark.parametrize("as_json", [False, True])

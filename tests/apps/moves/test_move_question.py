@@ -14,7 +14,7 @@ print([app for app in notes if question.ask([app], notes[app])])
 
 
 def test_all_agrees_to_later_apps_without_a_note(tmp_path):
-    answers = [("Move wiki in", ""), ("Move shop in", "all"), ("Move mail in", "n")]
+    answers = [("Migrate wiki", ""), ("Migrate shop", "all"), ("Migrate mail", "n")]
     said = typed([sys.executable, "-c", PROGRAM], answers, directory=tmp_path, environment=build_lab_environment())
     assert said.text.endswith("['shop', 'blog']\n")
     assert said.text.count("copied first") == 1

@@ -103,10 +103,11 @@ def test_each_route_gets_one_decision_and_goes_with_its_app(desk, capsys):
     run("add", "--from=localhost", "--dry-run")
     assert (read_sites(desk), secrets.exists()) == ({}, False)
     said = capsys.readouterr().out
-    assert [key for key in (*MOVED, *STAYING, "hidden.home") if said.count(f" {key} becomes ") != 1] == []
+    for key in (*MOVED, *STAYING, "hidden.home"):
+        assert said.count(f" {key} becomes ") + said.count(f" {key} cannot become ") == 1, key
     assert "hidden stays with Docker, and does not publish port 80" in said
     assert "the hash of bert, who gets the new password in" in said
-    assert said.count("past this guard") == said.count("past this guard at port 9090") == 1
+    assert said.count("bypass this access rule") == said.count("bypass this access rule at port 9090") == 1
     assert ", but notes.home/admin stays closed." in said
     run("add", "--from=localhost")
     assert read_sites(desk) == MOVED | STAYING
@@ -190,4 +191,4 @@ def test_the_owners_site_for_a_port_that_moves_away_is_named(desk, capsys):
     run("add", "--from=localhost:prom")
     said = capsys.readouterr().out
     assert 'service = "prom/web" and port = 80' in said
-    assert said.endswith(", but prom.home/own leads to the old machine.\n")
+    assert said.endswith(", but prom.home/own points to the old machine.\n")

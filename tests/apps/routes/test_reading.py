@@ -27,7 +27,7 @@ def test_a_route_is_closed_unless_a_site_can_do_the_same(case):
 def test_a_route_has_the_login_of_each_router_that_may_get_its_requests(case):
     access = Home({case: STRICTER[case]}).read_routes()[0].access
     assert access.login.hashes == {"anna": HASH}
-    assert access.lost_effects == ("the way in that had fewer guards",)
+    assert access.lost_effects == ("the route with fewer access rules",)
 
 
 @cases(

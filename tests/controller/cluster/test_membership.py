@@ -253,7 +253,7 @@ def test_what_a_cut_left_undone_is_completed_first(cut_before: str) -> None:
     members.finish_interrupted_step()
     for name in ("pi2", "pi3", "pi4"):
         prompts.agents.machines[name].cut_before = cut_before
-    with pytest.raises(ProvisionError, match="The step is begun, but not final"):
+    with pytest.raises(ProvisionError, match="The step has not finished"):
         members.revoke_vote("pi5")
     assert in_force(prompts)[0] == 2
     assert sorted(prompts.agents.epochs().values()) == [1, 1, 1, 2, 2]

@@ -55,7 +55,7 @@ def test_an_exported_app_comes_only_from_the_machine_that_has_got_it(tmp_path):
 def test_a_dead_machine_leaves_a_way_out_and_a_true_last_line(tmp_path):
     report = prepare(tmp_path, stay_silent, AppMark("news", AppPlace.AWAITED, "me@127.0.0.9", 1))
     assert "lost for good: picluster services accept news" in report
-    assert report.splitlines()[-1] == "moved 0 of 1 app in 1.0 s, but not all is well"
+    assert report.splitlines()[-1] == "migrated 0 of 1 app in 1.0 s, but problems remain"
 
 
 def test_an_interrupted_group_is_not_finished_in_part(tmp_path):
@@ -64,4 +64,4 @@ def test_an_interrupted_group_is_not_finished_in_part(tmp_path):
     path = desk.keys(f'from = "me@127.0.0.9"\n{wiki}').path
     marks = tuple(AppMark(app, AppPlace.UNPROVED_HERE, "me@127.0.0.9", 1) for app in ("news", "wiki"))
     report = report_on(path, Holdings(read_inventory(path), marks=marks), answer, ["news"])
-    assert "the move of news and wiki can be finished only for all of them" in report
+    assert "the migration of news and wiki can be finished only for all of them" in report

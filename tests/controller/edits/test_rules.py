@@ -329,7 +329,7 @@ BACKED_UP = App(more='[backup]\nto = "pi3"\nalso = "/mnt/usb"\ndays = 5')
             ["starts with what pi1 has in /srv/data"],
         ),
         "keep is added": (Edit(PLAIN, keep="10 s", nodes=PAIR), ["begins with a copy of /srv/data on pi1"]),
-        "keep is added again": (Edit(COPIED).given(everywhere=KEEP_DROPPED), ["goes back to the data that it had"]),
+        "keep is added again": (Edit(COPIED).given(everywhere=KEEP_DROPPED), ["reverts to the data that it had"]),
         "a volume returns": (Edit(COPIED).given(everywhere=REMOVED), ["the data that it had before, from pi1"]),
         "fewer nodes": (Edit(COPIED, nodes=("pi1",)), [f"The last one stays in {PLACE}/data.btrfs on pi2"]),
         "a disk": (Edit(COPIED, disks=ON_DISK.disks), ["stays on the card of pi1 until you run"]),

@@ -41,13 +41,13 @@ def test_ten_pis_with_ten_new_apps_take_a_line_for_each_app_and_hide_no_remark()
 def test_a_moved_app_is_called_tried_only_if_it_was():
     tried = (AppRow("wiki", "pi1", "pi2, tried", "", ""),)
     report = Report((), 9.0, moved=("wiki", "shop"), tried=tried, untried=("! shop: not tried",))
-    assert format_report(report)[:2] == ["✓ another Pi can take over wiki, and has tried that", "! shop: not tried"]
+    assert format_report(report)[:2] == ["✓ another Pi can take over wiki, and has rehearsed it", "! shop: not tried"]
 
 
 def test_what_is_not_well_is_told() -> None:
     troubles = ("web is held by nobody",)
     told = format_report(Report((CHANGED,), 12.0, ClusterHealth({}, {"web": None}, 2, 3), troubles))
-    assert told[1:] == ["✗ web is held by nobody", "done in 12.0 s, but not all is well"]
+    assert told[1:] == ["✗ web is held by nobody", "done in 12.0 s, but problems remain"]
 
 
 def test_words_for_one_and_for_rebooted() -> None:

@@ -363,7 +363,7 @@ def test_a_restart_that_fails_leaves_the_other_agents_alone(stage: Stage) -> Non
     report = stage.run(blueprint=Small([Restarted()], agents=running))
     failed = [one.text for one in report.nodes]
     assert failed[1].startswith("picluster (step 1 of 2): ")
-    assert failed[2] == failed[0] == "left as it was: pi2 did not come back well"
+    assert failed[2] == failed[0] == "left as it was: pi2 did not recover"
 
 
 # ── reboots ─────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -399,7 +399,7 @@ def test_two_nodes_that_are_one_machine_are_told_apart() -> None:
     }
     found = find_duplicate_nodes(facts)
     assert sorted(found) == ["pi1", "pi2"]
-    assert found["pi1"].startswith("pi1 and pi2 lead to the same machine (host name raspberrypi)")
+    assert found["pi1"].startswith("pi1 and pi2 point to the same machine (host name raspberrypi)")
 
 
 def test_what_stops_an_agent_and_all_after_it_is_left_to_the_end() -> None:

@@ -101,7 +101,7 @@ def test_with_the_first_that_is_not_well_it_ends_and_the_others_keep_what_they_h
     assert states(report) == [State.FAILED] * 3
     assert stage.new() == ["pi2"], "not even the files"
     assert "does not reach a majority" in report.nodes[1].text
-    assert report.nodes[2].text == "left as it was: pi2 did not come back well"
+    assert report.nodes[2].text == "left as it was: pi2 did not recover"
 
 
 def test_the_next_run_does_not_go_past_it(stage: Upgraded) -> None:

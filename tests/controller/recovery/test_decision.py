@@ -83,7 +83,7 @@ def said(left):
 def test_a_minority_with_a_current_copy_goes_on_alone():
     left = found(pi2=COPY)
     assert outcome(left) == (DataOrigin.CURRENT, "pi2", 0, ("pi2",))
-    assert re.search(r"diary: it goes on with the copy on pi2 of 2027-\S+ \S+ \(2 h ago\)", said(left))
+    assert re.search(r"diary: it continues with the copy on pi2 of 2027-\S+ \S+ \(2 h ago\)", said(left))
     assert "at most" not in said(left), "it may have been off while the others ran"
     steps = "\n".join(describe_steps_after_recovery(left, ("pi2",)))
     assert "picluster node add pi1 --voter" in steps

@@ -126,7 +126,7 @@ def test_backups_against_an_older_copy_of_a_minute_ago(backups, source, key, tol
 
 def test_a_choice_that_is_none_is_refused():
     left = found(record=ONLY_PI1, backups="the NAS is off", pi2=RECENT, pi3=None)
-    with pytest.raises(PiclusterError, match=r"pi3 is no choice for diary\. There are: pi2"):
+    with pytest.raises(PiclusterError, match=r"pi3 is not a choice for diary\. There are: pi2"):
         decide_recovery(replace(left, choices={"diary": "pi3"}))
 
 
@@ -234,7 +234,7 @@ def test_several_services_or_places(text, copies, rescues):
 @cases(
     "text, copies, lines",
     {
-        "all is well": (TEXT, {"pi1": COPY, "pi2": COPY, "pi3": None}, ["  diary: pi1 has its data", "Go on?"]),
+        "all is well": (TEXT, {"pi1": COPY, "pi2": COPY, "pi3": None}, ["  diary: pi1 has its data", "Continue?"]),
         "a mirror loses nothing": (
             MIRRORED,
             {"pi2": HALF, "pi3": None},
@@ -256,7 +256,7 @@ def test_several_services_or_places(text, copies, rescues):
             [
                 "New cards are in pi1 and pi2, which will be set up.",
                 "  diary: it waits until pi1 is set up and can list the backups. You are asked again then.",
-                "Go on?",
+                "Continue?",
             ],
         ),
     },

@@ -148,7 +148,7 @@ def test_an_app_has_no_successor_on_which_its_database_cannot_run(state):
     no_copy = (MISSING, make_reason(Code.DATA_ONLY_ON, "pi3"))
     app = house(photos("web", "album"), photos("db", "album", pi1=no_copy, pi2=no_copy, pi3=(state,)))
     [found] = list_conditions_of_kind(app, ConditionKind.NO_SUCCESSOR)
-    assert str(found) == "album has no successor: its data is only on pi3"
+    assert str(found) == "album cannot fail over: its data is only on pi3"
     assert not predict_service_succession(app, app.services[-2]).successor
 
 

@@ -132,7 +132,7 @@ KINDS = {
         (running(Code.COPY_UNDER_WAY, "pi2", "43 %"), WARNING, HEALTHY, "wiki: pi2 gets one: 43 %"),
     ],
     ConditionKind.NO_SUCCESSOR: [
-        (cluster(successors=()), WARNING, HEALTHY, "web has no successor: no other candidate is ready")
+        (cluster(successors=()), WARNING, HEALTHY, "web cannot fail over: no other candidate is ready")
     ],
     ConditionKind.SUCCESSOR_DOUBTED: [
         (cluster(once(pi2=(STOPPED, Code.CARD_DAMAGED))), WARNING, HEALTHY, "on its card, which picluster up mends"),
@@ -145,7 +145,7 @@ KINDS = {
         (cluster(once(is_rehearsed=True, rehearsals=FAILURE)), WARNING, HEALTHY, "rehearse wiki")
     ],
     ConditionKind.BACKUP_UNREACHABLE: [
-        (backup(BackupState.FRESH, absent_repository="nas"), WARNING, HEALTHY, "also in [backup].")
+        (backup(BackupState.FRESH, absent_repository="nas"), WARNING, HEALTHY, "also in [backup] to a second place.")
     ],
     ConditionKind.BACKUP_FAILED: [(backup(BackupState.FAILED), BAD, DEGRADED, "To see why: picluster backup wiki")],
     ConditionKind.BACKUP_OLD: [

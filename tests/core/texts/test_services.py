@@ -30,7 +30,7 @@ def once(*nodes):
     ("service", "verdict", "words"),
     [
         (HOME, Severity.INFO, "runs on pi3, up 2 min"),
-        (NAMES, Severity.WARNING, "runs on pi2, up 3 d; unwell on pi4: no answer for router.lan"),
+        (NAMES, Severity.WARNING, "runs on pi2, up 3 d; unhealthy on pi4: no answer for router.lan"),
         (PHOTOS, Severity.WARNING, "stopped by hand"),
         (replace(PHOTOS, nodes=(on("pi1", ServiceState.STOPPING),)), Severity.WARNING, "stopped by hand, ends on pi1"),
         (
@@ -40,7 +40,7 @@ def once(*nodes):
         ),
         (once(on("pi1", ServiceState.STARTING), on("pi2", ServiceState.STOPPED)), Severity.WARNING, "starts on pi1"),
         (once(on("pi1", ServiceState.FAILED, "exit 1")), Severity.BAD, "failed on pi1: exit 1"),
-        (once(on("pi1", ServiceState.UNWELL, "no answer")), Severity.BAD, "unwell on pi1: no answer"),
+        (once(on("pi1", ServiceState.UNWELL, "no answer")), Severity.BAD, "unhealthy on pi1: no answer"),
         (once(on("pi1", ServiceState.MISSING, "no /dev/x")), Severity.BAD, "runs nowhere: pi1 has no /dev/x"),
         (once(on("pi1", ServiceState.STOPPED)), Severity.BAD, "runs nowhere"),
         (once(), Severity.BAD, "runs nowhere: no node reports it"),
@@ -118,8 +118,8 @@ def test_maintenance_is_in_the_headline_before_what_it_may_have_caused():
 
 def test_a_cluster_is_degraded_by_a_service_and_says_which():
     assert describe_cluster_state(SCENE).endswith(
-        "unwell on pi4: no answer for router.lan. See its log: picluster services logs names"
+        "unhealthy on pi4: no answer for router.lan. See its log: picluster services logs names"
     )
     copied = once(on("pi1", ServiceState.RUNNING, "one copy of its data"))
-    assert describe_cluster_state(replace(SCENE, services=(copied,))) == "home has no successor: one copy of its data"
+    assert describe_cluster_state(replace(SCENE, services=(copied,))) == "home cannot fail over: one copy of its data"
     assert "home: runs on pi3, up 2 min" in summarize_cluster(SCENE)

@@ -50,7 +50,7 @@ def test_a_service_that_is_tied_to_one_pi_is_named_with_the_reason():
     tied = reported("photos", pi1=missing, pi2=missing)
     assert said(tied) == "AT RISK If pi3 dies, photos stops."
     assert [str(problem) for problem in list_cluster_problems(tied)] == [
-        "photos has no successor: pi1 has no /dev/ttyUSB0; pi2 has no /dev/ttyUSB0"
+        "photos cannot fail over: pi1 has no /dev/ttyUSB0; pi2 has no /dev/ttyUSB0"
     ]
 
 

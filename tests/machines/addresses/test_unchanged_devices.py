@@ -126,7 +126,7 @@ def move_in(stage, device):
     assert [
         text
         for text in ("pi1: password login ends", "raspberrypi.local stops")
-        if text not in report.rpartition("moved in")[2]
+        if text not in report.rpartition("migrated")[2]
     ] == []
     assert f"{OLD_ADDRESS}/24" not in list_own_addresses(stage)
     type_command(stage, "move house --to pi2")

@@ -75,8 +75,8 @@ def outlives_the_switch(album):
     album.stage.settled("album", nodes=PIS, most_s=120.0)
     events = " ".join(album.owner.asks("events", 0).split())
     assert f"album is paused on {holder}, since its lease is late: eth0 has no link" in events
-    assert "album goes on after a pause" in events
-    assert "unwell" not in events
+    assert "album resumes after a pause" in events
+    assert "unhealthy" not in events
 
 
 def does_not_hang_systemd(album):

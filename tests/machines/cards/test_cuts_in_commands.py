@@ -190,7 +190,7 @@ def rollback(house):
     house.settle()
     before = house.expected
     house.version -= 1
-    house.play("services rollback notes --yes", house.draw_moment("goes back to", 5), states=[(before, house.note)])
+    house.play("services rollback notes --yes", house.draw_moment("rolls back to", 5), states=[(before, house.note)])
     house.choose(house.version)
     house.owner.asks(UP, 0)
 

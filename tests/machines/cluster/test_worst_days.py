@@ -152,7 +152,7 @@ def two_pis_die(owner):
     owner.until_status_names("recover")
     before = inventory.read_text()
     said = owner.asks("recover --dry-run", 0)
-    assert "diary: it goes on with the copy on pi3 of" in said
+    assert "diary: it continues with the copy on pi3 of" in said
     assert "album: it is restored on pi3 from the backup of" in said
     assert inventory.read_text() == before
     assert "✓ pi3 serves alone" in owner.types("recover")
@@ -203,7 +203,7 @@ def the_newest_copy_dies(owner):
     world.wait_for_ssh("pi1")
     owner.until_status_names("recover")
     said = owner.types("recover")
-    assert re.search(r"diary: it goes on with the older copy on pi1 of .* ago.*\s+not the backup of .* ago", said)
+    assert re.search(r"diary: it continues with the older copy on pi1 of .* ago.*\s+not the backup of .* ago", said)
     owner.until_served(diary="april", album="photos")
 
     assert "picluster node replace pi3" in owner.read

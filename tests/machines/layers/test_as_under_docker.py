@@ -164,8 +164,8 @@ class History:
             file.write("[apps.diary.services.web]\nwatch_s = 2\nstart_s = 15\n[apps.diary.services.cache]\nwatch_s = 2\n")
             file.write('[backup]\nto = "pi3"\n')
         said = self.owner.asks("up --yes", 0)
-        assert "✓ diary moved in" in said
-        assert "✓ solo moved in" in said
+        assert "✓ diary migrated" in said
+        assert "✓ solo migrated" in said
         self.is_on_pis = True
 
     def restart(self):

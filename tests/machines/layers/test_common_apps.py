@@ -86,7 +86,7 @@ def test_a_month_brings_no_alarm_and_no_question(stage):
         before = [docker.run(f"docker exec home-{image}-1 {line}") for image, line in READ_KEPT_FILES.items()]
         owner.asks("services add --from me@oldpi --yes --set 'keep=4 s' --set 'nodes=pi1 pi2'", 0)
         said = owner.asks("up --yes", 0)
-        assert "✓ home moved in" in said
+        assert "✓ home migrated" in said
         assert "outside its mounts" not in said
         assert [run_on_pis(image, line).strip() for image, line in READ_KEPT_FILES.items()] == before
 

@@ -51,7 +51,7 @@ def test_each_file_moves_or_is_named(stage):
         assert docker.run("docker ps --format '{{.Names}}'") == "diary-web-1"
 
         (stage.desk / "diary/site/later").write_text("summer\n")
-        assert "✓ diary moved in" in type_command("up --yes")
+        assert "✓ diary migrated" in type_command("up --yes")
         assert "closed spring summer autumn" in type_command(READ_ALL)
 
         variables = (stage.desk / "diary/.env").rename(stage.desk / "elsewhere")

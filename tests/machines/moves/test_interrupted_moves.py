@@ -59,7 +59,7 @@ def refuse_a_difference(stage, owner, docker):
     assert [words for words in ("notes stays on me@oldpi", "401", "--accept-differences") if words not in said] == []
     assert list_sides(stage, docker) == ["docker"]
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a run in the background would pass on that it is ignored
-    owner.asks(UP, 130, [(r"Move notes in\? \[y/N\] $", "y"), ("starting notes on the Pis", "\x03")])
+    owner.asks(UP, 130, [(r"Migrate notes\? \[y/N\] $", "y"), ("starting notes on the Pis", "\x03")])
     assert list_sides(stage, docker) == ["docker"]
     compose.write_text(text)
 
@@ -81,7 +81,7 @@ def test_the_next_run_finishes_or_undoes_a_move(stage):
         kill_at(stage, f"{UP} --yes", "copying the last changes")
         docker.run("cd /home/me/notes && docker compose up --no-start --force-recreate")
         kill_at(stage, f"{UP} --yes", "starting notes on the Pis")
-        assert "! notes moved in" in owner.asks(f"{UP} --yes", 0)
+        assert "! notes migrated" in owner.asks(f"{UP} --yes", 0)
         assert list_sides(stage, docker) == ["pis"]
         owner.asks("exec notes sh -c 'echo summer >>/pages/index.html'", 0)
 

@@ -174,17 +174,17 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         registry.publish(replace(images.WORDPRESS, settings={"Entrypoint": ["false"]}))  # `latest` moves on
 
         said = " ".join(owner.asks("services add --from me@oldpi --verbose", 0, [(r"\[all\]: $", "")]).split())
-        assert "proxy stays: some of its routes become no sites" in said
+        assert "proxy stays: some routes cannot become sites" in said
         assert "blog.home becomes a site for wordpress/wordpress" in said
-        assert "git.home becomes no site, since the middleware authelia may be a login" in said
+        assert "git.home cannot become a site, since the middleware authelia may be a login" in said
         assert not (stage.desk / "gitea/postgres/base").exists()
         assert said.count("spares SD cards") == 1
         path.write_text(path.read_text().replace('keep = "60 s"', 'keep = "10 s"'))
         with lab.writing() as written:
             said = owner.asks("up --yes --wait 1m", 1)
-        assert [name for name in ("gitea", "wordpress") if f"✓ {name} moved in" not in said] == []
+        assert [name for name in ("gitea", "wordpress") if f"✓ {name} migrated" not in said] == []
         assert "notes stays on me@oldpi: it did not answer on the Pis" in said
-        assert "moved 2 of 3 apps" in said
+        assert "migrated 2 of 3 apps" in said
         for line in ("ps", "doctor", "start notes"):
             said = " ".join(owner.asks(line).split())
             assert ("waits for its data from Docker" in said, "stopped by hand" in said) == (True, False)
@@ -207,7 +207,7 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         gitea.write_text(gitea.read_text().replace("USER_GID=1000", "USER_GID=1000\n      - TZ=UTC"))
         before_the_move = path.read_text()
         said = owner.asks("up notes --yes", 0)
-        assert "✓ notes moved in" in said
+        assert "✓ notes migrated" in said
         assert "notes had data on the Pis already" in said
         after_the_move = path.read_text()
         path.write_text(before_the_move)
@@ -268,7 +268,7 @@ def take_again(owner, lab, path):
     assert "notes was given away to me@oldpi" in owner.asks("start notes", 2)
     lab.docker.run("echo winter >/home/me/notes/note.db")
     path.write_text(path.read_text().replace("[apps.notes]\n", '[apps.notes]\nfrom = "me@oldpi"\n'))
-    assert "✓ notes moved in" in owner.asks("up --yes --no-rehearsal", 0)
+    assert "✓ notes migrated" in owner.asks("up --yes --no-rehearsal", 0)
     assert "winter" in owner.asks("exec notes cat /note.db", 0)
     assert "was given away to me@oldpi" in owner.asks("ps gitea")
     lab.docker.run("cd /home/me/gitea && docker compose kill")

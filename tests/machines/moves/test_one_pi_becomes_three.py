@@ -113,7 +113,7 @@ def move_in(stage, house):
     assert [words for words in fates if words not in plan] == []
     report = type_command(stage, "up")
     assert "away for <1 s" not in report, "an answer of the proxy was taken for one of the app"
-    assert [app for app in APPS if f"✓ {app} moved in" not in report] == []
+    assert [app for app in APPS if f"✓ {app} migrated" not in report] == []
     assert list_running(stage) == []
     house.notices_nothing(OLD_ADDRESS)
     house.write(WEB, "summer")

@@ -69,5 +69,5 @@ def test_only_equal_answers_get_a_tick(stage):
         departure = type_command("services export notes --to me@oldpi", 0)
 
         assert "port 80 of notes/web answered 401 before, and answers 200 at" in refusal
-        assert re.search(f"✓ notes moved in, {EVIDENCE}", arrival)
+        assert re.search(f"✓ notes migrated, {EVIDENCE}", arrival)
         assert re.search(f"✓ notes runs on me@oldpi[^✓]*{EVIDENCE}", departure)

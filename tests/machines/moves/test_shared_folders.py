@@ -84,7 +84,7 @@ def test_each_folder_stays_one(stage):
         plan = stage.picluster("services", "add", "--from", OLD_PI, answers=questions).screen
         print(plan)
         report = type_command(stage, "up --no-rehearsal")
-        assert [app for app in ("fetcher", "player", "viewer") if f"✓ {app} moved in" not in report] == []
+        assert [app for app in ("fetcher", "player", "viewer") if f"✓ {app} migrated" not in report] == []
         assert "line 2, is commented out" in report
         run_on_old_pi(stage, "cd player && ! docker compose up -d")
         assert list_running(stage) == ["scanner-web-1"]

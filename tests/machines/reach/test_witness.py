@@ -72,7 +72,7 @@ def an_app_that_nobody_reaches_moves(home):
 
 def the_last_pi_has_no_check_mark(home):
     home.run("pi3", NO_FORWARDING)
-    said = until_said(home, "ps wiki", "unwell on pi")
+    said = until_said(home, "ps wiki", "unhealthy on pi")
     assert "a firewall keeps clients from its port" in " ".join(said.split())
     assert "✓ wiki" not in said
     for name in ("pi1", "pi2", "pi3"):

@@ -151,7 +151,9 @@ CASES = [
         *("running", BAD, "home runs nowhere: pi2 has no /dev/ttyUSB0", serving(replace(HOME, nodes=(WITHOUT_STICK,)))),
         command="picluster services logs home -i home.toml",
     ),
-    Case("running", WARNING, "unwell on pi3", serving(replace(HOME, run=RunMode.EVERYWHERE, nodes=(HOME.nodes[0], UNWELL)))),
+    Case(
+        "running", WARNING, "unhealthy on pi3", serving(replace(HOME, run=RunMode.EVERYWHERE, nodes=(HOME.nodes[0], UNWELL)))
+    ),
     Case(
         "second node",
         WARNING,
@@ -239,7 +241,7 @@ CASES = [
         "may send ARP",
         replace(HEALTHY, patients=[signs(answers=None).patients[1]]),
     ),
-    Case("names", BAD, "pi1 and pi2 lead to the same machine", facts(boot_id="boot of pi1")),
+    Case("names", BAD, "pi1 and pi2 point to the same machine", facts(boot_id="boot of pi1")),
     Case("names", WARNING, "are both called pi1", facts(host_name="pi1"), command="--limit pi1,pi2"),
     Case(
         *("names", WARNING, "two machines use it"),

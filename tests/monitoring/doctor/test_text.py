@@ -64,7 +64,7 @@ def test_the_bad_comes_last_and_decides_on_the_exit_code() -> None:
     worse = replace(NO_COPY, unreached={"pi9": Unreached("no answer")})
     heads = [line for line in told(worse) if line[0] in "✗!?"]
     assert heads == ["! secrets not copied", "✗ not reached  pi9"]
-    assert told(worse)[-1] == f"{len(all_checks())} topics examined; 1 bad and 1 worth a look"
+    assert told(worse)[-1] == f"{len(all_checks())} topics examined; 1 bad and 1 to review"
     assert exit_code(run_checks(worse)) == 2
 
 

@@ -170,10 +170,10 @@ def test_every_service_says_how_it_is_why_it_runs_there_and_what_then(capsys):
         "✓ home    runs on pi3, up 2 min",
         "          web moved to pi3 2 min ago because pi1 fell silent",
         "          if this Pi fails, pi1 takes over",
-        "! names   runs on pi2, up 3 d; unwell on pi4: no answer for router.lan",
+        "! names   runs on pi2, up 3 d; unhealthy on pi4: no answer for router.lan",
         "          see its log: picluster services logs names",
         "          dns is held by pi2",
-        "          no failover: unwell on pi4: no answer for router.lan",
+        "          no failover: unhealthy on pi4: no answer for router.lan",
         "! photos  stopped by hand",
         "          start it again: picluster services start photos",
     ]

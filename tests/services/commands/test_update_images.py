@@ -170,7 +170,7 @@ def test_a_tag_that_moves_shows_versions_and_never_leaves_a_databases_major_vers
     assert "sha256" not in shown
     kept = home.tags["postgres", "latest"]
     home.push("postgres", "latest", "17.2")
-    assert "(16.6 → 17.2), which stays out" in home.update("--to", "newest", "--yes")
+    assert "(16.6 → 17.2), which is skipped" in home.update("--to", "newest", "--yes")
     assert home.notes["postgres:latest"] == kept
     home.update("database", "--to", "latest", "--yes")
     assert home.notes["postgres:latest"] == home.tags["postgres", "latest"]

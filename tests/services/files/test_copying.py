@@ -68,7 +68,7 @@ def test_a_folder_that_exists_keeps_its_mode_and_files_keep_their_time(root):
 def test_no_name_leads_out_of_the_destination(root, name):
     before = read_files(root)
     archive = io.BytesIO(tarfile.TarInfo(name.format(root=root)).tobuf())
-    with pytest.raises(PiclusterError, match="would lie outside"):
+    with pytest.raises(PiclusterError, match="would be outside"):
         unpack_tree(archive, str(root / "to"), Owners.CALLER, is_one_tree=False)
     assert read_files(root) == before
 

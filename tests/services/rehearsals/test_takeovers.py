@@ -172,7 +172,7 @@ def test_a_pi_that_has_failed_stands_back_only_for_a_better_one(tmp_path, third,
         "failed": (
             FAILS,
             "AT RISK",
-            "mend that on pi2. To try again and see the app's last lines: picluster services rehearse wiki",
+            "fix that on pi2. To try again and see the app's last lines: picluster services rehearse wiki",
             "failed",
             Severity.WARNING,
         ),

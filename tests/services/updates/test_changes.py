@@ -148,7 +148,9 @@ def test_a_database_at_the_same_address_goes_back_with_its_app():
     text = f'{NOTES}after = ["database"]\n{OWN_DATABASE}'
     [group] = groups(text)
     assert ([service.name for service in group.services], group.outside) == (["database", "notes"], ())
-    assert noted(text) == ["the update of notes also restarts database, so that all of their data can go back if it fails"]
+    assert noted(text) == [
+        "the update of notes also restarts database, so that all their data can be rolled back if it fails"
+    ]
     assert describe_unrestored_data(group, [service.unit for service in group.services], ()) == []
     assert "the data of database is not put back" in describe_unrestored_data(group, ["container-notes.service"], ())[0]
     assert len(groups(NOTES + OWN_DATABASE)) == 2
@@ -228,7 +230,7 @@ def test_a_computer_with_an_earlier_image_is_told_so_also_if_it_brings_a_new_fil
     updated = installed(COPIED, installed(COPIED), "2")
     plan = planned(COPIED, updated, "1", b"green\n")[1]
     assert plan.reverted_services == ["notes (image)"]
-    assert any("notes (image) goes back" in change.meaning for change in plan.nodes[0].changes)
+    assert any("notes (image) reverts" in change.meaning for change in plan.nodes[0].changes)
     assert planned(COPIED, updated, "3", b"green\n")[1].reverted_services == []
 
 

@@ -68,9 +68,9 @@ def test_a_site_at_the_domain_itself_does_not_hide_its_other_names_from_the_hous
         ('[certificates."example.org"]\n', 'provider = "desec"'),
         ('[certificates.example.org]\nprovider = "desec"\n', "needs quotes"),
         (SECTION.replace("desec", "manual"), "unattended"),
-        (SECTION.replace("example.org", "home"), "no public domain"),
-        (f'{SECTION}email = "../me@example.org"\n', "no e-mail address"),
-        (f'{SECTION}server = "http://ca.example.org/"\n', "no HTTPS address"),
+        (SECTION.replace("example.org", "home"), "not a public domain"),
+        (f'{SECTION}email = "../me@example.org"\n', "not an e-mail address"),
+        (f'{SECTION}server = "http://ca.example.org/"\n', "HTTPS URL"),
         (f'{SECTION}token = "secret"\n', "unknown key"),
         (f'{SECTION}[services.certificates]\nunit = "a"\nrun = "everywhere"\n', "Rename"),
     ],
@@ -145,7 +145,7 @@ def test_doctor_warns_at_a_quarter_of_the_lifetime(days):
 
     assert [verdict(share) for share in (0.7, 0.8, 1.1)] == [Verdict.GOOD, Verdict.WARNING, Verdict.BAD]
     assert verdict(0.1, "") is verdict(0.1, replace(served, names=("other.org",))) is Verdict.BAD
-    assert verdict(0.1, "the front door does not answer") is Verdict.UNKNOWN
+    assert verdict(0.1, "the reverse proxy does not answer") is Verdict.UNKNOWN
 
 
 def test_doctor_tells_a_failed_renewal_once():

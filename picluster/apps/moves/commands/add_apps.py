@@ -67,7 +67,7 @@ def add_apps(
         elif lines := list(_describe_choice(offer, final_proposal, dry_run=dry_run, verbose=verbose)):
             show_lines(*lines)
     if final_proposal.apps and not (dry_run or as_json):
-        purpose = "To move them in, with their data" if docker_host else "To bring them to the Pis"
+        purpose = "To migrate them, with their data" if docker_host else "To deploy them"
         show_next_steps(f"{purpose}: {format_up_command(path)}")
     return 0 if offered_names else 1
 

@@ -28,5 +28,5 @@ def offer_floating(proposal: Proposal, host: DockerHost, old: str, *, asks: bool
     new = find_free_floating_address(inventory) if is_offered else ""
     if new:
         show_lines(*describe_floating(node.name, old, new))
-    is_agreed = new and confirm(f"Let {old} float after the move?", yes=False)
+    is_agreed = new and confirm(f"Let {old} float after the migration?", yes=False)
     return write_new_address(proposal.text, node.name, old, new if is_agreed else "")

@@ -32,11 +32,11 @@ class MoveQuestion:
             return True
         if not self._is_explained:
             self._is_explained = True
-            hint = " Answer all to move the other apps too." if self._app_count > len(apps) else ""
+            hint = " Answer all to migrate the other apps too." if self._app_count > len(apps) else ""
             show_message(f"The data is copied first, so an app stops only for its last changes.{hint}")
         if len(apps) > 1:
             show_message("These depend on each other, so all stop together.")
-        answer = ask_for_consent(f"Move {join_with_and(apps)} in?")
+        answer = ask_for_consent(f"Migrate {join_with_and(apps)}?")
         self._agrees_to_all |= answer in ("a", "all")
         return answer in ("a", "all", "y", "yes")
 
@@ -60,7 +60,7 @@ class Consent:
         for finding in findings:
             show_message(f"! {finding}")
         if not has_moved:
-            return ask_yes_or_no("Nothing has stopped so far. Accept this, and go on?")
+            return ask_yes_or_no("Nothing has stopped so far. Accept and continue?")
         show_message("Unless you accept this, the move is undone, without what was written since the new start.")
         return ask_yes_or_no("Accept these differences?")
 
@@ -70,4 +70,4 @@ class Consent:
             return False
         for failure in failures:
             show_message(f"✗ {failure}")
-        return ask_yes_or_no("Undo the interrupted move, and go back to the data from before it, without any later change?")
+        return ask_yes_or_no("Undo the interrupted migration and restore the earlier data, without any later changes?")

@@ -146,8 +146,8 @@ class DockerDelivery:
             for pi_architecture in {outcome.value for outcome in outcomes if outcome.value}:
                 if is_database_incompatible(container, pi_architecture, host_architecture):
                     raise PiclusterError(
-                        f"the database files of {part} do not open on the processor of {self._host.name}. "
-                        "Move its data by a dump: picluster docs moving-in"
+                        f"the database files of {part} do not open on the CPU of {self._host.name}. "
+                        "Use a database dump: picluster docs moving-in"
                     )
                 for warning in warn_of_indexes(app.name, container, pi_architecture, host_architecture, to_docker=True):
                     show_message(warning)

@@ -138,12 +138,12 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
     with MovingGroup(session, host, project_names, to_docker=True) as group:
         group.pis.check_ready(must_start=False)
         if names[0] in marks and marks[names[0]].place.is_in_export:
-            show_lines(f"The export of {group.names} was interrupted, and goes on.")
+            show_lines(f"The export of {group.names} was interrupted. Resuming.")
         elif running := group.docker.list_running_containers():
             is_stopped = all(view.stopped for view in snapshot.services if view.app in names)
             if is_stopped and not marks.keys() & names and not list_nodes_without_marks(snapshot):
                 return _mark_earlier_export(group, options)
-            fix = "If the data of the Pis is to replace what it has, run docker compose stop there"
+            fix = "To replace its data with the Pis' data, run docker compose stop there"
             raise PiclusterError(f"{running[0]} runs on {host.name}. {fix}")
         proxy_lines = OldProxy(inventory, members).describe_return()
         staying = [app for app in apps if app not in names and (app not in marks or marks[app].place.admits_start)]
@@ -157,7 +157,7 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
             *proxy_lines,
             *([f"{host.node} first gets {returning.address} back as its own address."] if returning else []),
         )
-        if options.dry_run or not confirm("Go on?", yes=options.yes):
+        if options.dry_run or not confirm("Continue?", yes=options.yes):
             return 0
         session.ask_for_password(inventory.nodes)
     if returning:

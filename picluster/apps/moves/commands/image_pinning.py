@@ -50,7 +50,7 @@ def pin_images(path: Path, inventory: Inventory, app: AppSource, host: DockerHos
             if "image" in overrides.get(part, ()) and reference == tagged_image:
                 continue  # the inventory names another image on purpose, such as one for the Pis' processor
             problem = f"{part} of {app.name} runs {container.image} on {host.name}, and would get {tagged_image}"
-            raise PiclusterError(f"{problem}. A move is no update: write the same image, and update it afterwards")
+            raise PiclusterError(f"{problem}. A migration cannot update: use the same image, and update it afterwards")
         if reference == expand_image_reference(container.image) != tagged_image:
             continue  # the file names its digest
         digest = find_digest(images, tagged_image, host, container, path)

@@ -15,7 +15,7 @@ def describe_coming_leftovers(leftovers: Sequence[LeftoverLine]) -> Iterator[str
     """Yield the lines of `add`."""
     for leftover in leftovers:
         advice = "`picluster up` offers to comment it out" if leftover.can_be_commented else leftover.advise()
-        yield f"! After the move, {leftover.describe()}. {advice}"
+        yield f"! After the migration, {leftover.describe()}. {advice}"
 
 
 def offer_to_comment_out(host: DockerHost, parts: Mapping[str, tuple[str, Collection[str]]], *, yes: bool) -> Iterator[str]:
@@ -28,7 +28,7 @@ def offer_to_comment_out(host: DockerHost, parts: Mapping[str, tuple[str, Collec
         projects = host.read_projects()
         apps = {app: one.select_parts(names) for app, (name, names) in parts.items() for one in projects if one.name == name}
     except PiclusterError as error:
-        yield f"! The crontabs of {host.name} were not searched for the moved apps: {error}"
+        yield f"! The crontabs of {host.name} were not searched for the migrated apps: {error}"
         return
     leftovers = find_leftover_lines(files, apps, projects)
     chosen = [leftover for leftover in leftovers if leftover.can_be_commented]

@@ -55,7 +55,7 @@ def resume_move(group: MovingGroup, consent: Consent) -> list[str]:
         raise UnfinishedMoveError(str(error)) from error
     if ending is None:
         return []
-    show_message(f"the interrupted move of {group.names} is finished")
+    show_message(f"the interrupted migration of {group.names} is finished")
     return _conclude(group, ending, consent)
 
 
@@ -90,7 +90,7 @@ def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, st
 def _describe_dns_outage(group: MovingGroup, servers: Sequence[str]) -> Iterator[str]:
     for name in servers:
         if not group.host.node:
-            yield f"! DNS on {group.host.name} ends with this move. Then give your router the new address, or float the old"
+            yield f"! DNS on {group.host.name} stops after migrating. Then give your router the new IP, or float the old"
         elif len(servers) < len(group.projects):
             yield f"  DNS is down while {name} restarts. It stops last, and starts first"
         else:
@@ -116,7 +116,7 @@ def _plan_stages(
 def _conclude(group: MovingGroup, ending: Ending, consent: Consent) -> list[str]:
     """Deal with the old machine's lines that concern the moved apps, and return the lines of the report."""
     parts = {app.name: (group.projects[app.name], app.parts) for app in group.apps}
-    return [*group.describe(ending, "moved in"), *offer_to_comment_out(group.host, parts, yes=consent.yes)]
+    return [*group.describe(ending, "migrated"), *offer_to_comment_out(group.host, parts, yes=consent.yes)]
 
 
 class _IncomingFolders:
@@ -156,7 +156,7 @@ class _IncomingFolders:
             show_progress(f"copying the data of {volume.name} from {self._group.host.name}")
             self._group.pis.work_in_volume(volume, partial(self._copy_first_pass, volume))
         if read_for_nodes(self._group.session.path)[1] != self._inventory_text:
-            raise PiclusterError("the inventory or a Compose file was edited meanwhile. Run picluster up again")
+            raise PiclusterError("the inventory or a Compose file has been edited. Run picluster up again")
 
     def copy_rest(self) -> None:
         """Copy the last changes after the apps have stopped, and make the staged copies the volumes' data."""

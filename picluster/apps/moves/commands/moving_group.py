@@ -110,7 +110,7 @@ class MovingGroup(ExitStack):
     def describe(self, ending: Ending, outcome: str) -> list[str]:
         """Return the report of the finished move: a line for each app, the accepted findings, and news of the proxy.
 
-        `outcome`, such as "moved in", follows the name of each app.
+        `outcome`, such as "migrated", follows the name of each app.
         """
         verdict = self._verdict
         return [
@@ -142,5 +142,5 @@ def describe_ending(ending: Ending, outcome: str, evidence: str) -> str:
     proof replaces the evidence.
     """
     if ending is Ending.RESUMED:
-        return f"! {outcome}. The run that began this was interrupted, so there is no proof. Check its data and logins"
+        return f"! {outcome}. The earlier run was interrupted, so it was not verified. Check its data and logins"
     return f"{'✓' if ending is Ending.PROVED else '!'} {outcome}, {evidence}"

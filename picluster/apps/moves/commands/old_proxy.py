@@ -127,11 +127,9 @@ class OldProxy:
                 if decision.has_door:
                     host.run_script(OPEN_DOOR, STAMP)
             except PiclusterError as error:
-                raise PiclusterError(f"the front door does not start {error}. See picluster logs {FRONT_DOOR}") from error
+                raise PiclusterError(f"the reverse proxy does not start {error}. See picluster logs {FRONT_DOOR}") from error
             if decision.proxies and is_running:
-                lines.append(
-                    f"  {decision.proxy_names} on {host.node} is stopped for good, and the front door has its ports"
-                )
+                lines.append(f"  {decision.proxy_names} on {host.node} stays stopped, and the reverse proxy has its ports")
         return lines
 
     def bring_back(self) -> list[str]:
@@ -155,7 +153,7 @@ class OldProxy:
             for proxy in decision.proxies:
                 host.run_script(START_PROXY, STAMP, proxy.name)
             if decision.proxies and was_stopped:
-                lines.append(f"  {decision.proxy_names} runs on {host.node} again, and the front door leaves that Pi out")
+                lines.append(f"  {decision.proxy_names} runs on {host.node} again, and the reverse proxy skips that Pi")
         return lines
 
 

@@ -100,7 +100,7 @@ def warn_of_databases(app_name: str, facts: DockerFacts, architecture: str) -> I
 
 def _advise_on_image(app_name: str, part: str) -> str:
     """Return the advice on where to name an image for the Pis' processor in the inventory."""
-    return f"Name an image for their processor as image in [apps.{app_name}.services.{part}]"
+    return f"Set an image for their architecture as image in [apps.{app_name}.services.{part}]"
 
 
 def check_processors(

@@ -177,7 +177,7 @@ def check_settings(
         for name in (str(setting) for setting in settings if setting.key != "image"):  # `pin_images` compares that
             is_edit = part in record and record[part].get(name) == digests[part].get(name)
             (edits if is_edit else losses).setdefault(part, []).append(name)
-    lines = [f"{app.name} moves with the edits of {describe_differences(edits)}"] if edits else []
+    lines = [f"{app.name} migrates with the edits of {describe_differences(edits)}"] if edits else []
     if losses:
         problem = f"Docker differs from {compose.path} in {describe_differences(losses)}"
         if not accepts_differences:

@@ -72,7 +72,7 @@ def _describe_refusal(candidate: Candidate, proposal: Proposal) -> str:
     if any(
         decision.outcome is RouteOutcome.CLOSED and not decision.route.is_internal for decision in proposal.sites.decisions
     ):
-        return "stays: some of its routes become no sites"
+        return "stays: some routes cannot become sites"
     return "not needed: its routes become sites"
 
 

@@ -82,7 +82,7 @@ def _describe_loss(path: str, lasting_files: Mapping[str, FileView], before: Mou
     has_shrunk = sum(file.size for file in after.files.values()) * 2 < sum(file.size for file in lasting_files.values())
     # A program with a single file may replace that at each start.
     if (len(lasting_files) > 1 or has_shrunk) and not _has_old_file(before, after):
-        return f"has begun anew in {path}, where no file is older than its start"
+        return f"has started from scratch in {path}, where no file is older than its start"
     return ""
 
 

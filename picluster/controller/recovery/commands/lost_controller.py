@@ -99,7 +99,7 @@ def parse_backup_host(place: str) -> tuple[str, int] | None:
     if match := HOST.fullmatch(place):
         return match["name"] or match["bracketed"] or match["bare"], int(match["port"] or DEFAULT_SSH_PORT)
     fix = "Name the address of the Pi, a folder that exists, or a repository of restic such as sftp:me@nas:/backup"
-    raise BackupError(f"--from {place} is no place of backups. {fix}")
+    raise BackupError(f"--from {place} is not a backup location. {fix}")
 
 
 def fetched_archive(place: str, password: str) -> bytes:

@@ -108,7 +108,7 @@ class Recovery:
         if not has_steps(state, decision) or self._settings.dry_run:
             return False
         is_agreed = confirm(
-            "Go on?" if self.has_begun and not decision.voters else phrase_confirmation(state), yes=self._settings.yes
+            "Continue?" if self.has_begun and not decision.voters else phrase_confirmation(state), yes=self._settings.yes
         )
         self.has_begun |= is_agreed
         return is_agreed

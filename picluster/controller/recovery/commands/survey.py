@@ -84,13 +84,13 @@ def _query_nodes(
         if hearing := [
             name for name, snapshot in snapshots.items() if node.name in build_agent_report(name, snapshot).hears
         ]:
-            fix = "Mend that, or switch it off, and run this again"
+            fix = "Fix that, or switch it off, and run this again"
             raise PiclusterError(
                 f"{node.name} is not gone, since {join_with_and(hearing)} can hear it. Its login fails: {failure}\n{fix}"
             )
         is_reachable = node.address is not None and probe_host_by_tcp(node.address, node.access.port, PROBE_S)
         if is_reachable or isinstance(failure, TrustError) or not isinstance(failure, AccessError):
-            fix = "Mend that, or switch it off. If another device has its address now, change that in the inventory"
+            fix = "Fix that, or switch it off. If another device has its address now, change that in the inventory"
             raise PiclusterError(f"{node.name} may be alive: {failure}\n{fix}")
     for name, holdings in holdings_by_node.items():
         if holdings.inventory and holdings.inventory.cluster != inventory.cluster:

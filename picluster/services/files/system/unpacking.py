@@ -103,7 +103,7 @@ def _locate_entry(top: Path, top_name: str, name: str, *, follow_link: bool = Fa
         checked_path = path if follow_link else path.parent
         if Path(os.path.realpath(checked_path)) == checked_path:
             return path
-    raise PiclusterError(f"{name} would lie outside of {top}, or behind a link")
+    raise PiclusterError(f"{name} would be outside {top}, or behind a link")
 
 
 def _make_parents(path: Path, entry: tarfile.TarInfo, owners: Owners) -> None:

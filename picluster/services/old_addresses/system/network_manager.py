@@ -125,9 +125,7 @@ def _check_after_netplan(change: AddressChange, addresses: Sequence[str]) -> Non
     _nmcli("connection", "reload")
     profile = _read_profile(change.earlier["uuid"])
     if (profile["ipv4.method"], profile["ipv4.addresses"]) != ("manual", ", ".join(addresses)):
-        raise ProvisionError(
-            "netplan writes its NetworkManager profile anew at each boot, so the new address would not last"
-        )
+        raise ProvisionError("netplan rewrites its NetworkManager profile at each boot, so the new address would not last")
 
 
 def store_address(change: AddressChange, address: str) -> AddressChange:

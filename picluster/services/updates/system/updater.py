@@ -110,7 +110,7 @@ class Updater:
                 if (update := self._files.read_open_update()) is None or self._try_to_prepare(update):
                     return not (app and unit) or self._files.has_app_unit(app, unit)
             time.sleep(POLL_S)
-        raise ProvisionError("the other services with the same data do not stop, so the update cannot go on")
+        raise ProvisionError("the other services with the same data do not stop, so the update cannot continue")
 
     def _open_volumes(self, update: UpdateRecord) -> None:
         """Ask the replicator to mount the update's copied and mirrored volumes that are still in use."""
@@ -211,7 +211,7 @@ class Updater:
         update = replace(update, volumes=tuple(replace(volume, saved=data.can_save()) for volume, data in volumes))
         if unsaved := tuple(volume.path for volume in update.volumes if not volume.saved):
             if update.data_from:
-                raise ProvisionError("there is no room to set the present data aside. Free space, or add --keep-data")
+                raise ProvisionError("there is no room to set the current data aside. Free space, or add --keep-data")
             if not options.unsaved and (problem := self._back_up(services, unsaved)):
                 return TrialResult(Verdict.UNSAVED, problem, unsaved=unsaved)
             consequence = "it could not go back with an undo" if options.unsaved else "it was backed up first"

@@ -72,9 +72,17 @@ def test_what_programs_do_at_a_restart_is_no_difference(before, after):
         ),
         "the folder above": (folder("a b"), folder("inner/a inner/b"), "misses most"),
         "one photo of many": (folder("1.jpg 2.jpg 3.jpg"), folder("1.jpg"), "misses most"),
-        "a new database with the same names": (folder(written="a b c"), folder(new="a b c"), "has begun anew"),
-        "Prometheus": (folder(written="lock queries.active wal/00"), folder(new="lock queries.active wal/00"), "anew"),
-        "a new small file": (MountView("folder", files={"a": replace(OLD, size=999)}), folder(new="a"), "has begun anew"),
+        "a new database with the same names": (folder(written="a b c"), folder(new="a b c"), "has started from scratch"),
+        "Prometheus": (
+            folder(written="lock queries.active wal/00"),
+            folder(new="lock queries.active wal/00"),
+            "from scratch",
+        ),
+        "a new small file": (
+            MountView("folder", files={"a": replace(OLD, size=999)}),
+            folder(new="a"),
+            "has started from scratch",
+        ),
         "read-only": (folder(written="a"), folder("a", is_read_only=True), "may only read"),
     },
 )
