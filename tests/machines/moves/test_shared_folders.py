@@ -80,7 +80,7 @@ def test_each_folder_stays_one(stage):
                 return "leave" if "films" in question.rpartition("/mnt/")[2] else "copy"
             return "fetcher player viewer" if "[all]" in question else PASSWORD if "assword" in question[-80:] else "y"
 
-        questions = [(r"[Pp]assword[^\n]*: $|\[(all|copy)\]: $|\[[yY]/[nN]\] $", answer)] * 7
+        questions = [(r"[Pp]assword[^\n]*: $|\[all\]: $|/mnt/[^\n]*\[copy\]: $|\[[yY]/[nN]\] $", answer)] * 7
         plan = stage.picluster("services", "add", "--from", OLD_PI, answers=questions).screen
         print(plan)
         report = type_command(stage, "up --no-rehearsal")
