@@ -6,6 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from picluster.core.model.containers import Container, Layer, Volume
+from picluster.core.model.services import RunMode, Service
 from picluster.core.model.snapshot import NodeState, ServiceView
 from picluster.core.vitals import Verdict
 from picluster.monitoring.doctor.checks import run_checks
@@ -15,8 +17,11 @@ from picluster.monitoring.doctor.evidence import (
     ExaminedNode,
 )
 from picluster.monitoring.doctor.findings import Finding
+from picluster.services.evidence import NodeLayers
+from picluster.services.layers.usage import DirectoryUsage
 from tests.monitoring.doctor.scene import (
     HEALTHY,
+    INVENTORY,
     spoiled,
 )
 
@@ -80,6 +85,15 @@ FREE = replace(HEALTHY.patients[0].snapshot.addresses[0], holder=None)  # type: 
 def serving(service: ServiceView) -> Evidence:
     """By the word of all agents."""
     return replace(HEALTHY, patients=[snapshot(services=(service,))(one) for one in HEALTHY.patients])
+
+
+def with_layer(size_bytes: int) -> Evidence:
+    container = Container("news", layer=Layer("news", "/srv/news/_layers/news", "digest"))
+    volume = Volume("news", "/srv/news", ("pi1", "pi2"))
+    service = Service("news", "news.service", RunMode.ONCE, "web", container=container, volumes=(volume,))
+    usage = NodeLayers({"news": [DirectoryUsage("/cache", size_bytes, 0, 0)]})
+    evidence = spoiled("pi2", lambda one: replace(one, gathered=(usage,)))
+    return replace(evidence, inventory=replace(INVENTORY, services=(service,)))
 
 
 def maintained(for_s: int) -> Evidence:

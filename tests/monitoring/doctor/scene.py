@@ -42,6 +42,7 @@ from picluster.monitoring.doctor.evidence import (
 )
 from picluster.provision.facts import AgentFact, Facts, FileFact, InterfaceFact, UnitFact
 from picluster.provision.node_context import COMMAND_LINE, CONTROLLERS, WATCHDOG
+from picluster.services.evidence import NodeLayers
 from picluster.sites.certificates.renewal import Certificate, CertificateSnapshot, Origin, RootCertificate
 from picluster.sites.dns_records import ResolvedSiteNames
 from tests.discovery.scan.scene import agent
@@ -176,7 +177,9 @@ def patient(name: str) -> ExaminedNode:
     )
     held = FloatingView("web", FLOATING, NAMES, holder="pi1", successors=NAMES[1:])
     snapshot = ClusterSnapshot("home", "12:00:00", nodes, (held,), QuorumView(NAMES, NAMES, 2), services=(HOME,))
-    return ExaminedNode(name, facts, signs, snapshot, NOW_S, VITALS, sensed=True, gathered=(OldSide(),))
+    return ExaminedNode(
+        name, facts, signs, snapshot, NOW_S, VITALS, sensed=True, gathered=(OldSide(), NodeLayers({"web": ()}))
+    )
 
 
 ROOT = RootCertificate("picluster home (*.home)", NOW_S + 7000 * 86_400, "AB:CD")
