@@ -53,6 +53,7 @@ from tests.monitoring.doctor.faults import (
     signs,
     snapshot,
     vitals,
+    with_layer,
 )
 from tests.monitoring.doctor.scene import (
     FLOATING,
@@ -164,6 +165,7 @@ CASES = [
         *("volume space", WARNING, "volume home is 85 % full"),
         serving(replace(HOME, nodes=(replace(HOME.nodes[0], note="one copy of its data; volume home is 85 % full"),))),
     ),
+    Case("container files", WARNING, "2.0 GB outside its mounts, most of it in /cache", with_layer(2_000_000_000), "pi2"),
     Case("card wear", WARNING, "the card of pi2 gets 30.0 GB a day", signs(card_written_bytes=30_000_000_000)),
     Case("kernel modules", BAD, "the kernel of pi2 has no module drbd", facts(missing_modules=("drbd", "btrfs"))),
     Case("reached", BAD, "no answer", replace(HEALTHY, unreached={"pi9": Unreached("no answer on port 22")}), "pi9"),
