@@ -54,6 +54,8 @@ def test_what_was_written_right_after_a_takeover_is_still_the_newest(pis):
 
 def test_an_app_starts_again_after_it_has_filled_its_volume_and_the_spare_space(tmp_path, last):
     pi = Pi(tmp_path, last).open(1)
+    for name in ("files", "work"):
+        pi.file.with_name(name).mkdir()
     (pi.place / "diary/spare").unlink()  # as for a snapshot, while the app still writes
     sync_file_system(pi.place / "diary")
     block = os.urandom(65_536)
@@ -65,7 +67,15 @@ def test_an_app_starts_again_after_it_has_filled_its_volume_and_the_spare_space(
             pi.file.with_name(str(number)).touch()
     pi.files.close(pi.volume)
     pi.files.snapshot(pi.volume, 1)
-    pi.open(2).file.unlink()
+    live = pi.open(2).file.parent
+    pi.files.snapshot(pi.volume, 2)
+    for name in ("lower", "merged"):
+        (tmp_path / name).mkdir()
+    options = f"lowerdir={tmp_path}/lower,upperdir={live}/files,workdir={live}/work"
+    subprocess.run(["mount", "-t", "overlay", "-o", options, "overlay", tmp_path / "merged"], check=True)
+    last.callback(subprocess.run, ["umount", tmp_path / "merged"], check=True)
+    (tmp_path / "merged/started").write_text("yes")
+    pi.file.unlink()
 
 
 def test_the_first_data_is_whole_when_its_service_starts(tmp_path, last):

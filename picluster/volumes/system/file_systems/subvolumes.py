@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -21,7 +21,9 @@ from picluster.volumes.system.btrfs_kernel import (
 
 LONGEST_COPY_S = 86_400.0
 START_SPARE = "spare-for-start"
-SPARE_MIB = {START_SPARE: 4, "spare": 8}
+SPARE_MIB = {START_SPARE: 8, "spare": 8}
+START_HEADROOM_MIB = 4
+"""Stays free for a start, since the layer of a container cannot be mounted without it."""
 MIB = 1 << 20
 
 
@@ -85,21 +87,48 @@ def write_with_spare_space(top: Path, write: Callable[[], object], *, is_in_use:
     may take the freed space first, so a part of it is freed only while the volume is not in use: that lets the app start.
     `top` is the mount point of the volume's btrfs file system.
     """
+    names = [name for name in SPARE_MIB if not (is_in_use and name == START_SPARE)]
+    borrowed_bytes: dict[str, int] = {}
     try:
+        if not is_in_use and _read_free_mib(top) < START_HEADROOM_MIB:
+            _free_spare_space(top, names)
         write()
     except (VolumeError, OSError):
-        spares = [top / name for name in SPARE_MIB if (top / name).exists() and not (is_in_use and name == START_SPARE)]
-        if not spares:
+        if not (freed_bytes := _free_spare_space(top, names)):
             raise
-        for spare in spares:
-            spare.unlink()
-        sync_file_system(top)
+        borrowed_bytes = freed_bytes if is_in_use else {}
         write()
     finally:
-        for name, size_mib in SPARE_MIB.items():
-            with suppress(OSError), (top / name).open("ab") as file:  # as much as there is; the next call takes the rest
-                for offset in range(file.tell(), size_mib * MIB, MIB):
-                    os.posix_fallocate(file.fileno(), offset, MIB)
+        with suppress(OSError, VolumeError):  # the next call takes the rest
+            _reserve_spare_space(top, borrowed_bytes)
+
+
+def _reserve_spare_space(top: Path, borrowed_bytes: Mapping[str, int]) -> None:
+    """Fill the spare files from the space above the headroom, and in any case up to `borrowed_bytes`."""
+    room_mib = free_mib = _read_free_mib(top)
+    for name, size_mib in SPARE_MIB.items():
+        with (top / name).open("ab") as file:
+            for offset in range(file.tell(), size_mib * MIB, MIB):
+                if offset >= borrowed_bytes.get(name, 0) and room_mib <= START_HEADROOM_MIB:
+                    break
+                os.posix_fallocate(file.fileno(), offset, MIB)
+                room_mib -= 1
+    if room_mib < min(free_mib, 2 * START_HEADROOM_MIB):
+        sync_file_system(top)  # until then, btrfs reports that space as free
+
+
+def _read_free_mib(top: Path) -> int:
+    return shutil.disk_usage(top).free // MIB
+
+
+def _free_spare_space(top: Path, names: Iterable[str]) -> dict[str, int]:
+    """Delete these files, and return the sizes of those that existed."""
+    sizes = {name: (top / name).stat().st_size for name in names if (top / name).exists()}
+    for name in sizes:
+        (top / name).unlink()
+    if sizes:
+        sync_file_system(top)
+    return sizes
 
 
 def write_turn_file(top: Path, turn: int) -> None:
