@@ -71,6 +71,7 @@ OTHERS = {
     "apps/moves/commands": ROLES["commands"] | {"shutil", "threading"},
     "backup/secrets": {"pathlib"},
     "lights/lamp_glyphs": {"rich"},
+    "apps/missing_files": {"pathlib"},
     "apps/compose/project": {"os", "pathlib"},
     "services/containers/image_choice": {"pathlib", "threading", "time"},
     "monitoring/history": {"time"},

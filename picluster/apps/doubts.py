@@ -6,17 +6,16 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import IPv4Address
-from pathlib import Path
 
 from picluster.apps.compose.network import DOCKER_ADDRESS
 from picluster.apps.labels import list_scheduled_jobs
+from picluster.apps.missing_files import list_missing_files
 from picluster.core.model.containers import Container, is_within
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import Service
 from picluster.inventory.apps import AppSource, Weight, apps_of
 from picluster.inventory.images.known_images import ImageRole, find_known_image
 from picluster.inventory.survival import AppNeeds
-from picluster.provision.secrets import locate_secrets
 from picluster.services.containers.name_server import GATEWAY
 from picluster.services.links.peers import DOCKER_GATEWAY, get_links, get_network
 
@@ -52,7 +51,7 @@ def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
                 doubts += _list_lost_addresses(app, service, inventory)
                 doubts += _list_unknown_hosts(app, service, hosts)
         obstacles = (text for weight, text in second_servers.get(name, ()) if weight is Weight.DOES_NOT_WORK)
-        yield AppNeeds(name, next(obstacles, ""), _list_missing_files(app, source), tuple(dict.fromkeys(doubts)))
+        yield AppNeeds(name, next(obstacles, ""), list_missing_files(app, source), tuple(dict.fromkeys(doubts)))
 
 
 def _find_second_servers(inventory: Inventory) -> dict[str, list[tuple[Weight, str]]]:
@@ -76,22 +75,6 @@ def _find_second_servers(inventory: Inventory) -> dict[str, list[tuple[Weight, s
                 fix = "If one Compose file includes the other, add only the one that includes it"
                 findings.setdefault(service.app, []).append((weight, f"{problem}. {fix}"))
     return findings
-
-
-def _list_missing_files(app: AppSource, source: str) -> tuple[str, ...]:
-    """Return the app's files and secrets that this machine lacks, by their paths from the inventory's folder."""
-    folder, secrets = Path(source).parent, locate_secrets(Path(source))
-    places = {path: folder / path for spec in app.specs for _, path in spec.files if path not in app.files}
-    names = (name for spec in app.specs for _, name in spec.secrets if name not in app.secrets)
-    places |= {f"{secrets.name}/{name}": secrets / name for name in names}
-    return tuple(name for name, place in places.items() if not _may_exist(place))
-
-
-def _may_exist(path: Path) -> bool:
-    try:
-        return path.exists()
-    except OSError:  # `up` says why it cannot be read
-        return True
 
 
 def _list_lost_jobs(app: AppSource, service: Service) -> Iterator[str]:
