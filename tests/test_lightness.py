@@ -5,7 +5,11 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
 from picluster.lab.processes import build_lab_environment
+
+pytestmark = pytest.mark.slow
 
 INVENTORY = """
 [cluster]

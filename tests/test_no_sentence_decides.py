@@ -93,6 +93,7 @@ def offences(source, *, has_reports=True):
     return sorted(lines)
 
 
+@pytest.mark.slow
 def test_no_decision_reads_a_sentence():
     sources = {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in ROOT.rglob("*.py")}
     del sources[READS_OLD_NOTES]

@@ -25,6 +25,7 @@ def python(*words):
     return subprocess.run([sys.executable, *words], capture_output=True, text=True, timeout=120, check=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", ["36c181c", "f1050b3e", "947c8bcc", "bc022de4"])
 def test_every_module_of_a_release_is_importable_and_packages_keep_their_names(release):
     need_history(release)

@@ -38,6 +38,7 @@ def test_a_fleet_settles_and_its_addresses_are_where_they_are_wanted() -> None:
     assert [name for name, kind in kinds.items() if kind is Kind.CANDIDATE] == ["pi11", "pi12"]
 
 
+@pytest.mark.slow
 def test_what_is_counted_is_the_same_in_every_run(small: Survey) -> None:
     assert counted(survey("a machine", quiet, nodes=(3, 12), voters=(3,))) == counted(small)
 

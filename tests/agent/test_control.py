@@ -140,6 +140,7 @@ def test_events_stream_as_they_happen_to_who_asked_for_them(served: ServedAgent)
     assert served.asked({"do": "status"}, other)["ok"] is True, "and who did not ask gets its own answers only"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line",
     [

@@ -27,6 +27,7 @@ def agent(fleet: Fleet, name: str) -> Agent:
     return found
 
 
+@pytest.mark.slow
 def test_a_heartbeat_tells_of_its_receiver_of_all_voters_and_of_a_few_others(fleet: Fleet) -> None:
     voters = set(fleet.inventory.configuration.voters)
     for name, link in agent(fleet, "pi20").messenger.links.items():

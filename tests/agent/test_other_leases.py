@@ -41,6 +41,7 @@ def test_the_address_stays_whoever_reads_it_first(before, after, order):
     assert not cluster.told(EventKind.LOST)
 
 
+@pytest.mark.slow
 def test_agents_that_are_kept_from_running_meanwhile_go_on_and_tell_no_outage_below_zero():
     takeovers = 0
     for seed in range(60):

@@ -18,6 +18,7 @@ def free_ports(count):
         return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
 
 
+@pytest.mark.slow
 @pytest.mark.needs("restic")
 def test_they_create_one_repository_with_one_key(tmp_path):
     (tmp_path / "password").write_text("word\n")

@@ -24,6 +24,8 @@ from tests.needs import need
 from tests.patience import until
 from tests.support.restic_keys import make_repository
 
+pytestmark = pytest.mark.slow
+
 COMPLETE = 64
 """Digits in the name of a lock that is written completely."""
 

@@ -13,6 +13,7 @@ from tests.backup.test_job import Desk
 pytestmark = pytest.mark.needs("restic")
 
 
+@pytest.mark.slow
 def test_a_new_card_learns_of_the_versions_and_a_vanished_repository_is_a_failure(tmp_path):
     desk, records = Desk(tmp_path), Records(tmp_path / "backups.json")
     (desk.data / "note").write_text("one")

@@ -27,6 +27,8 @@ from tests.patience import until as wait_until
 from tests.support.restic_keys import make_repository
 from tests.support.step_script import StepScript
 
+pytestmark = pytest.mark.slow
+
 MB = 1_000_000
 with_restic = pytest.mark.needs("restic")
 
@@ -61,7 +63,6 @@ def default(versions, at=None, id_start=""):
 
 
 @with_restic
-@pytest.mark.slow
 @pytest.mark.needs("btrfs")
 @pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")
 def test_an_interrupted_restore_is_marked_in_every_snapshot_and_is_not_backed_up(copied):
@@ -81,7 +82,6 @@ def test_an_interrupted_restore_is_marked_in_every_snapshot_and_is_not_backed_up
 
 
 @with_restic
-@pytest.mark.slow
 @pytest.mark.needs("btrfs")
 @pytest.mark.skipif(bool(MISSING), reason=f"needs {MISSING}")
 def test_data_with_a_rotten_block_gives_an_incomplete_version_and_can_be_replaced(copied):

@@ -97,6 +97,7 @@ def test_only_what_is_secret_is_marked_so_and_it_is_nowhere_else() -> None:
         assert "PRIVATE" not in repr(file)
 
 
+@pytest.mark.slow
 @settings(max_examples=25, deadline=None)
 @given(cards)
 def test_whatever_stands_on_a_card_is_read_as_it_was_meant(card: Card) -> None:

@@ -16,6 +16,7 @@ HIDDEN = {"backup": {"--step"}, "restore": {"--then-start"}}
 """The options that only the controller gives to nodes."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", COMMANDS)
 def test_the_help_of_a_command_shows_its_own_options(command, capsys):
     assert main([*command.split(), "--help"]) == 0

@@ -58,6 +58,7 @@ def rules_for(user, **access):
     return next((change for change in changes if change.what == RULES), None)
 
 
+@pytest.mark.slow
 @pytest.mark.needs("sudo")
 @pytest.mark.parametrize("user", ["pi", "anna.k", "ADMIN"])
 @pytest.mark.parametrize(("sudo_password", "command"), [(None, INSPECT), (True, INSPECT), (False, "ALL")])

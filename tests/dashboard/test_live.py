@@ -19,6 +19,8 @@ from picluster.lights.lamp_glyphs import apply_blinking
 from tests.dashboard.example import DEMO_KEYS, HEALTHY, SILENT
 from tests.support.pty_jobs import DEADLINE_S, ROOT, job
 
+pytestmark = pytest.mark.slow
+
 LIVE = [sys.executable, "-m", "tests.dashboard.preview", "live"]
 VIEW = View(keys=DEMO_KEYS)
 COLOURED = re.compile(r"\x1b\[[0-9;]*(3[0-7]|38|9[0-7])[;m]")

@@ -93,6 +93,7 @@ def test_other_names_are_not_instances(name: str) -> None:
     assert not is_agent_instance(name)
 
 
+@pytest.mark.slow
 @given(
     st.dictionaries(
         st.from_regex(r"[ -<>-~]{1,9}", fullmatch=True).map(str.lower), st.from_regex(r"[ -~]{0,200}", fullmatch=True)

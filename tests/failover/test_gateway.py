@@ -32,6 +32,7 @@ def play(*lines):
     return [told for line in ("nodes pi1 pi2", "gateway alive", "addresses web", *lines) for told in stage.play(line)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("found_ms", [300, 1_300, *range(4_000, 4_100, 10)])
 @pytest.mark.parametrize("offline_ms", [0, 8_000])
 def test_of_two_pis_that_find_each_other_late_only_one_takes_the_address(offline_ms, found_ms):

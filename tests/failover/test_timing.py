@@ -5,6 +5,8 @@ from __future__ import annotations
 import statistics
 from random import Random
 
+import pytest
+
 from picluster.core.model.timing import DRIFT_RATIO, PRESETS, Timing, grant_length_ns
 from picluster.lab.simulation.world import World
 
@@ -27,6 +29,7 @@ def outage_share(seed: int) -> float:
     return (timeline.now_ns - cut_ns) / MS / world.plan.configuration.timing.expected_outage_ms(round_trip_ms)
 
 
+@pytest.mark.slow
 def test_the_mean_outage_of_a_power_cut_is_the_expected_one() -> None:
     shares = [outage_share(seed) for seed in range(60)]
     assert 0.9 < statistics.mean(shares) < 1.1

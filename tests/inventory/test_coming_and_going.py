@@ -199,6 +199,7 @@ def test_nobody_is_left_over_with_what_nobody_holds() -> None:
         remove_node_from_inventory(text, "home.toml", "pi3")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", EXAMPLES, ids=lambda path: path.stem)
 def test_the_examples_can_be_edited(path: Path) -> None:
     text = path.read_text(encoding="utf-8")
@@ -225,6 +226,7 @@ PIECES = (
 )
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(
     st.sampled_from((EVERYTHING, BY_HAND)),

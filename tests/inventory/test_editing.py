@@ -95,6 +95,7 @@ FRAGMENTS = (
 )
 
 
+@pytest.mark.slow
 @given(st.lists(st.sampled_from(FRAGMENTS), max_size=8), st.sampled_from(("\n", "\r\n")), st.booleans())
 def test_other_lines_survive_or_the_edit_is_refused(lines: list[str], end: str, ended: bool) -> None:
     text = end.join(lines) + (end if ended else "")

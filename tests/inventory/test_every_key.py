@@ -50,6 +50,7 @@ def test_the_sections_are_valid(tmp_path):
     assert len(loaded(tmp_path).services) > 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("section", "key"), KEYS)
 def test_a_value_of_the_wrong_type_is_a_mistake_of_its_key(tmp_path, section, key):
     with pytest.raises(InventoryError) as raised:

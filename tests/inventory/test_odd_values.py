@@ -116,6 +116,7 @@ def mutated(text, random):
     return text[:start] + new + text[start + len(old) :]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_no_inventory_ends_in_a_traceback(seed):
     random, refused = Random(seed), 0
@@ -130,6 +131,7 @@ def test_no_inventory_ends_in_a_traceback(seed):
     assert 0 < refused < ROUNDS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", RECIPES, ids=lambda file: file.stem)
 def test_no_recipe_ends_in_a_traceback(file):
     random, text = Random(file.stem), file.read_text(encoding="utf-8")

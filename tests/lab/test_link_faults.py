@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import random
 
+import pytest
+
 from picluster.core.model.inventory import DEFAULT_PORT
 from picluster.lab.link_faults import Flaws, is_agent_datagram
 from tests.lab.stand_ins import arrived, stand_in_world
 from tests.support.isolation import isolated
+
+pytestmark = pytest.mark.slow
 
 VNET = bytes(10)
 

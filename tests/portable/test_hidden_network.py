@@ -3,6 +3,8 @@
 import errno
 from ipaddress import IPv4Address, IPv4Interface
 
+import pytest
+
 from picluster.controller.commands.new import NetworkScan, propose_floating_address
 from picluster.controller.setup.draft import Draft
 from picluster.core.model.local_network import Uplink
@@ -22,6 +24,7 @@ def remark():
     return address.remark
 
 
+@pytest.mark.slow
 @isolated
 def test_an_address_is_called_free_only_where_the_router_can_be_seen():
     assert remark() == "not checked whether it is in use"

@@ -57,6 +57,7 @@ def forbidden_imports(roots, platform):
                 waiting.append(name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("platform", LEFT_OUT)
 def test_the_controller_imports_nothing_that_needs_linux(platform):
     verbs = [module_of(verb) for verb in VERBS if verb not in LIMITED]

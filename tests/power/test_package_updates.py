@@ -15,7 +15,7 @@ from picluster.provision.system_settings import build_apt_settings
 from tests.controller.shells import Answering
 from tests.provision.remote.stage import Session
 
-pytestmark = pytest.mark.needs("root")
+pytestmark = [pytest.mark.slow, pytest.mark.needs("root")]
 
 
 class Pi:

@@ -8,6 +8,8 @@ import pytest
 
 import picluster
 
+pytestmark = pytest.mark.slow
+
 SCRIPT = Path(picluster.__file__).parent / "provision/systemd/picluster-netplan"
 SETTINGS = {"90-NM-cable.yaml": "cable\n", "90-NM-wi fi.yaml": "password\n"}
 

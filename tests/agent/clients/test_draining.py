@@ -59,12 +59,14 @@ def test_it_is_left_as_it_was_if_the_data_is_not_copied(bench):
         pytest.fail("it must not reboot")
 
 
+@pytest.mark.slow
 def test_it_is_active_again_if_the_address_does_not_leave(bench):
     with pytest.raises(ProvisionError, match="still holds"), drained(bench, leaving={}):
         pytest.fail("it must not reboot")
     assert not bench.agent.member.standby
 
 
+@pytest.mark.slow
 def test_without_a_successor_only_a_rolling_step_is_refused(bench):
     bench.puppets["pi2"].say(Services((ServiceReport("home", ServiceState.MISSING, note="no image"),)))
     bench.run(10)
@@ -74,6 +76,7 @@ def test_without_a_successor_only_a_rolling_step_is_refused(bench):
         pytest.fail("it must not reboot")
 
 
+@pytest.mark.slow
 def test_a_move_ends_when_the_service_has_passed_its_check_or_has_failed(bench):
     cluster = bench.agent.build_snapshot("")
     cluster = replace(cluster, addresses=(replace(cluster.addresses[0], holder="pi2"),))

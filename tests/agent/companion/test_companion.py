@@ -131,6 +131,7 @@ def test_the_agent_is_told_how_the_board_feels_however_often_it_is_restarted(
     assert board.end(companion) == (0, "")
 
 
+@pytest.mark.slow
 def test_parts_that_fail_are_in_the_status_until_an_edit_removes_them(board: Board) -> None:
     if list(Path("/dev").glob("gpiochip*")):
         pytest.skip("this machine has pins")
@@ -156,6 +157,7 @@ def test_parts_that_fail_are_in_the_status_until_an_edit_removes_them(board: Boa
     assert watch.ask(Identify(0))["companion"]["failures"] == []
 
 
+@pytest.mark.slow
 def test_what_an_agent_did_is_on_the_disk_when_both_have_ended(board: Board) -> None:
     kept = board.home / "history"
     kept.mkdir()
@@ -171,6 +173,7 @@ def test_what_an_agent_did_is_on_the_disk_when_both_have_ended(board: Board) -> 
     assert told[-1] == "stopped", told
 
 
+@pytest.mark.slow
 def test_what_an_agent_does_at_once_does_not_count_as_late(board: Board) -> None:
     began_s = time.monotonic()
     board.start("agent")
@@ -182,6 +185,7 @@ def test_what_an_agent_does_at_once_does_not_count_as_late(board: Board) -> None
     assert vitals["lateness_ms"] <= (time.monotonic() - began_s) * 1e3, "no agent can be later than it is old"
 
 
+@pytest.mark.slow
 def test_news_end_the_wait_and_make_the_next_look_a_fresh_one(board: Board) -> None:
     board.start("agent")
     watch = board.watch()

@@ -14,6 +14,8 @@ from typing import Any
 from urllib.error import URLError
 from urllib.request import urlopen
 
+import pytest
+
 from picluster.agent.companion.agent_client import AgentClient
 from picluster.agent.companion.entry import list_companion_parts, run_parts
 from picluster.agent.configuration import NodeSettings, read_node_settings
@@ -92,6 +94,7 @@ def test_whoever_wants_none_gets_none(tmp_path: Path) -> None:
     assert "pages" not in {part.name for part in parts}
 
 
+@pytest.mark.slow
 def test_the_companion_begins_anew_when_the_inventory_asks_for_something_else(tmp_path: Path) -> None:
     with listen(0, "127.0.0.1") as free:
         port = free.getsockname()[1]

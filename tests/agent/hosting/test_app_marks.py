@@ -61,6 +61,7 @@ def test_no_order_starts_an_app_that_docker_has_and_all_say_why():
         assert not service_to_json(snapshot, view)["stopped_by_hand"]
 
 
+@pytest.mark.slow
 def test_a_pi_that_was_off_never_starts_an_app_that_was_given_away():
     house = House()
     mark(house, AppPlace.HERE)
@@ -69,6 +70,7 @@ def test_a_pi_that_was_off_never_starts_an_app_that_was_given_away():
     assert stops_after_a_boot(house, *NAMES[:2]) == {True}
 
 
+@pytest.mark.slow
 def test_a_mark_outlasts_the_removal_of_its_app_and_an_older_mark():
     house = House()
     [given_away] = mark(house, AppPlace.GIVEN_AWAY)
@@ -80,6 +82,7 @@ def test_a_mark_outlasts_the_removal_of_its_app_and_an_older_mark():
     assert stops_after_a_boot(house, *NAMES) == {True}
 
 
+@pytest.mark.slow
 def test_an_inventory_from_before_the_move_does_not_stop_the_app():
     house = House(f"{HOME}held = true\n")
     assert stops_after_a_boot(house, *NAMES) == {True}
@@ -88,6 +91,7 @@ def test_an_inventory_from_before_the_move_does_not_stop_the_app():
     assert stops_after_a_boot(house, *NAMES) == {False}
 
 
+@pytest.mark.slow
 def test_a_mark_counts_as_stored_only_on_a_majority_of_cards():
     house = House(older=NAMES[2:])
     mark(house, AppPlace.LEAVING)

@@ -19,6 +19,8 @@ from picluster.services.daemon.world import ExecutorDependencies
 from tests.apps.compose.folder import HOME
 from tests.support.tables import cases
 
+pytestmark = pytest.mark.slow
+
 S, NEVER = 1_000_000_000, None
 REFUSED = 126
 """Podman's exit code if a port is taken. The container never runs then."""

@@ -10,6 +10,8 @@ from picluster.core.model.snapshot import BackupState, ClusterSnapshot
 from tests.agent.support.served import ServedAgent, read_line
 from tests.agent.test_service_data import BACKED_UP
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def hosting(run_dir):

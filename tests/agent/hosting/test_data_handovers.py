@@ -13,6 +13,8 @@ from picluster.errors import ControlError
 from tests.agent.hosting.test_services import HOME, requests, well
 from tests.agent.support.workbench import Bench, releases
 
+pytestmark = pytest.mark.slow
+
 COPIED = f'{HOME}volumes = ["home"]\n[volumes.home]\nnodes = ["pi1", "pi2"]\nkeep = "10 s"\n'
 STEPS = {"move": lambda agent: agent.move("web", "pi2"), "standby": lambda agent: agent.set_standby(True)}
 steps = pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)

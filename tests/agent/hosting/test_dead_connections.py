@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from picluster.agent.hosting.dead_connections import MOST_KEPT, ROUNDS_MS
 from picluster.core.model.messages import Connected, Envelope, TcpClient
 from picluster.failover.wire.connected import MOST_CLIENTS
@@ -75,6 +77,7 @@ def test_the_next_holder_tickles_each_client_a_few_times():
     assert sorted(tickled) == sorted((clients(40) + clients(2, 50_000)) * len(ROUNDS_MS))
 
 
+@pytest.mark.slow
 def test_connections_that_have_left_the_lists_are_forgotten():
     assert set(successor_that_heard(clients(2), clients(1), clients(1), pause_ms=13_000)) == set(clients(1))
 

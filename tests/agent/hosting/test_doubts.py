@@ -104,6 +104,7 @@ CASES = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("faults", CASES, ids="/".join)
 def test_an_app_ends_up_running_if_any_pi_can_run_it(faults):
     home = Home(faults).run(60)

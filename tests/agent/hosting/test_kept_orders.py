@@ -78,6 +78,7 @@ class House(ThreeAgents):
         return {task.stopped for hold in self.asked(Hold) for task in hold.tasks}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("requests", "stays_stopped"),
     [
@@ -148,6 +149,7 @@ def test_a_service_that_an_outdated_card_has_stopped_is_started_once(state):
     assert house.asked(Restart) == [Restart("home")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("faults", "sign", "words"),
     [

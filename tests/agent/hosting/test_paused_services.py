@@ -16,6 +16,8 @@ from picluster.notifications.rules.notifier import is_incident
 from tests.agent.hosting.test_services import requests
 from tests.agent.support.workbench import SECOND, TWO_ADDRESSES, Bench, inventory
 
+pytestmark = pytest.mark.slow
+
 HOME = '[services.home]\nimage = "example.org/home:1"\naddress = "web"\ncheck = { tcp = 80 }\nports = ["80:80"]\n'
 DATA = Volume("data", "/srv/data", ("pi1", "pi2"), copy_s=10)
 WEB = Service("web", "web.service", RunMode.ONCE, "web", container=Container("web:1"), app="blog", volumes=(DATA,))

@@ -6,6 +6,8 @@ from picluster.core.model.events import EventKind
 from picluster.core.model.services import ServiceReport, ServiceState
 from tests.agent.support.workbench import Bench
 
+pytestmark = pytest.mark.slow
+
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\nstart_s = 20\n'
 CHECK = "check = { tcp = 80 }\n"
 STARTING, RUNNING, UNWELL = ServiceState.STARTING, ServiceState.RUNNING, ServiceState.UNWELL

@@ -12,6 +12,8 @@ from picluster.core.model.services import ServiceOrder, ServiceReport, ServiceSt
 from picluster.core.model.vitals import Vitals
 from tests.agent.support.workbench import Bench, inventory, releases
 
+pytestmark = pytest.mark.slow
+
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\n'
 TASKS = (Task("home", "home.service"),)
 

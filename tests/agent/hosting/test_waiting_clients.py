@@ -5,6 +5,8 @@ import pytest
 from picluster.core.model.services import ServiceReport, ServiceState
 from tests.agent.support.workbench import Bench
 
+pytestmark = pytest.mark.slow
+
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\n'
 PORTS = 'ports = ["80", "53/udp", "443"]\n'
 

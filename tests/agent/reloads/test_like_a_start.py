@@ -22,6 +22,8 @@ from picluster.core.model.messages import Cause, Connected, DataReport, DataRepo
 from picluster.inventory import load
 from tests.agent.support.workbench import HOMES, Beacon, Bench, Boot, Clients, Clock, Datagrams, Executor, Keeper, inventory
 
+pytestmark = pytest.mark.slow
+
 BASE = """
 [cluster]
 name = "bench"

@@ -51,6 +51,7 @@ def test_the_plan_is_that_of_the_whole_inventory(tmp_path, seed):
     assert quick == exact
 
 
+@pytest.mark.slow
 def test_each_further_app_costs_the_same_number_of_conversions(tmp_path, monkeypatch):
     conversions = []
     convert = ComposeProject.convert_to_services

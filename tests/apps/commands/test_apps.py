@@ -12,6 +12,8 @@ from picluster.inventory.files import read_inventory
 from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import NEWS, Desk
 
+pytestmark = pytest.mark.slow
+
 ADD = ["services", "add", "news", "--yes", "--set", "address=192.168.1.60"]
 RUNNING = ServiceState.RUNNING
 WEB = '[addresses.web]\naddress = "192.168.1.200"\n'

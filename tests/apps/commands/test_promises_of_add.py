@@ -96,6 +96,7 @@ def test_an_app_keeps_the_promise_of_the_import_that_it_replaces(desk):
     assert [volume.copy_s for volume in desk.services()["news"].volumes] == [5, 5]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("service", "settings", "cure"),
     [

@@ -4,6 +4,8 @@ import pytest
 
 from picluster.cli.main import main
 
+pytestmark = pytest.mark.slow
+
 HOME = '[cluster]\nname = "home"\n[network]\nsubnet = "192.168.1.0/24"\n[nodes.pi1]\n[nodes.pi2]\n[nodes.pi3]\n'
 DATA = "volumes: [./data:/data, /mnt/nas/media:/media]"
 

@@ -146,6 +146,7 @@ def compose_file(chance):
     return yaml.safe_dump({"services": services, "volumes": {"data": None}, **top}, allow_unicode=True)
 
 
+@pytest.mark.slow
 def test_any_file_becomes_an_inventory_or_is_refused():
     read = 0
     for number in range(FILES):
@@ -157,6 +158,7 @@ def test_any_file_becomes_an_inventory_or_is_refused():
     assert read > FILES / 10
 
 
+@pytest.mark.slow
 def test_nodes_read_any_app_that_the_controller_accepts(tmp_path):
     desk = Desk(tmp_path)
     accepted = 0

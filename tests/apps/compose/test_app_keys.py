@@ -150,6 +150,7 @@ def test_an_app_knows_only_the_names_of_apps_in_its_networks(desk, network, know
     assert ("web" in [host.name for host in list_linked_hosts(read_inventory(desk.path), proxy)]) is knows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", collect_inventory_keys()["apps.*"])
 def test_advice_for_a_key_of_an_app_names_only_keys_that_apps_have(desk, key):
     keys = {"compose": "news", "address": "192.168.1.60", "nodes": ["pi1", "pi2"]}

@@ -22,6 +22,7 @@ def services(tmp_path_factory):
     }
 
 
+@pytest.mark.slow
 def test_nodes_read_the_services_that_the_controller_has(services):
     assert services["node"] == services["controller"]
 

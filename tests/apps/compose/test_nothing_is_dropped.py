@@ -83,6 +83,7 @@ def summarize(content):
     return repr((result.services, result.volumes, result.hosts, result.executables, result.own, notes))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("parents", "key", "value"), [*list_settings(SERVICE, "services", "web"), *list_settings(TOP)])
 def test_a_key_is_translated_or_reported(parents, key, value):
     base = yaml.safe_load(BASE)

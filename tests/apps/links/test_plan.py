@@ -78,6 +78,7 @@ def test_a_link_has_one_decision_whichever_end_moves(tmp_path, value, moving, ou
         assert form_groups(load(plan.text, str(tmp_path / "home.toml")), ["notes", "mqtt"]) == [("mqtt", "notes")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
 @pytest.mark.parametrize(
     ("count", "value", "numbers"),

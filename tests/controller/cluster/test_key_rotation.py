@@ -76,6 +76,7 @@ def test_where_one_is_not_reached_nothing_is_begun() -> None:
     assert prompts.told == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cut_before", ["stamp", "write", "unit"])
 @pytest.mark.parametrize("at", ["add", "swap", "drop"])
 def test_a_change_that_was_cut_goes_on_where_it_was(at: str, cut_before: str) -> None:

@@ -59,6 +59,7 @@ def balanced(places, *, dry_run=False, as_json=False, refused=""):
     return balance_apps(Agents(send), inventory(), dry_run=dry_run, as_json=as_json)
 
 
+@pytest.mark.slow
 def test_every_placement_becomes_even_by_the_fewest_moves():
     for holders in itertools.product(PIS, repeat=6):
         places = dict(zip("abcdef", holders, strict=True))

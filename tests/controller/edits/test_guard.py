@@ -6,6 +6,7 @@ from picluster.errors import ProvisionError
 from tests.controller.edits.house import App, House
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("step", "outcome"),
     [

@@ -16,6 +16,8 @@ from tests.apps.compose.folder import HOME
 from tests.apps.compose.test_apps import APP, Desk
 from tests.support.tables import cases
 
+pytestmark = pytest.mark.slow
+
 COMPOSE = """\
 include: [db/compose.yml]
 services:

@@ -20,6 +20,8 @@ from picluster.services.install.service_files import read_service_files
 from picluster.sites.commands.site_certificates import prepare_certificates
 from tests.controller.edits.house import NAMES, App, House, parsed
 
+pytestmark = pytest.mark.slow
+
 TOOL = """
 [services.tool]
 unit = "tool.service"

@@ -19,6 +19,8 @@ from tests.controller.agents import KEY, Agents
 from tests.controller.edits.house import PLACE, App, House, parsed
 from tests.provision.remote.stage import Pretended, everything
 
+pytestmark = pytest.mark.slow
+
 PLAIN = App(keep="", nodes=("pi1",))
 MIRROR = App(keep="every write")
 

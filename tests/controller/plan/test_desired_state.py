@@ -418,6 +418,7 @@ def test_the_inventory_comes_after_the_software_that_can_read_it() -> None:
     assert [steps[index]["state"] for index in told_at] == ["restarted"]
 
 
+@pytest.mark.slow
 def test_an_upgrade_that_is_cut_off_arrives_and_leaves_one_environment() -> None:
     """Whichever version is wanted after the cut: the new one, or the old one again."""
     before = done("pi1", TRIXIE)

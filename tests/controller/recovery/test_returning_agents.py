@@ -2,10 +2,14 @@
 
 from dataclasses import replace
 
+import pytest
+
 from picluster.failover.configuration_step import compute_recovery_epoch
 from picluster.failover.member import Member
 from tests.agent.support.three_agents import ThreeAgents
 from tests.agent.support.workbench import inventory
+
+pytestmark = pytest.mark.slow
 
 RECOVERED = inventory(compute_recovery_epoch(1, 1_800_000_000), ["pi3"])
 

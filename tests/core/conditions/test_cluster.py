@@ -124,6 +124,7 @@ def test_health_agrees_with_the_conditions_of_any_node():
         assert cluster.health is health_by_conditions(cluster), (state, note)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("changes", [{}, {"stopped": True}, {"is_side_part": True}, {"run": RunMode.EVERYWHERE}])
 def test_health_agrees_with_the_conditions_of_any_part_of_an_app(changes):
     for elsewhere, on_holder, reasons in product(ServiceState, ServiceState, [(), (Reason(Code.OUTDATED),)]):
@@ -252,6 +253,7 @@ def test_check_promises_no_takeover_to_a_service_with_one_node():
     assert said.splitlines()[-1].startswith("! db does not survive a dead Pi")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", RunMode)
 def test_the_row_of_a_service_agrees_with_its_conditions_in_all_states(run):
     for states in product(ServiceState, repeat=3):

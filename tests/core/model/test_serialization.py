@@ -37,6 +37,7 @@ def small(kind: Any) -> st.SearchStrategy[Any]:
     return simple.get(kind, st.from_type(kind))
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(small(ClusterSnapshot))
 def test_a_snapshot_survives_the_way_through_json(snapshot: ClusterSnapshot) -> None:

@@ -21,6 +21,8 @@ from tests.failover.system.scene import BOTH, FLOATING, FLOATING6, MS, Scene, ar
 from tests.patience import until
 from tests.support.isolation import isolated, unprivileged
 
+pytestmark = pytest.mark.slow
+
 
 @isolated
 def test_a_held_address_is_a_lonely_short_lived_one_and_is_answered_for_until_it_is_let_go() -> None:

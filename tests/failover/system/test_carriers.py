@@ -18,6 +18,8 @@ from tests.failover.system.scene import BOTH, FLOATING, FLOATING6, INTRUDER, PI,
 from tests.patience import until
 from tests.support.isolation import isolated
 
+pytestmark = pytest.mark.slow
+
 OTHER = "dc:a6:32:00:00:0a"
 
 

@@ -28,6 +28,8 @@ from tests.failover.system.scene import FLOATING, FLOATING6, MS, SHORT_MS, Scene
 from tests.patience import until
 from tests.support.isolation import isolated, unprivileged
 
+pytestmark = pytest.mark.slow
+
 NFT_MSG_GETSETELEM = 13
 YEAR_NS = 365 * 86_400 * 1_000 * MS
 

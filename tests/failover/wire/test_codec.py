@@ -40,6 +40,7 @@ def fault_of(body: bytes) -> str:
     return caught.value.kind
 
 
+@pytest.mark.slow
 @settings(max_examples=400, deadline=None)
 @given(envelopes)
 def test_what_is_decoded_is_what_was_encoded(sent: Envelope) -> None:

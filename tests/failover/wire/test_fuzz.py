@@ -18,6 +18,8 @@ from picluster.failover.wire import LONGEST_DATAGRAM, Keyring, WireFault
 from picluster.failover.wire.seal import HEADER_BYTES, LONGEST_BODY, Seal
 from tests.failover.wire.envelopes import CODEC, EXAMPLES, KEY
 
+pytestmark = pytest.mark.slow
+
 SEAL = Seal("home", Keyring.parse(KEY))
 DATAGRAMS = [CODEC.encode(sent) for sent in EXAMPLES]
 BODIES = [SEAL.open(datagram) for datagram in DATAGRAMS]

@@ -85,6 +85,7 @@ def test_many_addresses_with_long_names_fit(count: int, length: int) -> None:
     assert {(held.previous, told.note) for held in told.holds} == {("", "")}  # the price
 
 
+@pytest.mark.slow
 def test_too_many_addresses_take_turns() -> None:
     beat = heartbeat(holds=tuple(hold(long_name(number), long_name(500 + number)) for number in range(300)))
     told = [{held.address for held in after_the_wire(beat, sequence).holds} for sequence in range(1, 301)]

@@ -148,6 +148,7 @@ def test_verbs_that_ask_the_agent_of_this_machine_find_the_only_inventory_where_
         assert "no agent answers at run/agent.sock" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_the_environment_names_one_too(here: Path) -> None:
     put("inventory/home.toml", "inventory/cabin.toml")
     assert "1 voter (pi1)" in in_directory(here, "check", PICLUSTER_INVENTORY="cabin").stdout

@@ -96,6 +96,7 @@ def spelled(name: str) -> str:
     return '"' + "".join(f"\\U{ord(c):08x}" if not c.isalnum() else c for c in name) + '"'
 
 
+@pytest.mark.slow
 @settings(deadline=None)
 @given(st.dictionaries(NAMES, st.dictionaries(NAMES, VALUES, max_size=4), max_size=4))
 def test_the_scanner_and_tomllib_find_the_same_keys(sections: dict[str, dict[str, str]]) -> None:

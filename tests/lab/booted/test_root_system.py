@@ -46,6 +46,7 @@ kill -KILL $$
 """As mmdebstrap does, it mounts what is this machine's own into the new system, and is killed before it can undo that."""
 
 
+@pytest.mark.slow
 @pytest.mark.needs("root")
 @pytest.mark.skipif(shutil.which("apt-get") is None, reason="it takes Debian or Ubuntu")
 def test_what_was_mounted_for_it_outlives_an_end_in_the_midst(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,6 +18,8 @@ from picluster.lab.simulation.safety_checker import Breach
 from picluster.lab.simulation.world import World
 from picluster.services.rules.lifecycle import ServiceLifecycle
 
+pytestmark = pytest.mark.slow
+
 PIS = ("pi1", "pi2", "pi3")
 RESUMED = [("pi1", "resumed")]
 

@@ -97,6 +97,7 @@ def entry(unit, message, **more):
     return json.dumps({"_SYSTEMD_UNIT": unit, "__REALTIME_TIMESTAMP": "1800000000000000", "MESSAGE": message, **more})
 
 
+@pytest.mark.slow
 def test_no_secret_is_in_it(inventory_path):
     folder = inventory_path.with_suffix(".secrets")
     files = [

@@ -90,6 +90,7 @@ def test_labels_and_help_may_hold_anything() -> None:
     assert format_metrics([family]) == '# HELP x a\\\\b\\nc\n# TYPE x gauge\nx{name="a\\"b\\\\c\\nd"} 0.5\n'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("scene", [*SCENES, "hot"])
 def test_prometheus_finds_nothing_to_mend(scene: str) -> None:
     """Format, names, units, help texts: by Prometheus's own judgement."""

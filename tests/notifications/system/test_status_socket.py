@@ -13,6 +13,7 @@ from tests.agent.companion.test_companion import Board
 from tests.notifications.receiver import receiving
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("counts", [(1,), pytest.param((1, 2), marks=pytest.mark.scenario)], ids=["once", "twice"])
 def test_it_tells_its_status_and_sends_tests_also_after_a_reload(tmp_path, capsys, counts):
     asking = ["notifier", "--run-dir", str(tmp_path / "notifier")]

@@ -87,6 +87,7 @@ def test_a_node_asks_about_its_own_address_too_and_only_where_it_belongs() -> No
         until(lambda: wanted in heard(), heard)
 
 
+@pytest.mark.slow
 @pytest.mark.needs("ip")
 @isolated
 def test_a_dhcp_server_is_asked_whether_it_would_give_an_address_away() -> None:

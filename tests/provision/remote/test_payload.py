@@ -48,6 +48,7 @@ def test_the_oldest_python_reads_it_and_needs_nothing_but_itself(name: str) -> N
     assert postponed, "annotations of today mean nothing to it"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SOURCES)
 def test_only_documentation_is_left_out(name: str) -> None:
     def code(source):

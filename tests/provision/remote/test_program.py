@@ -17,6 +17,8 @@ from picluster.provision.steps import Blob, MakeEnvironment, Run, Step, Write, e
 from tests.patience import PATIENCE_S, until
 from tests.provision.remote.stage import OWN, Pretended, Session, everything, make_wheel
 
+pytestmark = pytest.mark.slow
+
 APP = {"app.py": "def main(): print(1)\n", "app-1.0.dist-info/entry_points.txt": "[console_scripts]\napp = app:main\n"}
 WAIT = """
 import pathlib, time

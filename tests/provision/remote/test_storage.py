@@ -8,10 +8,14 @@ from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import pytest
+
 from picluster.core.system.network.namespaces import limit_memory, mount_memory, mount_read_only
 from picluster.provision.steps import Blob, MakeEnvironment, Write
 from tests.provision.remote.stage import OWN, Pretended, Session, everything, make_wheel
 from tests.support.isolation import isolated
+
+pytestmark = pytest.mark.slow
 
 APP = {"app.py": "def main(): print(1)\n", "app-1.0.dist-info/entry_points.txt": "[console_scripts]\napp = app:main\n"}
 PAGE = 4_096

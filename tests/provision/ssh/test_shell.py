@@ -22,7 +22,7 @@ from tests.patience import PATIENCE_S, until
 from tests.provision.ssh.scene import Controller, log_of, within
 from tests.provision.ssh.sshd import PI, Sshd, reason_to_skip
 
-pytestmark = pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip())
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip())]
 
 AT_ONCE = 8
 """sshd drops some of more than ten whom it does not know yet (man 5 sshd_config: MaxStartups)."""

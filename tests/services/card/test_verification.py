@@ -41,6 +41,7 @@ def read_note(node):
     return [reason.values for reason in parse_reasons(node.node().read_text(note_path(DAMAGE_NOTE))[:NOTE_BYTES])]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_damaged_files_are_reported_until_they_are_written_again(node, damage):
     apply(node, write(UNIT), write(KEY), write("/etc/picluster/empty", b""))
@@ -73,6 +74,7 @@ def test_files_that_the_owner_or_other_programs_may_change_are_left_out(node):
     assert verify(node) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [SSH_DROP_IN, "/etc/sysctl.d/90-picluster-card.conf", "/etc/sudoers.d/020_picluster"])
 @pytest.mark.parametrize("change", [*DAMAGES, lambda file: file.unlink() or file.symlink_to("/dev/null")])
 def test_a_setting_that_the_owner_has_switched_off_is_drift(node, path, change):

@@ -28,6 +28,8 @@ from tests.agent.support.workbench import Bench
 from tests.controller.shells import Answering, inventory_of, nodes_of
 from tests.dashboard.example import HEALTHY, HOUSE, SCENES
 
+pytestmark = pytest.mark.slow
+
 HOME = '[services.home]\nunit = "home.service"\naddress = "web"\n'
 
 

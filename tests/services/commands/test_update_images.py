@@ -135,6 +135,7 @@ def test_only_tags_of_the_same_shape_count(image, tags, same_major, next_major):
     assert find_newer_tags(f"docker.io/library/{image}", tags.split()) == NewerTags(same_major, next_major)
 
 
+@pytest.mark.slow
 def test_newer_tags_are_listed_and_only_chosen_ones_are_written(home):
     home.write(notes="notes:1.9.0", database="postgres:16.4-alpine")
     before = home.file.read_text()
@@ -176,6 +177,7 @@ def test_a_tag_that_moves_shows_versions_and_never_leaves_a_databases_major_vers
     assert home.notes["postgres:latest"] == home.tags["postgres", "latest"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("notes", "worker", "variables", "changed", "worker_follows"),
     [

@@ -24,6 +24,7 @@ TOGETHER = (
 NEEDS_A_NODE = ("--volume", "--mount", "--device", "--env-file", "--hooks-dir", "--log-", "--init", "--detach", "$")
 
 
+@pytest.mark.slow
 @pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
 def test_podman_creates_each_container(tmp_path_factory):
     folder = tmp_path_factory.mktemp("apps")

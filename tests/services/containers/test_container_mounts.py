@@ -11,7 +11,10 @@ import pytest
 from picluster.services.containers import container_mounts
 from tests.podman import OWNER, own_podman
 
-pytestmark = pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list"),
+]
 
 
 @pytest.fixture(scope="module")

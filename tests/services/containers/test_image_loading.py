@@ -41,6 +41,7 @@ def image_step(name, *layers):
     return LoadImage(name, f"localhost/{name}:1", settings.digest, json.dumps(manifest).encode(), (settings, *layers))
 
 
+@pytest.mark.slow
 @pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
 def test_images_with_a_common_layer_are_loaded_in_one_run(tmp_path):
     base = Blob(layer())

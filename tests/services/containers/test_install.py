@@ -171,6 +171,7 @@ def test_changed_services_restart_in_the_order_of_their_start():
     assert [step.name for step in steps(plan, RefreshUnit)] == ["container-db.service", "container-notes.service"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "settings"),
     [

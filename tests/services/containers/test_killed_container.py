@@ -13,6 +13,7 @@ from tests.podman import own_podman
 pytestmark = pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
 
 
+@pytest.mark.slow
 def test_the_next_start_finds_no_container_of_the_killed_unit():
     with tempfile.TemporaryDirectory() as place, own_podman(Path(place)) as podman:
         image = podman.image()

@@ -60,6 +60,7 @@ def said_in_container(script, *options, is_broken=False):
         return podman.run("podman", "run", *common, *own, podman.image(), "sh", "-c", script)
 
 
+@pytest.mark.slow
 @REAL
 def test_it_answers_the_names_of_containers_and_forwards_others():
     ask = "/busybox nslookup -type=a"
@@ -69,6 +70,7 @@ def test_it_answers_the_names_of_containers_and_forwards_others():
     assert "Address: 192.0.2.7" in said
 
 
+@pytest.mark.slow
 @REAL
 def test_the_container_does_not_start_without_it():
     with pytest.raises(AssertionError, match="hook"):

@@ -116,6 +116,7 @@ def test_a_new_check_inside_fails_only_once_the_unit_runs_it(tmp_path):
         assert done.returncode == code
 
 
+@pytest.mark.slow
 @pytest.mark.needs("root", "podman", "crun", "unshare", "/var/lib/dpkg/info/busybox-static.list")
 def test_a_check_inside_runs_as_the_container_does_and_its_result_needs_no_privileges(tmp_path):
     script = 'test "$WORD $PWD $(/busybox id -u)" = "hello /data 1234" && /busybox cat well'

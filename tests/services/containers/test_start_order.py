@@ -40,6 +40,7 @@ def begun(podman, command, **environment):
     )
 
 
+@pytest.mark.slow
 def test_the_start_lasts_until_the_command_passes_or_the_container_ends(podman, image):
     unit = unit_of(f'{APP}ready = ["/busybox", "cat", "/media/ready"]', image)
     options = ("--name=app", "--detach", "--cgroups=disabled", "--network=none", "--log-driver=none")
@@ -54,6 +55,7 @@ def test_the_start_lasts_until_the_command_passes_or_the_container_ends(podman, 
     podman.run("podman", "rm", "--force", "--time=0", "app")
 
 
+@pytest.mark.slow
 def test_a_oneshot_container_has_started_only_after_its_success(podman, image):
     def start(code):
         unit = unit_of(f'{APP}oneshot = true\ncommand = ["sh", "-c", "/busybox sleep 1; echo worked; exit {code}"]', image)
@@ -75,6 +77,7 @@ def test_a_oneshot_container_has_started_only_after_its_success(podman, image):
                 done.kill()
 
 
+@pytest.mark.slow
 def test_a_systemd_that_reads_late_can_still_tell_whose_container_is_ready(podman, image, tmp_path):
     """It looks the sender up when it reads a message, and knows the process that it has started (man 3 sd_notify)."""
     volume = f'[volumes.data]\nnodes = ["pi1"]\npath = "{tmp_path}"\n'

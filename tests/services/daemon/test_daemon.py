@@ -282,6 +282,7 @@ def test_old_crashes_say_nothing_about_a_start_after_a_takeover(board):
     assert board.report() == (ServiceState.RUNNING, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", ["inactive", "failed"])
 def test_a_refused_start_shows_its_cause_and_is_repeated_until_that_has_ended(board, state):
     board.starts_end_in(state, "no majority")
@@ -296,6 +297,7 @@ def test_a_refused_start_shows_its_cause_and_is_repeated_until_that_has_ended(bo
     assert board.report() == (ServiceState.RUNNING, "")
 
 
+@pytest.mark.slow
 def test_a_start_in_the_queue_of_systemd_is_no_crash(board):
     board.starts_end_in("inactive")
     board.details["Job"] = "41"
@@ -524,6 +526,7 @@ def test_a_restart_whose_stop_needs_sigkill_is_no_failure(board):
     assert ServiceState.FAILED not in reported
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("state", "code"), [("inactive", Code.RESTORE_UNFINISHED), ("failed", Code.REFILL_UNFINISHED)])
 def test_a_start_that_unfinished_data_blocks_shows_its_cause_and_is_no_crash(board, state, code):
     def start(unit):

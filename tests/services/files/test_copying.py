@@ -20,6 +20,7 @@ def root(tmp_path):
     return make_files(tmp_path)
 
 
+@pytest.mark.slow
 def test_files_land_where_cp_puts_them(tmp_path):
     for number, (source, destination) in enumerate(CASES):
         theirs = make_files(tmp_path / f"theirs-{number}")

@@ -119,6 +119,7 @@ def test_after_any_history_a_node_has_the_rules_of_a_new_one(tmp_path, node):
             assert node.observe() == new_node.observe(), (step, state, damage)
 
 
+@pytest.mark.slow
 def test_a_private_port_is_closed_while_the_inventory_or_the_running_version_says_so(tmp_path, node):
     private, opened = (write_inventory(tmp_path, port=port) for port in CHOICES["port"][:2])
     node.apply(private)
@@ -135,6 +136,7 @@ def test_a_private_port_is_closed_while_the_inventory_or_the_running_version_say
     assert node.list_private_ports() == ["8080"], "the update was undone"
 
 
+@pytest.mark.slow
 def test_a_container_that_was_killed_leaves_no_rules(tmp_path, node):
     private, opened = (write_inventory(tmp_path, port=port, guard=CHOICES["guard"][1]) for port in CHOICES["port"][:2])
     node.apply(opened, source=CHOICES["source"][1])
@@ -159,6 +161,7 @@ def test_an_ordinary_start_changes_no_rule(tmp_path, node):
     assert node.scripts.take_calls() == []
 
 
+@pytest.mark.slow
 def test_what_belongs_to_the_owner_stays(tmp_path, node):
     node.run("nft add table ip own; echo 9000-9010 >/proc/sys/net/ipv4/ip_local_reserved_ports")
     for bridge in ("br-guests", "br-0123456789ab"):
@@ -173,6 +176,7 @@ def test_what_belongs_to_the_owner_stays(tmp_path, node):
     assert "table ip own" in node.run("nft list tables")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runs", [True, False])
 def test_a_file_that_a_running_service_has_loaded_is_loaded_again(tmp_path, node, runs):
     file = tmp_path / "clients.nft"
@@ -184,6 +188,7 @@ def test_a_file_that_a_running_service_has_loaded_is_loaded_again(tmp_path, node
     assert ("table inet clients" in node.run("nft list tables")) == runs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reload", "reloads", "has_decoy"), [("exit 1", 2, False), ("exit 0", 1, True)])
 def test_the_decoy_is_silent_while_podman_fails_to_restore_its_rules(tmp_path, node, reload, reloads, has_decoy):
     """A reload that succeeds without a trace means a kind of firewall that the script cannot read."""

@@ -117,6 +117,7 @@ def test_the_log_of_a_second_copy_is_read_as_the_journal_is(tmp_path):
     assert extract_program_lines(read_program_lines(file, 9, 1.0, 3.0)) == ["line: 1", "line: 2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("works_s", "waited_s"), [(0, 60), (150, 180), (10**6, 3_600)])
 def test_the_start_of_an_app_is_waited_for_while_it_makes_progress(works_s, waited_s):
     clock, view = [0.0], ServiceView("home", HOME.unit, HOME.run, "web", (ServiceNodeView("pi1", STARTING, 0, ""),))

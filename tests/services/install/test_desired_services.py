@@ -23,6 +23,8 @@ from picluster.provision.steps import encode_step
 from tests.controller.plan.test_desired_state import what, written
 from tests.provision.example_nodes import BOOKWORM, MATERIAL, RUNS, a_file, apply_steps, node, plan
 
+pytestmark = pytest.mark.slow
+
 HOME = """
 [services.home]
 unit = "home.service"

@@ -21,6 +21,8 @@ from picluster.services.containers.install import image_marker_path
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S, a_file, apply_steps
 from tests.services.containers.test_install import IMAGE, READY
 
+pytestmark = pytest.mark.slow
+
 SERVICES = """
 [volumes.copied]
 nodes = ["pi1", "pi2"]

@@ -167,6 +167,7 @@ def test_a_share_counts_although_root_cannot_enter_it(script, path, code):
     assert (result.returncode, result.stderr) == (code, "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("source", "planted"), [("conf", "my \\tconf/name"), ("conf/name", "my \\tconf")])
 def test_python_runs_only_for_a_seed_that_is_new(script, source, planted):
     volume = script.write("volume/other").parent
@@ -251,6 +252,7 @@ def test_a_drain_lasts_while_connections_are_open(script):
     assert (script.root / "run/picluster-drain/wiki").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("system", "agent", "pauses"), [("running", "active", 0), ("stopping", "inactive", 0), ("stopping", "deactivating", 200)]
 )

@@ -57,6 +57,7 @@ def test_some_containers_keep_no_layer(tmp_path, web, keys):
     assert (service.name, service.layer, service.volumes) == ("news-web", None, ())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("edit", "is_replaced"),
     [

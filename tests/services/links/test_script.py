@@ -71,6 +71,7 @@ echo after the removal: $(fetch notes {mqtt} 0.3) $(fetch notes {beside} 0.3)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.needs("root", "unshare", "dnsmasq", "nft", "ip", "/var/lib/dpkg/info/busybox-static.list")
 def test_containers_reach_exactly_their_peers_wherever_these_run(tmp_path):
     probe = "unshare --net ip link add probe type vxlan id 1 dstport 1"

@@ -42,6 +42,7 @@ def file(script):
     return script.write(log_path("app")[1:])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("can_collapse", [True, False])
 def test_a_log_keeps_its_allowance_and_its_follower(script, file, can_collapse):
     if subprocess.run(["fallocate", "--punch-hole", "--length=4096", file], check=False).returncode:

@@ -18,7 +18,7 @@ from picluster.inventory.files import read_inventory
 from tests.machines.addresses.router import PLAIN_SWITCH
 from tests.support.step_script import StepScript
 
-pytestmark = pytest.mark.needs("root", "nft", "ip")
+pytestmark = [pytest.mark.slow, pytest.mark.needs("root", "nft", "ip")]
 
 OLD = "192.168.1.11"
 NODES = {"pi1": "192.168.1.21", "pi2": "192.168.1.22", "pi3": "192.168.1.23"}

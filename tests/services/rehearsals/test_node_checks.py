@@ -85,6 +85,7 @@ print(is_reached, os.path.exists("node/new"), mount.read_only, len(stand_ins.gap
 """
 
 
+@pytest.mark.slow
 @pytest.mark.needs("root", "unshare")
 @pytest.mark.parametrize(
     ("use", "more", "expected"),

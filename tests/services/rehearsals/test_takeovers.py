@@ -94,6 +94,7 @@ def test_switching_rehearsals_off_ends_their_alert(home, is_rehearsed, titles):
     assert [alert.title for alert in judge_rehearsals(home.snapshot())] == titles
 
 
+@pytest.mark.slow
 def test_a_failure_is_tried_ever_more_rarely_and_ends_by_itself(home):
     home.pis["pi2"].results = [FAILS]
     home.run(120)
@@ -145,6 +146,7 @@ def test_a_wait_names_what_it_waits_for(home):
     assert set(said) == {"waiting for the rehearsal of wiki: its data has not been copied since its start"}
 
 
+@pytest.mark.slow
 def test_a_rehearser_that_leaves_no_record_is_started_ever_more_rarely(home):
     home.pis["pi2"].results = [None]
     assert (home.run(3_600), home.counts[1] < 20) == ("pending", True)

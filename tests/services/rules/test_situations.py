@@ -18,6 +18,8 @@ from picluster.services.rules.lifecycle import BUSY_POLL_NS, KILL_NS, RESET_NS, 
 from picluster.services.rules.unit_view import UnitView
 from tests.agent.support.workbench import Bench, releases
 
+pytestmark = pytest.mark.slow
+
 S = 1_000_000_000
 FIRST, MIDDLE, LAST = (
     Task("first", "first.service"),

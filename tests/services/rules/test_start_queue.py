@@ -14,6 +14,8 @@ from picluster.services.rules.lifecycle import ServiceLifecycle
 from picluster.services.rules.start_queue import StartQueue
 from picluster.services.rules.unit_view import UnitView
 
+pytestmark = pytest.mark.slow
+
 S, CORES = 1_000_000_000, 2
 
 

@@ -4,6 +4,8 @@ import tomllib
 from dataclasses import fields, replace
 from random import Random
 
+import pytest
+
 from picluster.core.model.containers import (
     Container,
     Device,
@@ -137,6 +139,7 @@ def draw_spec(random):
     return replace(spec, unit="", container=replace(spec.container, network=network), check=check)
 
 
+@pytest.mark.slow
 def test_any_service_is_read_as_it_was_written():
     written_keys = set()
     for seed in range(300):

@@ -12,6 +12,8 @@ from picluster.core.model.services import Check, CheckKind
 from picluster.services.system.health_checks import run_health_check
 from tests.patience import until
 
+pytestmark = pytest.mark.slow
+
 
 def check(kind, *target, timeout_s=60):
     return run_health_check(Check(kind, tuple(map(str, target)), timeout_s=timeout_s))

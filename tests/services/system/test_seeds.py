@@ -37,6 +37,7 @@ def planted(tmp_path, name="conf", *, read_only=False):
     return seeds.apply_seed(tmp_path / "volume", name, pack_seed_archive(tmp_path / name, read_only=read_only))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_edits_arrive_until_a_container_writes_and_what_it_has_written_always_stays(tmp_path, seed):
     chance, own, theirs = Random(seed), tmp_path / "conf", tmp_path / "volume/conf"

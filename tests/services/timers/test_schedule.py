@@ -42,6 +42,7 @@ def test_the_next_times_are_those_of_crons_manual(text):
     assert ", ".join(f"{moment:%m-%d %H:%M}" for moment in list_times(parse_schedule(text), UTC, 3)) == NEXT_TIMES[text]
 
 
+@pytest.mark.slow
 @pytest.mark.needs("systemd-analyze")
 @pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin"])
 def test_systemd_has_the_same_times(zone):

@@ -21,6 +21,8 @@ from picluster.services.updates.planner import UpdatePlanner
 from tests.provision.example_nodes import BOOKWORM, INVENTORY, MATERIAL, NOW_S
 from tests.services.updates.earlier_release import INSTALLED_BY_0_3
 
+pytestmark = pytest.mark.slow
+
 NOTES = """
 [volumes.notes]
 nodes = ["pi1"]

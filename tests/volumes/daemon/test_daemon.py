@@ -14,6 +14,8 @@ from picluster.volumes.rules.record import Record
 from tests.patience import PATIENCE_S
 from tests.volumes.daemon.house import DIARY, VOTERS, Disk, House, by_wire, until
 
+pytestmark = pytest.mark.slow
+
 
 def held_up(disk):
     """The next transfer to this disk waits at its end; returns the events that it has arrived, and that it may continue."""

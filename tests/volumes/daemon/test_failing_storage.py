@@ -8,6 +8,8 @@ import pytest
 from picluster.errors import VolumeError
 from tests.volumes.daemon.house import House, until
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def house():

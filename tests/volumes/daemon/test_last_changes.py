@@ -9,6 +9,8 @@ from picluster.errors import VolumeError, VolumeWaitsError
 from picluster.volumes.rules import messages
 from tests.volumes.daemon.house import DIARY, Disk, House, until
 
+pytestmark = pytest.mark.slow
+
 
 class PausingHouse(House):
     """pi1 has written a line that pi2 lacks."""

@@ -19,6 +19,8 @@ from tests.support.notes import sentences
 from tests.support.seeds import seeds
 from tests.volumes.daemon.house import VOTERS, Records, until
 
+pytestmark = pytest.mark.slow
+
 DIARY = Volume("diary", "/srv/diary", ("pi1", "pi2"), size_mb=150, mirrored=True)
 PROC = """version: 8.4.11 (api:1/proto:86-101)
 srcversion: 38031647EEF756E2E7AF5CF

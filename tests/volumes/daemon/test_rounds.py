@@ -62,6 +62,7 @@ def test_so_are_a_few_changes_in_a_row():
         assert home.is_copied()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("nodes", [2, 3])
 @pytest.mark.parametrize("write_every_s", [1, 5, 13, 30, 44, 50])
 def test_no_way_of_writing_takes_more_than_a_snapshot_in_45_seconds(nodes, write_every_s):

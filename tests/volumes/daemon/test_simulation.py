@@ -15,6 +15,7 @@ WITHOUT_ROT = tuple(fault for fault in FAULTS if fault != "rot")
 """Then the service has to come back without a user."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "faults", [FAULTS, WITHOUT_ROT, ("power", "lost_votes", "failing_starts", "stalled_start")], ids=len
 )
