@@ -9,6 +9,7 @@ from picluster.apps.compose.project import ComposeProject
 from picluster.apps.moves.commands.survey import FolderSurvey
 from picluster.apps.moves.commands.survey_report import describe_added_apps, describe_proposal
 from tests.apps.compose.folder import HOME
+from tests.support.seeds import seeds
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +31,7 @@ def route(name, host, path=""):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", seeds(8, quick=2))
 def test_the_plan_is_that_of_the_whole_inventory(tmp_path, seed):
     chance = random.Random(seed)
     names = [f"app{number}" for number in range(7)]

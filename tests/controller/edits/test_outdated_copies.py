@@ -19,6 +19,7 @@ from picluster.provision.ssh.keys import make_key_pair
 from picluster.services.install.service_files import read_service_files
 from picluster.sites.commands.site_certificates import prepare_certificates
 from tests.controller.edits.house import NAMES, App, House, parsed
+from tests.support.seeds import seeds
 
 pytestmark = pytest.mark.slow
 
@@ -156,7 +157,7 @@ def test_one_pi_with_the_record_is_enough(desks):
     assert "tool.conf" in ben.up()
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", seeds(4, quick=2))
 def test_a_single_copy_is_never_stopped(desks, seed):
     """It goes back and forth, while Pis are off, left out, or fail."""
     (anna, _), chance = desks, random.Random(seed)
