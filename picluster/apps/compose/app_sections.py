@@ -315,7 +315,7 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
             continue
         if problem := explain_docker_tool(service.image):
             yield Weight.DOES_NOT_WORK, problem
-        yield Weight.DOUBTFUL, f"{service.name} has no socket of Docker here. Look whether it works without"
+        yield Weight.DOUBTFUL, f"{service.name} has no Docker socket here. Check whether it works without one"
 
 
 def explain_docker_tool(image: str) -> str:

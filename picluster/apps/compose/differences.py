@@ -14,11 +14,11 @@ class Difference(Enum):
         "Write what has to stay elsewhere",
     )
     NO_RESTART_KEY = (
-        "without restart, a container starts again after a crash; one with ports also after any other end",
+        "without restart, a container restarts after a crash, and one with ports after any exit",
         'Write restart: "no" if it should not',
     )
     JOBS_RUN_AGAIN = (
-        "a container that does its work and ends runs again at each start of its app, also after a takeover",
+        "a one-off container runs again at each start of its app, including after a takeover",
         "Make sure that it is safe to run twice",
     )
     EARLY_CHECKS = (
@@ -34,22 +34,22 @@ class Difference(Enum):
         "Delete the size of the app, if it has one",
     )
     READ_ONLY_FILES = (
-        "a single file of settings is read-only, unless its container has data",
+        "a single config file is read-only, unless its container has data",
         "If it has to be written, mount its folder",
     )
     WRITABLE_TMP = ("with read_only, /tmp, /var/tmp and /run are writable, in memory", "Nothing has to be done")
     TMPFS_OWNER = ("a tmpfs with uid or gid belongs to the container's user", "Write that user, or mode=1777")
-    NO_MKNOD = ("root in a container may not make device files, since nothing filters them", "Write devices instead")
-    OWN_PROCESSES = ("each container sees only its own processes", "Look whether the service works without")
+    NO_MKNOD = ("root in a container cannot create device files, because there is no device filter", "Write devices instead")
+    OWN_PROCESSES = ("each container sees only its own processes", "Check whether the service works without it")
     NO_SOCKET = (
-        "nodes run Podman, and have no socket of Docker",
+        "nodes run Podman, and have no Docker socket",
         "Use sites instead of Traefik, and picluster watch instead of Portainer",
     )
     NO_BROADCASTS = (
-        "a published UDP port gets no broadcasts, by which devices find a server",
+        "a published UDP port receives no broadcasts, so devices cannot discover the server",
         "Enter its address in the devices, or write network_mode: host",
     )
-    NO_IPV6 = ("a published port answers by IPv4 only", "For IPv6, use a site or network_mode: host")
+    NO_IPV6 = ("a published port supports only IPv4", "For IPv6, use a site or network_mode: host")
     SHARES = ("a volume on a file server is a share, which each Pi mounts itself", "Write it into /etc/fstab there")
 
     @property

@@ -188,7 +188,7 @@ def _add_mount(
 def _note_lost_options(stack: Stack, path: KeyPath, source: str, options: tuple[str, ...]) -> None:
     if unknown := [option for option in options if option not in (*IGNORED_OPTIONS, *PROPAGATION, "ro", "U")]:
         stack.notes.add_unsupported(
-            path, f"picluster does not know {quote_value(unknown[0])}", "Look whether the service works without"
+            path, f"picluster does not know {quote_value(unknown[0])}", "Check whether the service works without it"
         )
     if "nocopy" in options and "ro" not in options:
         stack.notes.add_difference(

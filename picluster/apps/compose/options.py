@@ -96,7 +96,7 @@ def _check_one_line(section: Section, key: str, text: str) -> bool:
     """Return whether the text is one printable line. If not, note that the key is not carried over."""
     if not text.isprintable():
         section.notes.add_unsupported(
-            section.path_of(key), "its value has several lines", "Look whether the service works without"
+            section.path_of(key), "its value has several lines", "Check whether the service works without it"
         )
     return text.isprintable()
 
@@ -136,7 +136,7 @@ def _read_namespace(section: Section, key: str) -> str:
         section.notes.add_unsupported(
             section.path_of(key),
             "picluster cannot share this namespace between containers",
-            "Look whether it works without",
+            "Check whether the service works without it",
             Weight.DOUBTFUL,
         )
         return ""

@@ -69,7 +69,7 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
         section.notes.add_unsupported(
             reservations.path_of("devices"),
             "a Pi has no GPU or similar device that a container could reserve",
-            "Look whether the service works without",
+            "Check whether the service works without it",
             Weight.DOUBTFUL,
         )
     replica_counts = [deploy.read_text("replicas"), section.read_text("scale")]
