@@ -29,6 +29,8 @@ def export_inventory_json(inventory: Inventory) -> str:
         for part in load_feature_parts("inventory", Section):
             if part.kind is not None and part.read_node is not None:
                 section[part.exported] = to_plain(node.setting(part.kind))
+    for service, section in zip(inventory.services, document["services"], strict=True):
+        section["volumes"] = to_plain(service.mounted_volumes)  # its `layer` has the name of any other
     for floating in document["configuration"]["addresses"]:
         floating["finds_interface"] = floating["interface"] == AUTO
         if floating["finds_interface"]:

@@ -1,10 +1,13 @@
 """In which volume a layer is, and which edits replace it."""
 
+import json
+
 import pytest
 
 from picluster.backup.places import list_backed_up_services
 from picluster.inventory import load
 from picluster.inventory.apps import find_service_with_data
+from picluster.inventory.export import export_inventory_json
 from picluster.inventory.files import read_for_nodes, read_inventory
 from tests.apps.compose.folder import HOME
 
@@ -100,3 +103,11 @@ def test_backups_keep_the_name_of_the_container_with_mounts(tmp_path, web, names
     inventory = read(tmp_path, web, APP + '[backup]\nto = "pi3"')
     assert [service.name for service in list_backed_up_services(inventory, "pi1")] == names
     assert find_service_with_data(inventory, "news") == min(names)
+
+
+def test_the_json_lists_only_the_volumes_that_a_container_mounts(tmp_path):
+    services = json.loads(export_inventory_json(read(tmp_path)))["services"]
+    volumes = {
+        one["name"]: ([volume["name"] for volume in one["volumes"]], one["container"]["layer"]["volume"]) for one in services
+    }
+    assert volumes == {"news-web": (["news"], "news"), "news-cache": ([], "news")}
