@@ -15,7 +15,7 @@ def export_inventory_json(inventory: Inventory) -> str:
     """Return the inventory as JSON text, with all defaults filled in.
 
     `interface` of an address is always a name, as in 0.1.0. If each node finds its own interface, `finds_interface` is true,
-    and the name is the default of 0.1.0.
+    and the name is the default of 0.1.0. A service's `volumes` are those that it mounts, without one that has only its layer.
     """
     document = cast("Any", to_plain(inventory))
     del document["settings"]
@@ -30,7 +30,7 @@ def export_inventory_json(inventory: Inventory) -> str:
             if part.kind is not None and part.read_node is not None:
                 section[part.exported] = to_plain(node.setting(part.kind))
     for service, section in zip(inventory.services, document["services"], strict=True):
-        section["volumes"] = to_plain(service.mounted_volumes)  # its `layer` has the name of any other
+        section["volumes"] = to_plain(service.mounted_volumes)
     for floating in document["configuration"]["addresses"]:
         floating["finds_interface"] = floating["interface"] == AUTO
         if floating["finds_interface"]:

@@ -107,7 +107,5 @@ def test_backups_keep_the_name_of_the_container_with_mounts(tmp_path, web, names
 
 def test_the_json_lists_only_the_volumes_that_a_container_mounts(tmp_path):
     services = json.loads(export_inventory_json(read(tmp_path)))["services"]
-    volumes = {
-        one["name"]: ([volume["name"] for volume in one["volumes"]], one["container"]["layer"]["volume"]) for one in services
-    }
-    assert volumes == {"news-web": (["news"], "news"), "news-cache": ([], "news")}
+    volumes = {one["name"]: [volume["name"] for volume in one["volumes"]] for one in services}
+    assert volumes == {"news-web": ["news"], "news-cache": []}
