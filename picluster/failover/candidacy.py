@@ -70,6 +70,8 @@ class Candidacy:
         self.lease.floating = floating
         self.claims.reconfigure(floating)
         self.leaving.reconfigure(floating)
+        if self.phase is Phase.ASKING:
+            self._ballot.begin()  # with fewer voters, earlier answers may be a majority, which only a new answer would show
 
     # ── what the member asks ────────────────────────────────────────────────────────────────────────────────────────
 
