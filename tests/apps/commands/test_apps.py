@@ -74,7 +74,7 @@ def test_the_last_line_says_why_it_would_not_survive(desk, capsys, words, compos
         ),
         (
             "news: {image: a, ports: [80], read_only: true, volumes: ['/run/docker.sock:/s']}",
-            "✓ news can fail over, but news has no socket",
+            "✓ news can fail over, but news has no Docker socket",
         ),
         ("news: {image: a}", "! news has no port and no site"),
         ("news: {image: a, ports: ['127.0.0.1:80:80']}", "! news has no port and no site"),

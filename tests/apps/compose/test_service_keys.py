@@ -103,7 +103,7 @@ def test_a_health_check_asks_the_same_from_the_node(test, check):
         ("build: .", "4: services.app.build: picluster builds no images"),
         (
             "volumes: [/var/run/docker.sock:/var/run/docker.sock]",
-            "4: services.app.volumes.0: nodes run Podman, and have no socket",
+            "4: services.app.volumes.0: nodes run Podman, and have no Docker socket",
         ),
         ("platform: linux/amd64", "4: services.app.platform: a Pi cannot run linux/amd64"),
         ("cpu_quota: 5000", "4: services.app.cpu_quota: picluster has no such limit"),
