@@ -8,7 +8,6 @@ FIXED = (
     f"{MACHINES}apps/test_life_of_an_app.py",
     f"{MACHINES}cluster/test_boards.py::test_one_fault_of_a_whole_pi_after_the_other",
     f"{MACHINES}portable/test_readme.py",
-    f"{MACHINES}provision/test_upgrades.py::test_an_updated_app_of_0_4_0",
     f"{MACHINES}services/test_services.py",
 )
 """How their names begin."""
