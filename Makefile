@@ -9,7 +9,7 @@
 ##   make clean                remove what make has set up here, and the tools' caches
 ##
 ## Longer tests (* needs root):
-##   make test-all             also the slow tests; up to ten minutes. As root it installs the programs that they need
+##   make test-all             also the slow tests; about ten minutes. As root it installs the programs that they need
 ##   make programs           * install what all tests need (tests/programs.py), with apt and without starting a daemon
 ##   make simulate             the failover rules under faults from new seeds, as in: make simulate SEEDS=2000 FIRST=0
 ##   make scenarios            faults of networks and machines on virtual Pis, and other tests that take seconds each
