@@ -96,7 +96,9 @@ TARGETS = {
     "outages": Target(
         "power/drill/outage.py lab/client_log.py", "power/drill lab/test_client_log*.py lab/demo/test_report.py"
     ),
-    "apps/compose": Target("apps/compose", "apps/compose", "apps/commands/test_app*.py apps/commands/test_import_*.py"),
+    "apps/compose": Target(
+        "apps/compose apps/database_files.py", "apps/compose", "apps/commands/test_app*.py apps/commands/test_import_*.py"
+    ),
     "moves": Target(
         "apps/moves/sequence.py apps/moves/stop_notes.py apps/moves/folder_matching.py apps/moves/listings.py "
         "apps/moves/commands/docker_side.py apps/moves/commands/transfer.py apps/moves/commands/folder_exchange.py "

@@ -16,6 +16,7 @@ from picluster.apps.compose.file_servers import find_mount_point_clashes
 from picluster.apps.compose.ports import describe_port_clashes
 from picluster.apps.compose.project import ComposeProject, ProjectFileError, load_project_beside, read_images_beside
 from picluster.apps.compose.site_ports import find_home_network, select_door_ports
+from picluster.apps.database_files import list_log_folders
 from picluster.apps.links.app_links import LinkedApp, link_apps, read_link_keys
 from picluster.apps.mounts.folder_keys import (
     AppFolders,
@@ -402,7 +403,7 @@ def _build_service_specs(
         yield replace(
             service.build_spec(draft.address),
             app=draft.name,
-            mounts=tuple(mounts),
+            mounts=(*mounts, *list_log_folders(service, mounts)),
             seeds=tuple(_find_seeds(draft, service, all_folders)),
             door_ports=_find_door_ports(draft, part, service, sites) if draft.target.own_ports else (),
             priority=draft.table.read_integer("priority", 0, 100, 0) if "priority" in draft.keys else None,

@@ -33,6 +33,7 @@ from picluster.apps.compose.service import read_service
 from picluster.apps.compose.shared_folders import add_image_volumes, add_volumes_from, merge_nested_volumes
 from picluster.apps.compose.site_ports import list_exposed_ports, read_labelled_containers
 from picluster.apps.compose.start_order import read_dependencies
+from picluster.apps.database_files import find_database_files
 from picluster.apps.routes.route import LabelledContainer
 from picluster.core.frozen import frozen_dataclass
 from picluster.errors import InventoryError, Mistake
@@ -162,6 +163,8 @@ def _complete_mounts(services: Mapping[str, Section], drafts: Mapping[str, Servi
         add_volumes_from(section, drafts[name], drafts, stack)
     for name, draft in drafts.items() if stack.target.is_app else ():
         add_image_volumes(name, draft, stack)
+    for draft in drafts.values() if stack.target.is_app else ():
+        find_database_files(draft, drafts.values(), stack)
     merge_nested_volumes(list(drafts.values()), stack)
 
 

@@ -52,6 +52,10 @@ class ProjectFiles(Protocol):
     def read_bytes(self, path: str) -> bytes | None:
         """Return the content of the file, or None if it is missing, too long, or may not be read."""
 
+    def read_beginning(self, path: str, size: int) -> bytes | None:
+        """Return the first bytes of a file, and no bytes for a folder with files. None means that nothing here tells what
+        the path will have: it is missing, empty or unreadable."""
+
 
 @frozen_dataclass
 class ConversionTarget:
@@ -175,6 +179,10 @@ class ServiceDraft:
     spelling: Spelling = field(default_factory=Spelling)
     writable_files: list[tuple[KeyPath, str, str]] = field(default_factory=list)
     """Mounts that may be settings or data: where each is written, its source and its target."""
+    written_paths: list[tuple[KeyPath, str, str]] = field(default_factory=list)
+    """The same for all mounts that may be a file which it writes. A path within a named volume has no source."""
+    database_files: list[str] = field(default_factory=list)
+    """The targets of those that may be SQLite databases, and get a folder for their logs."""
     plain_command: list[str] = field(default_factory=list, repr=False)
     """The entry point and the command, before passwords are taken out of them."""
 

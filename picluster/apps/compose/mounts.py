@@ -157,6 +157,8 @@ def _add_mount(
         return
     _note_lost_options(stack, path, source, options)
     read_only = "ro" in options
+    if (subpath or source.startswith(("/", ".", "~"))) and not read_only:
+        draft.written_paths.append((path, "" if subpath else source, target))
     if source.startswith("/"):
         _add_absolute_mount(draft, stack, path, (posixpath.normpath(f"/{source.lstrip('/')}"), target, read_only, options))
     elif source.startswith((".", "~")):

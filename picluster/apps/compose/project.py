@@ -26,6 +26,7 @@ from picluster.core.portable.permissions import is_private
 from picluster.errors import Mistake, PiclusterError
 from picluster.inventory.apps import OptionalFiles
 from picluster.provision.steps import MAX_INLINE_BYTES
+from picluster.services.install.seed_archives import NOT_BROUGHT
 
 COMPOSE_FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The names that `docker compose` looks for, in its order."""
@@ -97,6 +98,16 @@ class ProjectFolder:
         if content is not None:
             self.record_used_file(path, content)
         return content
+
+    def read_beginning(self, path: str, size: int) -> bytes | None:
+        """Implements `picluster.apps.compose.draft.ProjectFiles`."""
+        file = self.resolve_path(path)
+        with suppress(OSError, ValueError):
+            if not file.is_file():
+                return b"" if any(child.name != NOT_BROUGHT for child in file.iterdir()) else None
+            with file.open("rb") as stream:
+                return stream.read(size) or None
+        return None
 
     def _read_small_file(self, path: str) -> bytes | None:
         """Return the content of the file, or None if it is missing, unreadable, or larger than `MAX_INLINE_BYTES`."""

@@ -23,8 +23,7 @@ LOCAL_DATA = "/var/lib/picluster-containers"
 IMAGE_FOLDERS = "_images"
 """The folder in an app's volume for the volumes that only its images declare, by container and path."""
 DATABASE_FOLDERS = "_databases"
-"""Up to 0.7.0, the folders around databases that are mounted as single files were here in an app's volume. A start moves
-their files into the container's layer."""
+"""The folder in an app's volume for the folders around databases that are mounted as single files."""
 SEEDS = "/var/lib/picluster/seeds"
 READ_ONLY_SEED = "picluster.read-only"
 """A header of the archive of a `Seed`."""
@@ -501,6 +500,11 @@ def health_file(service: str) -> str:
 def image_folder(app: str, service: str, path: str) -> str:
     """Return the folder, within the app's volume, for a VOLUME of the image that the Compose file does not mount."""
     return f"{IMAGE_FOLDERS}/{service.removeprefix(f'{app}-')}{path}"
+
+
+def database_folder(service: str, path: str) -> str:
+    """Return the folder, within a volume, that stands for a container's folder around a database. None is within another."""
+    return f"{DATABASE_FOLDERS}/{service}/{path.strip('/').replace('/', '--')}"
 
 
 def mounted_file_path(service: str, path: str) -> str:

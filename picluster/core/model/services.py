@@ -9,7 +9,7 @@ from picluster.core.app_marks import AppMark
 from picluster.core.conditions.notes import ReportWithNote
 from picluster.core.conditions.reasons import Code, Reason, make_reason
 from picluster.core.frozen import frozen_dataclass, replace
-from picluster.core.model.containers import Container, Layer, Port, Seed, Volume, is_within
+from picluster.core.model.containers import DATABASE_FOLDERS, Container, Layer, Mount, Port, Seed, Volume, is_within
 
 STOP_S = 20
 WATCH_S = 15
@@ -181,6 +181,11 @@ class Service:
         assert self.layer is not None
         volume = next(volume for volume in self.volumes if volume.name == self.layer.volume)
         return volume, f"{self.layer.path.removeprefix(f'{volume.path}/')}/current/files"
+
+    def list_database_folders(self, volume: Volume) -> list[Mount]:
+        """Return its mounts in this volume that stand for the folder around a database (`picluster.apps.database_files`)."""
+        mounts = self.container.mounts if self.container else ()
+        return [mount for mount in mounts if is_within(mount.source, f"{volume.path}/{DATABASE_FOLDERS}")]
 
     @property
     def mounted_volumes(self) -> tuple[Volume, ...]:

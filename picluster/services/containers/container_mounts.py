@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.containers import LOCAL_DATA, Container, Mount, image_folder, is_within
+from picluster.core.model.containers import DATABASE_FOLDERS, LOCAL_DATA, Container, Mount, image_folder, is_within
 from picluster.core.model.services import Service
 
 PINS = "/run/picluster-mounts"
@@ -50,7 +50,7 @@ class Mounts:
     pinned: tuple[MountSource, ...]
     """Podman would follow a link in these sources, so it gets mount points below `PINS`, which are numbered from 1."""
     database_logs: tuple[tuple[MountSource, MountSource], ...] = ()
-    """Each mount that may be an SQLite database in a single file, with the path of its log in the layer, less the suffix."""
+    """Each mount that may be an SQLite database in a single file, with the path of its log, less the suffix."""
 
 
 def plan_container_mounts(service: Service, container: Container, declared: Sequence[str]) -> Mounts:
@@ -91,18 +91,22 @@ def _find_database_logs(
     service: Service, container: Container, sources: Mapping[Mount, MountSource]
 ) -> Iterator[tuple[MountSource, MountSource]]:
     """Whether a mount is a file, and has a log, shows on the node."""
-    if service.layer is None:
-        return
-    volume, files = service.locate_layer_files()
     for mount, source in sources.items():
-        is_in_layer = not any(is_within(posixpath.dirname(mount.target), outer) for outer in container.mount_targets)
-        if is_in_layer and source.top == volume.path and source.inner and not mount.read_only:
-            yield source, MountSource(volume.path, files + mount.target)
+        if mount.read_only or not source.inner:
+            continue
+        parent, name = posixpath.split(mount.target)
+        folder = next((folder for outer, folder in sources.items() if outer.target == parent), None)
+        if folder and is_within(folder.inner, DATABASE_FOLDERS) and folder.top == source.top:
+            yield source, MountSource(folder.top, f"{folder.inner}/{name}")
+        elif service.layer and not any(is_within(parent, outer) for outer in container.mount_targets):
+            volume, files = service.locate_layer_files()
+            if source.top == volume.path:
+                yield source, MountSource(volume.path, files + mount.target)
 
 
 def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str]) -> Iterator[str]:
-    """Yield the arguments that make the step `start` open the layer, adopt earlier data, and fill, create and pin the
-    mounts' folders. `declared` are the paths that the image names as VOLUME; only these adopt data, and only with
+    """Yield the arguments that make the step `start` open the layer, adopt earlier data, and fill, renew, create and pin
+    the mounts' folders. `declared` are the paths that the image names as VOLUME; only these adopt data, and only with
     `like_docker`."""
     if layer := service.layer:
         yield from ("layer", str(_split_source(layer.path, [volume.path for volume in service.volumes])), layer.settings)
@@ -113,7 +117,8 @@ def list_preparations(service: Service, mounts: Mounts, declared: Sequence[str])
             for earlier in _list_earlier_sources(service, source, target):
                 yield from ("adopt", str(source), str(earlier))
     for source, target in mounts.filled:
-        yield from ("fill", str(source), target)
+        is_database_folder = is_within(source.inner, DATABASE_FOLDERS) and source.inner.count("/") == 2
+        yield from ("renew", str(source), target, "") if is_database_folder else ("fill", str(source), target)
     for source in mounts.parts:
         yield from ("create", str(source))
     for number, source in enumerate(mounts.pinned, 1):

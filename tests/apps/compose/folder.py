@@ -46,6 +46,9 @@ class Folder:
         text = self.read_text(path)
         return None if text is None else text.encode()
 
+    def read_beginning(self, path, size):
+        return (self.read_bytes(path) or b"")[:size] or None
+
 
 def converted(text, files=None, target=None):
     folder = Folder(**(files or {}))

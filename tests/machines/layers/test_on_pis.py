@@ -141,7 +141,7 @@ def test_an_app_without_mounts_keeps_its_files_through_the_upgrade_from_0_7_0(st
 
 
 @fresh(3, powered=False, prepared=True, most_s=900.0)
-def test_up_alone_brings_the_files_and_the_database_of_an_app_of_0_7_0_into_its_layer(stage):
+def test_up_alone_keeps_the_files_and_the_database_of_an_app_of_0_7_0(stage):
     with serving(registry(), stage.world.controller), logs_after_a_failure(stage):
         with released(stage, "0.7.0", upgrades=False):
             album = Album(stage, is_founded=True)
@@ -150,8 +150,7 @@ def test_up_alone_brings_the_files_and_the_database_of_an_app_of_0_7_0_into_its_
             assert album.commit(album.find_holder(), 61) == 61
             album.shell("echo mine >/scratch/upload; echo summer >/letter")
         assert album.shell("cat /scratch/upload /letter").split() == ["mine", "summer"]
-        assert album.commit(pi := album.find_holder(), 1) == 62
-        assert pi.run("find", "/srv/album/_databases", "-type", "f") == ""
+        assert album.commit(album.find_holder(), 1) == 62
         assert "nothing to do" in album.owner.asks("up --dry-run")
 
 

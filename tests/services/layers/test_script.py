@@ -1,13 +1,13 @@
 """The layer of a container, with the real Podman and overlays. `tests/machines/layers` compares with Docker."""
 
 import shutil
-import sqlite3
+import subprocess
 import tempfile
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from picluster.apps.moves.layers.requests import COPY_INTO_LAYER
 from picluster.services.files.system.container_side import LAYER_OPTION
 from picluster.services.layers.places import DISPOSABLE, STORED_TARGET, TEMPORARY_PATHS
 from tests.podman import OWNER, own_podman
@@ -128,15 +128,18 @@ def test_a_new_mount_gets_what_the_container_had_there(app):
     assert (app.volume / "photos/photo").read_text() == "photo\n"
 
 
-def test_the_folder_that_0_7_kept_around_a_database_goes_into_the_layer(app):
-    (folder := app.volume / "_databases/app/data--db").mkdir(parents=True)
-    with closing(sqlite3.connect(folder / "notes.db")) as database:
-        database.executescript("pragma journal_mode=wal; create table notes (text); insert into notes values (1)")
-        shutil.copy(folder / "notes.db", app.volume / "notes.db")
-        log = (folder / "notes.db-wal").read_bytes()
-    (folder / "notes.db").write_bytes(b"")
-    (folder / "notes.db-wal").write_bytes(log)
-    shown = app.run("ls /data/db; stat -c %u /data", mounts='"data/notes.db:/data/db/notes.db"')
-    assert shown.split() == ["notes.db", "notes.db-wal", "version", str(OWNER)]
-    assert (app.layers / "current/files/data/db/notes.db-wal").read_bytes() == log
-    assert not folder.exists()
+def test_the_folder_around_a_database_takes_over_from_the_layer_and_returns_to_it_for_an_export(app):
+    mounts = '"data/_databases/app/data--db:/data/db"'
+    app.run("echo log >/data/db/notes.db-wal")
+    assert app.run("ls /data/db; echo new >/data/db/upload", mounts=mounts).split()[-2:] == ["notes.db-wal", "version"]
+    assert list(app.layers.rglob("*-wal")) == []
+    app.run("rm /data/db/notes.db-wal", "other settings", mounts)
+    assert (app.layers / "current/files/data").stat().st_uid == OWNER
+
+    command = ["unshare", "--mount", "sh", "-ec", COPY_INTO_LAYER, "-", "_databases/app/data--db"]
+    subprocess.run([*command, "_layers/app/current/files/data/db"], cwd=app.volume, check=True)
+    assert sorted(path.name for path in (app.layers / "current/files/data/db").iterdir()) == ["upload", "version"]
+    (outside := app.podman.place / "outside/db").mkdir(parents=True)
+    (app.layers / "current/files/link").symlink_to(outside.parent)
+    assert subprocess.run([*command, "_layers/app/current/files/link/db"], cwd=app.volume, check=False).returncode
+    assert list(outside.iterdir()) == []

@@ -20,13 +20,13 @@ from picluster.apps.moves.commands.transfer import plan_export_copies
 from picluster.apps.moves.folder_matching import FolderPair, find_parts_with_data
 from picluster.apps.moves.layers.commands.transfer import MovingLayer, deliver_layers, plan_layers
 from picluster.apps.moves.projects import OldProject
-from picluster.apps.moves.requests import GetArchitecture
+from picluster.apps.moves.requests import GetArchitecture, ListFolder
 from picluster.apps.moves.system.old_paths import find_nonempty_paths
 from picluster.core.console.dialogue import show_message, show_progress
 from picluster.core.model.containers import Volume
 from picluster.errors import PiclusterError
 from picluster.inventory.apps import AppSource, services_named
-from picluster.provision.nodes.calls import send_quietly
+from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.shell import Shell
 from picluster.services.install.seed_archives import is_marked_as_data
 
@@ -117,8 +117,20 @@ class DockerDelivery:
         self._exchange.undo()
 
     def _stage_volume(self, volume: Volume, shell: Shell) -> None:
+        self._check_database_logs(shell, volume)
         layers = deliver_layers(self._host, shell, volume, self._layers.get(volume, ()))
         self._exchange.stage(shell, volume, [*self._copies.get(volume, ()), *layers])
+
+    def _check_database_logs(self, shell: Shell, volume: Volume) -> None:
+        """Raise PiclusterError if the stop has not written the log of a database that is mounted alone into its file."""
+        for service in self._group.session.inventory.services:
+            for folder in service.list_database_folders(volume):
+                listing = send(shell, ListFolder(volume, folder.source.removeprefix(f"{volume.path}/"), ()))
+                mounts = service.container.mounts if service.container else ()
+                for database in (mount.target for mount in mounts if posixpath.dirname(mount.target) == folder.target):
+                    if (log := listing.get(os.fsencode(f"{posixpath.basename(database)}-wal"))) and log.size:
+                        problem = f"the latest changes of {database} are only in its log"
+                        raise PiclusterError(f"{problem}. For the cause, see picluster logs {service.name}")
 
     def _compose_up(self, app: AppSource, *options: str) -> None:
         """Run `docker compose up` with these options for the app on the host.

@@ -6,7 +6,7 @@ import base64
 from collections.abc import Iterator, Mapping, Sequence
 
 from picluster.apps.moves.folder_matching import FolderPair, MovingApps
-from picluster.apps.moves.layers.requests import GetInstalledImage, InstalledImage, SetLayerKey
+from picluster.apps.moves.layers.requests import CopyIntoLayer, GetInstalledImage, InstalledImage, SetLayerKey
 from picluster.apps.moves.projects import OldContainer
 from picluster.apps.moves.requests import DeleteFiles, ListFolder, PackFolder, UnpackFiles
 from picluster.apps.moves.system.docker_host import DockerHost
@@ -88,6 +88,8 @@ def label_layers(host: DockerHost, shell: Shell, volume: Volume, layers: Sequenc
 def deliver_layers(host: DockerHost, shell: Shell, volume: Volume, layers: Sequence[MovingLayer]) -> Iterator[FolderPair]:
     """Give Docker's new containers their files. Layers that are folders are yielded instead, to be copied with the data."""
     for layer in layers:
+        for folder in layer.service.list_database_folders(volume):
+            send(shell, CopyIntoLayer(volume, layer.service, folder))
         installed = send(shell, GetInstalledImage(volume, layer.service))
         if not installed.has_layer or not _has_same_image(host, layer, installed):
             if _has_files(shell, volume, layer):
@@ -100,7 +102,10 @@ def deliver_layers(host: DockerHost, shell: Shell, volume: Volume, layers: Seque
 
 def _copy_by_docker(host: DockerHost, shell: Shell, volume: Volume, layer: MovingLayer) -> None:
     assert layer.service.container is not None
-    mounted = (*RUNTIME_PATHS, *layer.service.container.mount_targets, *(mount.target for mount in layer.container.mounts))
+    targets = layer.service.container.mount_targets - {
+        folder.target for folder in layer.service.list_database_folders(volume)
+    }
+    mounted = (*RUNTIME_PATHS, *targets, *(mount.target for mount in layer.container.mounts))
     without = (*layer.pair.without, *(path[1:] for path in mounted))
     with copy_into_container(host, layer.container) as write:
         send(shell, PackFolder(volume, layer.pair.folder, without), lambda line: write(base64.b64decode(line)))
