@@ -25,10 +25,11 @@
 ##
 ## Benchmarks (* needs root):
 ##   make bench                failover beside keepalived, Pacemaker and ucarp; ARGS=--quick shortens it.
-##                             As root and without ARGS, it also runs the next four
+##                             As root and without ARGS, it also runs the next five
 ##   make bench-programs     * how long clients of Mosquitto, PostgreSQL and Home Assistant wait after a power cut
 ##   make bench-planned-work * DNS queries lost in restart, up, upgrade, reboot and system-update
 ##   make bench-app-edit     * an up that changes one variable of an app, beside Docker Compose
+##   make bench-failover     * downtime of four real apps after a power cut, beside docker start
 ##   make bench-apps         * many apps: takeover, processor and card, beside Docker Compose
 ##   make bench-idle         * what each daemon starts, asks and writes while nothing happens
 ##   make bench-provisioning * fresh Pis: measured beside Ansible, Mitogen and pyinfra in the same run
@@ -65,7 +66,7 @@ WITHOUT_ENSUREPIP := $(PYTHON) -m venv --without-pip $(VENV) && cd $(VENV) && ap
 # Programs are started here by the hundred: Python is to keep what it has compiled, whatever this shell says.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: release-check bench-idle bench-planned-work bench-app-edit bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test test-all scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
+.PHONY: release-check bench-idle bench-planned-work bench-app-edit bench-failover bench-apps programs cuts zoo household ordinary-days data-safety help demo quick test test-all scenarios machines emulated check format simulate bench bench-programs bench-provisioning bench-cards bench-jobs bench-backups bench-wear bench-sites fleet mutants clean
 help:
 	@sed -n -E 's/^## ?//p' Makefile
 
@@ -151,7 +152,7 @@ simulate: $(VENV)/console
 
 bench: $(VENV)/console
 	@$(BIN)/python -m benchmarks $(ARGS); code=$$?; \
-	    if $(if $(strip $(ARGS)),false,true) && [ "$$(id -u)" -eq 0 ]; then $(MAKE) --no-print-directory --keep-going bench-programs bench-planned-work bench-app-edit bench-apps || code=1; fi; exit $$code
+	    if $(if $(strip $(ARGS)),false,true) && [ "$$(id -u)" -eq 0 ]; then $(MAKE) --no-print-directory --keep-going bench-programs bench-planned-work bench-app-edit bench-failover bench-apps || code=1; fi; exit $$code
 
 bench-programs: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd
@@ -160,6 +161,10 @@ bench-programs: $(VENV)/dev
 bench-planned-work: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd
 	@$(BIN)/python -m benchmarks.programs.planned_work $(ARGS)
+
+bench-failover: $(VENV)/dev
+	@$(PROGRAMS) --if-root all
+	@$(BIN)/python -m benchmarks.apps.failover $(ARGS)
 
 bench-apps: $(VENV)/dev
 	@$(PROGRAMS) --if-root mmdebstrap systemd-nspawn zstd dnsmasq

@@ -10,6 +10,7 @@ from picluster.lab.booted.machine import Machine
 from picluster.provision.remote.edits.copies import list_applied
 
 SECTOR_BYTES = 512
+READ_SECTORS = 2
 WRITTEN_SECTORS = 6
 FLUSHES = 15
 """These are fields of a device's statistics (Documentation/block/stat.rst)."""
@@ -17,6 +18,10 @@ FLUSHES = 15
 
 def read_written_bytes(device: str) -> int:
     return SECTOR_BYTES * _read_statistics(device)[WRITTEN_SECTORS]
+
+
+def count_read_bytes(device: str) -> int:
+    return SECTOR_BYTES * _read_statistics(device)[READ_SECTORS]
 
 
 def count_flushes(device: str) -> int:

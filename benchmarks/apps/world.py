@@ -47,7 +47,13 @@ class ClusterStage(FreshStage):
 def run_compose(world: FreshWorld, words: str) -> None:
     """Run `docker compose` for all apps at once. Raises LabError."""
     line = f"ls -d /srv/* | xargs -P 0 -I APP docker compose --project-directory APP {words}"
-    command = [*build_nsenter_prefix(world.pi(DOCKER).find_init_pid()), "sh", "-c", line]
+    run_beside_docker(world, "sh", "-c", line)
+
+
+def run_beside_docker(world: FreshWorld, *words: str) -> str:
+    """Run a command that may take long on Docker's Pi, and return its output. Raises LabError."""
+    command = [*build_nsenter_prefix(world.pi(DOCKER).find_init_pid()), *words]
     result = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
     if result.returncode:
-        raise LabError(f"docker compose {words} has failed: {result.stderr[-2_000:]}")
+        raise LabError(f"{' '.join(words)} has failed: {result.stderr[-2_000:]}")
+    return result.stdout

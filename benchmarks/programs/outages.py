@@ -86,14 +86,18 @@ def _ready(home: Home, program: Program) -> tuple[str, str]:
 def _reboot_cold(home: Home, name: str) -> None:
     """The lab's cards stay mounted without power, so their files are taken out of the page cache here."""
     home.world.cut(name)
-    for folder in CARD_FOLDERS:
-        for directory, _, files in os.walk(home.stage.pi(name).root / folder):
+    drop_cached_files(*(home.stage.pi(name).root / folder for folder in CARD_FOLDERS))
+    home.world.plug(name)
+
+
+def drop_cached_files(*folders: Path) -> None:
+    for folder in folders:
+        for directory, _, files in os.walk(folder):
             for path in (Path(directory, file) for file in files):
                 if path.is_file() and not path.is_symlink():
                     with path.open("rb") as file:
-                        os.fsync(file.fileno())
+                        os.fdatasync(file.fileno())
                         os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    home.world.plug(name)
 
 
 def _started_s(home: Home, node: str, program: Program) -> float:

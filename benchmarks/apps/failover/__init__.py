@@ -1,0 +1,1 @@
+"""The downtime of real apps after a power cut, beside their start under Docker."""
