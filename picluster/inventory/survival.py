@@ -13,7 +13,7 @@ from picluster.core.model.readable_sizes import format_size
 from picluster.core.model.services import RunMode, Service
 from picluster.core.texts.amounts import join_first_few
 from picluster.inventory.apps import Weight, apps_of
-from picluster.inventory.images.known_images import ImageRole, find_known_image
+from picluster.inventory.images.known_images import ImageRole, find_known_image, program_of
 
 APP_SURVIVES = "can fail over"
 BUILT_IN_DEVICE = re.compile(
@@ -22,6 +22,8 @@ BUILT_IN_DEVICE = re.compile(
 )
 """Devices of the board or the kernel, which all Pis of one model and set-up have alike."""
 CONTAINER_GATEWAY = "10.88.0.1"
+HELPER_IMAGES = ("alpine", "busybox")
+"""Beside another container, these run a script, as for preparing a folder."""
 SPARE_MB = 1_000
 """The least space that a program needs for its data, if it demands some free space besides."""
 
@@ -167,7 +169,11 @@ def _find_space_shortage(services: Sequence[Service]) -> str:
 
 
 def is_reached(inventory: Inventory, parts: Sequence[Service]) -> bool:
-    """Tell whether an app has a use: visitors reach it, also by way of another app, or it calls one."""
+    """Tell whether an app has a use: visitors reach it, also by way of another app, or it calls other programs."""
+    images = (part.container.image if part.container else "" for part in parts)
+    roles = {find_known_image(image).role for image in images if program_of(image) not in HELPER_IMAGES}
+    if roles - {ImageRole.DATABASE, ImageRole.STORE} == {ImageRole.CLIENT}:
+        return True
     if any(_is_reachable_by_clients(part) or (part.container and part.container.network.links.calls) for part in parts):
         return True
     return any(_may_call(service, part) for service in inventory.services for part in parts)

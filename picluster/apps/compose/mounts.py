@@ -167,9 +167,7 @@ def _add_mount(
         stack.notes.add_mistake(
             path, f"{quote_value(subpath)} is not a folder in a volume", "Write it without .. and special characters"
         )
-    elif source in stack.declared_volumes and (
-        stack.declared_volumes[source].share or _is_share(stack.declared_volumes[source].path, stack)
-    ):
+    elif _is_volume_on_share(source, stack):
         if (helper := MOUNT_HELPERS.get(stack.declared_volumes[source].share)) and helper not in draft.packages:
             draft.packages.append(helper)
         if export := stack.declared_volumes[source].export:
@@ -192,7 +190,7 @@ def _note_lost_options(stack: Stack, path: KeyPath, source: str, options: tuple[
         stack.notes.add_unsupported(
             path, f"picluster does not know {quote_value(unknown[0])}", "Check whether the service works without it"
         )
-    if "nocopy" in options and "ro" not in options:
+    if "nocopy" in options and "ro" not in options and not _is_volume_on_share(source, stack):
         stack.notes.add_difference(
             path, "an empty volume gets the image's files in spite of nocopy", "Put a file into it first"
         )
@@ -204,6 +202,11 @@ def _note_lost_options(stack: Stack, path: KeyPath, source: str, options: tuple[
 def _is_share(path: str, stack: Stack) -> bool:
     """Return whether the path lies in one of the network shares that each node mounts."""
     return any(is_within(path, share) for share in stack.target.shares)
+
+
+def _is_volume_on_share(name: str, stack: Stack) -> bool:
+    volume = stack.declared_volumes.get(name)
+    return volume is not None and (bool(volume.share) or _is_share(volume.path, stack))
 
 
 def _add_share_mount(draft: ServiceDraft, mount: MountSpec) -> None:

@@ -31,6 +31,7 @@ from picluster.core.model.containers import (
     PodmanOption,
 )
 from picluster.inventory.apps import Weight
+from picluster.inventory.images.known_images import find_known_image
 from picluster.inventory.survival import is_database_without_storage
 from picluster.inventory.value_reader import quote_value
 from picluster.services.containers.image_facts import read_image_facts
@@ -59,6 +60,7 @@ UNNEEDED_KEYS = (
 LOGIN_LABEL = re.compile(r"(?:basic|digest)_?auth|auth\.basic", re.IGNORECASE)
 """Proxies take the hashes of passwords from such labels."""
 NAME = re.compile(r"\w[\w.-]*")
+GIT_URL = re.compile(r"https://[^/]+/([^/]+/[^/#]+?)(?:\.git)?(?:#.*)?")
 COMMAND_TOKEN = re.compile(
     r"""(?P<blank>[ \t\r\n]+) | (?P<operator>[;&|<>]) | '(?P<literal>[^']*+)' | "(?P<quoted>(?:[^"\\]|\\.)*+)"
     | (?P<plain> `(?:[^`\\]|\\.)*+` | \$\((?:[^()\\]|\\.)*+\) | \\. | [^'"`()\\])""",
@@ -130,7 +132,24 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     note_declared_addresses(section, draft, stack)
     section.skip("volumes_from")  # it is handled after all services are read
     _note_unread_labels(section, draft)
+    if _ignores_pid_mode(section, draft):
+        section.mark_unneeded("pid")
     section.report_unread_keys(UNSUPPORTED_KEYS, harmless_keys=("domainname", "cgroup_parent"))
+
+
+def _ignores_pid_mode(section: Section, draft: ServiceDraft) -> bool:
+    if not (pattern := find_known_image(draft.image).ignores_pid_mode):
+        return False
+    variables = filter(None, section.peek().read_pairs("environment").values())
+    return bool(re.search(pattern, " ".join((*draft.plain_command, *variables))))
+
+
+def _is_built_from_upstream(section: Section, image: str) -> bool:
+    """Tell whether `build` is the URL of the repository after which the image is named in a registry."""
+    keys = section.peek()
+    context = keys.read_section("build").read_text("context") if keys.is_section("build") else keys.read_text("build")
+    repository = GIT_URL.fullmatch(context or "")
+    return bool(repository and re.fullmatch(rf"\w+\.[\w.]+/{re.escape(repository[1].lower())}(?:[:@].*)?", image))
 
 
 def _note_unread_labels(section: Section, draft: ServiceDraft) -> None:
@@ -145,15 +164,21 @@ def _note_local_image(name: str, section: Section, draft: ServiceDraft, stack: S
     """Note an image that Compose would build, or take only from the machine itself, unless `up` has found it."""
     is_built = "build" in section
     section.skip("build")
-    if name in stack.target.part_images or expand_image_reference(draft.image) in stack.target.images:
+    policy = section.peek().read_text("pull_policy")
+    has_owner = "/" in draft.image and not draft.image.startswith("localhost/")
+    is_found = name in stack.target.part_images or expand_image_reference(draft.image) in stack.target.images
+    if is_found or (has_owner and policy == "always") or (not policy and _is_built_from_upstream(section, draft.image)):
         section.mark_unneeded("build")
-    elif is_built or section.peek().read_text("pull_policy") == "never":
-        has_owner = "/" in draft.image and not draft.image.startswith("localhost/")
-        new_name = "" if has_owner else f" as REGISTRY/{name}:1. Write that as image"
+    elif is_built or policy == "never":
+        fix = "Build it for the Pis' architecture, and push it"
+        if not has_owner:
+            fix += f" as REGISTRY/{name}:1. Write that as image"
+        elif policy not in ("build", "never"):  # Compose too builds it only if the pull fails
+            fix = "If none has it for the Pis' architecture, build and push it"
         section.notes.add_unsupported(
             section.path_of("build" if is_built else "pull_policy"),
             f"picluster builds no images, so a registry has to have {draft.image}",
-            f"Build it for the Pis' architecture, and push it{new_name}",
+            fix,
             Weight.DOES_NOT_WORK if is_built and not has_owner else Weight.DOUBTFUL,
         )
 

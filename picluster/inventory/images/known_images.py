@@ -21,6 +21,8 @@ class ImageRole(enum.Enum):
     """It may be a proxy, or serve an app's own files."""
     TUNNEL = "tunnel"
     """It brings visitors over a connection that it opens itself."""
+    CLIENT = "client"
+    """It only connects to other programs, so it needs no port."""
     DOCKER_TOOL = "docker-tool"
     SOCKET_PROXY = "socket-proxy"
     COMPANION = "companion"
@@ -44,6 +46,7 @@ class KnownImage:
     setup_port: int = 0
     free_mb: int = 0
     disposable: Sequence[str] = ()
+    ignores_pid_mode: str = ""
     two_part_majors_below: float = 1
     one_major_at_a_time: bool = False
     last_for_a_pi_4: Sequence[int] = ()

@@ -102,3 +102,7 @@ def test_a_named_volume_that_is_never_copied(options, path, note):
 def test_a_mount_is_refused(mount, said):
     with pytest.raises(InventoryError, match=said):
         mounted(mount)
+
+
+def test_a_share_gets_no_files_of_the_image_so_nocopy_needs_no_note():
+    assert_told(mounted("'data:/d:nocopy'", "driver_opts: {type: none, o: bind, device: /mnt/nas/a}"), "")
