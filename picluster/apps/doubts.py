@@ -128,7 +128,11 @@ def _list_calls_to_the_machine(service: Service, settings: str, inventory: Inven
         if called_ports := set(map(int, re.findall(rf"{re.escape(host.name)}:(\d{{1,5}})\b", settings))):
             is_answered = called_ports <= {number for other in neighbours for number in _list_node_ports(other)}
         else:
-            is_answered = any(_list_node_ports(other) for other in neighbours if other is not service)
+            is_answered = any(
+                _list_node_ports(other) or (other.container and other.container.uses_host_network)
+                for other in neighbours
+                if other is not service
+            )
         if not is_answered:
             yield f"{host.name} is now whichever Pi runs it. Call other apps at their floating addresses"
 

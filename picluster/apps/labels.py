@@ -16,6 +16,7 @@ READERS: tuple[tuple[str, str, Weight | None], ...] = (
     (r"autoheal|deunhealth", "picluster acts on health checks itself", None),
     (r"docker-volume-backup|nautical-backup|(?:restic|stack)-(?:compose-)?back(?:up)?", "Use picluster backup", None),
     (r"homepage|glance|flame|kuma|plugsy|dashy", "Enter the app in that program's own settings", None),
+    (r"sh\.acme\.autoload", "Use a site, which gets its own certificate", Weight.DOUBTFUL),
     (r"tsdproxy|tsbridge|dockflare|pangolin|cloudflare\.tunnel|sablier", "Add a site for the app", Weight.DOUBTFUL),
 )
 """The beginning of a program's labels, what does its job here, and whether clients may depend on it."""

@@ -21,6 +21,7 @@ BUILT_IN_DEVICE = re.compile(
     r"|mem|kvm|uinput|uhid|rfkill|ppp|hwrng|(?:loop|watchdog|vhost|cec|fb|mmcblk)[\w-]*)"
 )
 """Devices of the board or the kernel, which all Pis of one model and set-up have alike."""
+DAEMON_SOCKET = re.compile(r"(?:/var)?/run/.+\.sock")
 CONTAINER_GATEWAY = "10.88.0.1"
 HELPER_IMAGES = ("alpine", "busybox")
 """Beside another container, these run a script, as for preparing a folder."""
@@ -105,7 +106,7 @@ def _warn_of_written_shares(services: Iterable[Service]) -> Iterator[str]:
 
 
 def _list_needed_paths(service: Service) -> Iterator[str]:
-    """Yield the devices and shares that a node must have for the service. A container's `COMMON_DEVICES` are left out."""
+    """Yield the devices, sockets and shares that a node must have for the service, except a container's `COMMON_DEVICES`."""
     container = service.container
     if container is None:
         yield from service.devices
@@ -114,6 +115,7 @@ def _list_needed_paths(service: Service) -> Iterator[str]:
     sources += [mount.source for mount in container.unmanaged_mounts]
     sources += [device.source for device in container.devices]
     yield from (path for path in sources if path.startswith("/dev/") and path.split("/")[2] not in COMMON_DEVICES)
+    yield from (path for path in sources if DAEMON_SOCKET.fullmatch(path))
     yield from container.shares
 
 

@@ -36,7 +36,7 @@ from picluster.core.model.containers import (
 )
 from picluster.errors import InventoryError
 from picluster.inventory.apps import ORIGIN, AppSource, DataFolder, Weight, part_name
-from picluster.inventory.images.known_images import find_known_image, program_of
+from picluster.inventory.images.known_images import ImageRole, find_known_image, program_of
 from picluster.inventory.section import Expansion
 from picluster.inventory.service_spec import ServiceSpec
 from picluster.inventory.toml.positions import KeyPath
@@ -316,6 +316,8 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
             continue
         if problem := explain_docker_tool(service.image):
             yield Weight.DOES_NOT_WORK, problem
+        if len(draft.imported.services) == 1 and find_known_image(service.image).role is ImageRole.SOCKET_PROXY:
+            yield Weight.DOES_NOT_WORK, "it only forwards Docker's socket, and nodes have none"
         yield Weight.DOUBTFUL, f"{service.name} has no Docker socket here. Check whether it works without one"
 
 

@@ -196,6 +196,8 @@ def _make_no_services_error(source: str, content: Mapping[object, object]) -> In
     if any(isinstance(value, dict) and ("image" in value or "build" in value) for value in content.values()):
         fix = 'Write a line "services:" above them, and two more spaces before each of theirs'
         return _make_error(source, None, "its services stand at the top, as in the first compose files", fix)
+    if "services" in content and not content["services"]:
+        return _make_error(source, None, "it has no services", "Add one below services:")
     first_keys = ", ".join(str(key)[:20] for key in [*content][:5])
     problem = f"this is not a compose file: it has no services, but {first_keys or 'nothing'}"
     return _make_error(source, None, problem, "Name the file that `docker compose` reads")

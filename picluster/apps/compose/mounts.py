@@ -323,9 +323,8 @@ def _add_absolute_mount(
     elif _is_share(source, stack) and is_path(source) and not set(options) & set(PROPAGATION):
         _add_share_mount(draft, node_mount)
     elif is_within(source, "/var/lib/docker") and not source.startswith(f"{DOCKER_VOLUMES}/"):
-        notes.add_unsupported(
-            path, "nodes run Podman, and have no such directory", "Podman has /var/lib/containers", Weight.DOUBTFUL
-        )
+        problem = "nodes run Podman, and have no such directory as /var/lib/docker"
+        notes.add_unsupported(path, problem, "Podman has /var/lib/containers", Weight.DOUBTFUL)
     elif source == "/etc/timezone":
         notes.add_difference(path, "Debian 13 has no /etc/timezone", "The container gets the Pi's time zone anyway")
         draft.container = replace(draft.container, time_zone="local")

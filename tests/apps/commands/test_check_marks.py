@@ -43,6 +43,11 @@ def judge(capsys):
         ("image: node-exporter, pid: host, command: --collector.processes, ports: [80]", "", "✓", "only its own processes"),
         ("image: ddclient}, web: {image: a", "", "!", "nobody can reach it"),
         ("image: ghcr.io/me/bot, build: 'https://example.org/you/bot.git', ports: [80]", "", "✓", "If none has it"),
+        (f"{WEB}, volumes: ['/run/podman/podman.sock:/var/run/docker.sock']", "", "✓", "has /run/podman/podman.sock"),
+        (f"{WEB}, volumes: ['/var/run/tailscale/tailscaled.sock:/ts.sock']", "", "✓", "has /var/run/tailscale/"),
+        (f"{WEB}, volumes: ['/var/lib/docker/containers:/logs:ro']", "", "✓", "/var/lib/docker"),
+        (f"{WEB}, labels: [sh.acme.autoload.domain=news]", "", "✓", "labels for sh.acme.autoload"),
+        ("image: socket-proxy, ports: [2375], volumes: ['/run/docker.sock:/s']", "", "!", "only forwards Docker's socket"),
         ("image: busybox", "", "!", "nobody can reach it"),
         ("image: redis", "", "!", "nobody can reach it"),
         (f"{WEB}, pull_policy: never", "", "✓", "a registry has to have a"),
@@ -85,6 +90,7 @@ def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, mor
         ("image: ghcr.io/you/bot:1, build: 'https://example.org/You/bot.git#main', ports: [80]", "", "", {}),
         ("image: ghcr.io/you/bot, build: {context: 'https://example.org/you/bot'}, ports: [80]", "", "", {}),
         ("image: borgmatic}, prepare: {image: busybox", "", "", {}),
+        (f"{WEB}, {GATEWAY}}}, agent: {{image: b, network_mode: host", "", "", {}),
         ("image: gitea/act_runner", "", "", {}),
         ("image: ddclient}, cache: {image: redis", "", "", {}),
         ("image: prom/node-exporter, pid: host, ports: [80]", "", "", {}),
@@ -206,3 +212,18 @@ def test_one_open_port_does_not_hide_programs_that_wait_for_a_proxy(desk, capsys
 def test_a_folder_in_the_place_of_a_file_is_doubted(desk, capsys):
     write_service(desk, f"{WEB}, volumes: ['./settings:/etc/caddy/Caddyfile']").write({"news/settings/other": ""})
     assert "the folder settings is mounted as /etc/caddy/Caddyfile" in judge(capsys)
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_job"), [("", True), (", expose: [9100]", False), (", networks: {default: {aliases: [metrics]}}", False)]
+)
+def test_a_server_that_restarts_on_failure_is_not_called_one_off(desk, capsys, keys, is_job):
+    write_service(desk, f"image: a, restart: on-failure{keys}", app="side")
+    assert main(["services", "add", "./side", "--yes"]) == 0
+    assert ("one-off" in capsys.readouterr().out) is is_job
+
+
+def test_a_file_whose_services_are_commented_out_is_still_a_compose_file(desk, capsys):
+    desk.write({"side/compose.yml": "services: {}\n"})
+    assert main(["services", "add", "./side", "--yes"]) == 2
+    assert "it has no services. Add one" in " ".join(capsys.readouterr().err.split())
