@@ -151,7 +151,7 @@ def test_up_is_not_advised_for_a_mere_tool_for_docker(desk, capsys, socket, step
     write_service(desk, f"image: portainer-ce, ports: [80], volumes: ['/run/{socket}:/var/run/docker.sock']", app="tool")
     assert main(["services", "add", "./tool", "--yes"]) == 0
     output = " ".join("".join(capsys.readouterr()).split())
-    assert [words for words in ("services remove tool", "picluster up", "podman.sock") if words in output] == [step]
+    assert [words for words in ("services remove tool", "picluster up", "podman.socket") if words in output] == [step]
 
 
 @pytest.mark.parametrize(
