@@ -16,7 +16,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import field, replace
 
 from picluster import __version__
@@ -112,11 +112,21 @@ class PushResult:
 
 
 class ConfigPusher:
-    """Pushes the inventory and the cluster key to nodes. `who` is shown to other controllers that find a node busy."""
+    """Pushes the inventory and the cluster key to nodes. `who` is shown to other controllers that find a node busy.
+
+    Before each push, `guard` gets the inventory's text and the nodes that will take it, and may raise ProvisionError.
+    """
 
     def __init__(
-        self, pool: NodePool, who: str, pause: Callable[[float], None] = time.sleep, patience_s: float = AGENT_LOAD_TIMEOUT_S
+        self,
+        pool: NodePool,
+        who: str,
+        pause: Callable[[float], None] = time.sleep,
+        patience_s: float = AGENT_LOAD_TIMEOUT_S,
+        *,
+        guard: Callable[[bytes, Sequence[Node]], None] | None = None,
     ) -> None:
+        self._guard = guard
         self.pool = pool
         self.pause = pause
         self._who = who
@@ -134,7 +144,10 @@ class ConfigPusher:
         )
         state_by_node = {name: inspection.value for name, inspection in inspections.items() if inspection.value is not None}
         outcomes = {name: _to_push_outcome(inspection) for name, inspection in inspections.items()}
-        outdated_nodes = [node for node in nodes if node.name in state_by_node and state_by_node[node.name].needs_push]
+        set_up_nodes = [node for node in nodes if node.name in state_by_node and state_by_node[node.name].arrival.set_up]
+        if self._guard and set_up_nodes:
+            self._guard(files.text, set_up_nodes)
+        outdated_nodes = [node for node in set_up_nodes if state_by_node[node.name].needs_push]
         agents = {name: state.facts.agent for name, state in state_by_node.items()}
         for wave in group_into_epoch_waves(outdated_nodes, agents, files.inventory.configuration):
             outcomes |= self.pool.run_on_each(

@@ -87,6 +87,7 @@ def run_rotate(options: RotateOptions) -> int:
     from picluster.controller.cluster.config_push import ConfigPusher  # noqa: PLC0415
     from picluster.controller.cluster.key_rotation import KeyFile, KeyRotation  # noqa: PLC0415
     from picluster.controller.commands.up_run import UpRun, UpSettings  # noqa: PLC0415
+    from picluster.controller.plan.commands.local_copy import guard_push  # noqa: PLC0415
     from picluster.core.console.dialogue import confirm, show_message  # noqa: PLC0415
     from picluster.provision.commands.console import choose_watcher  # noqa: PLC0415
     from picluster.provision.commands.ssh_session import identify_controller, lock_cluster, open_session  # noqa: PLC0415
@@ -106,9 +107,8 @@ def run_rotate(options: RotateOptions) -> int:
             show_message(sentence)
 
         take_step = partial(rotate_key_file, file)
-        KeyRotation(
-            inventory, text, KeyFile(secrets.read_cluster_key, take_step), ConfigPusher(session.pool, identify_controller())
-        ).run(show_below_progress)
+        pusher = ConfigPusher(session.pool, identify_controller(), guard=partial(guard_push, session))
+        KeyRotation(inventory, text, KeyFile(secrets.read_cluster_key, take_step), pusher).run(show_below_progress)
         up_run = UpRun(session, UpSettings(json=True, only=("agent",)))
         for failure in up_run.renew_daemons(inventory.node_names) if inventory.backup else ():
             show_below_progress(f"! {failure}")

@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from picluster.agent.clients.cluster import Cluster
@@ -15,6 +16,7 @@ from picluster.controller.cluster.membership import Membership
 from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.edits.guard import ANSWER_S
 from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.commands.local_copy import guard_push
 from picluster.controller.plan.up import STEPS_S
 from picluster.core.conditions.cluster import list_conditions_of_kind
 from picluster.core.conditions.condition import ConditionKind
@@ -167,7 +169,7 @@ def open_membership_editor(inventory_path: Path, newcomer: str = "") -> Iterator
         replace_file(inventory_path, read_document(inventory_path).encode(text))
 
     with open_session(inventory_path, inventory, choose_watcher(watched_nodes)) as session:
-        dispatch = ConfigPusher(session.pool, identify_controller())
+        dispatch = ConfigPusher(session.pool, identify_controller(), guard=partial(guard_push, session))
         key = session.secrets.read_cluster_key()
         yield MembershipEditor(
             session,

@@ -25,7 +25,6 @@ from picluster.controller.commands.cluster_setup import set_up_cluster
 from picluster.controller.commands.membership_editor import MembershipEditor, open_membership_editor
 from picluster.controller.commands.set_up_options import WheelsOption, parse_wait
 from picluster.controller.commands.up_run import UpRun, UpSettings
-from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.recovery.plan_description import describe_node_replacement
 from picluster.core.console.command import Command, CommandGroup, Subcommand
 from picluster.core.console.dialogue import ask_yes_or_no, confirm, show_lines, show_message
@@ -175,7 +174,7 @@ def build_node_settings(address: str | None, user: str | None, *, witness: bool)
 
 def set_up_node(editor: MembershipEditor, name: str, up_settings: UpSettings) -> int:
     """Run `up` for one node. Return its exit code, or 0 if only other nodes have problems."""
-    up_run = UpRun(editor.session, replace(up_settings, installed=editor.members.installed, if_outdated=IfOutdated.CONTINUE))
+    up_run = UpRun(editor.session, replace(up_settings, installed=editor.members.installed))
     up_round = up_run.plan_and_apply([name])
     if up_round.report is None:
         return 0

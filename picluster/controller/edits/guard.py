@@ -7,7 +7,7 @@ next. Until the switch a failure undoes everything; after it the services stay s
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Protocol
@@ -37,7 +37,7 @@ from picluster.core.model.inventory import Inventory, Node
 from picluster.core.model.services import RunMode
 from picluster.errors import ControlError, PiclusterError, ProvisionError
 from picluster.power.last_copies import await_copies, stop_running_services
-from picluster.provision.nodes.calls import send
+from picluster.provision.nodes.calls import send, send_quietly
 from picluster.provision.nodes.edit_steps import EditStep, run_edit_step
 from picluster.provision.nodes.pool import NodePool
 from picluster.provision.nodes.shell import Shell
@@ -57,6 +57,24 @@ class InventoryFolder(Protocol):
     def read(self) -> LocalCopy: ...
 
     def store(self, applied: AppliedSettings) -> None: ...
+
+
+def record_settings(
+    folder: InventoryFolder, on_nodes: Mapping[str, AppliedSettings], nodes: Iterable[Node], pool: NodePool, who: str
+) -> dict[str, AppliedSettings]:
+    """Have the `nodes` of this run and the inventory's folder store its settings. Return the new records by node.
+
+    A node that fails here is busy or cannot write, which its own steps report. It gets the record with the next run.
+    """
+    copy = folder.read()
+    for_nodes, for_copy = copy.build_records(copy.choose_newest(on_nodes.values()))
+    stored = {}
+    if lacking := [node for node in nodes if on_nodes[node.name] != for_nodes]:
+        outcomes = send_quietly(pool, lacking, NoteAppliedSettings(who, for_nodes), RECORD_S)
+        stored = {name: for_nodes for name, outcome in outcomes.items() if outcome.ok}
+    if for_copy != copy.last and (stored or for_nodes in on_nodes.values()):
+        folder.store(for_copy)
+    return stored
 
 
 @dataclass
@@ -198,20 +216,9 @@ class EditGuard:
         return ()
 
     def _record_settings(self) -> None:
-        """Have the nodes of this run and the inventory's folder store its settings, unless they have them.
-
-        A node that fails here is busy or cannot write, which its own steps report. It gets the record with the next run.
-        """
-        if self.folder is None:
-            return
-        copy = self.folder.read()
-        for_nodes, for_copy = copy.build_records(copy.choose_newest(self._applied.values()))
-        if lacking := self._select_nodes([node for node in self._planned if self._applied[node] != for_nodes]):
-            request = NoteAppliedSettings(self.who, for_nodes)
-            outcomes = self.pool.run_on_each(lacking, lambda _, shell: send(shell, request), RECORD_S, quietly=True)
-            self._applied |= {node: for_nodes for node, outcome in outcomes.items() if outcome.ok}
-        if for_copy != copy.last and for_nodes in self._applied.values():
-            self.folder.store(for_copy)
+        if self.folder:
+            nodes = self._select_nodes(self._planned)
+            self._applied |= record_settings(self.folder, self._applied, nodes, self.pool, self.who)
 
     def _close_removed_volumes(self, situation: EditSituation) -> None:
         """Stop the services of copied volumes that leave the inventory, and wait for their last copies.

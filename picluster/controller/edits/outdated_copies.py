@@ -21,6 +21,8 @@ from picluster.inventory.stored import StoredInventory, Table
 Digests = Mapping[str, str]
 """The digest of each setting, by `[SECTION]`, a tab and the key; or by the words for a file, such as `the image nginx`."""
 
+UPDATE_ADVICE = "Bring this copy and its secrets up to date. To undo those changes instead, run: picluster up --overwrite"
+
 
 class IfOutdated(enum.Enum):
     """What a run does about unseen settings."""
@@ -28,7 +30,7 @@ class IfOutdated(enum.Enum):
     STOP = enum.auto()
     OVERWRITE = enum.auto()
     CONTINUE = enum.auto()
-    """For repairs, which take the services from the Pis. The settings stay unseen, so the next `up` stops."""
+    """For `recover`, since the other copy may be lost. The settings stay unseen, so the next `up` stops."""
 
 
 @frozen_dataclass
@@ -38,6 +40,9 @@ class AppliedSettings:
     who: str = ""
     when: str = ""
     digests: Digests = field(default_factory=dict)
+
+    def describe_origin(self) -> str:
+        return f"{self.who} changed the Pis from another copy of this folder, last on {self.when}"
 
 
 def read_applied_settings(text: str) -> AppliedSettings:
@@ -70,24 +75,26 @@ class LocalCopy:
             for name in names
             if newest.digests.get(name) not in (self.last.digests.get(name), self.own.get(name))
             # Without a file or a pinned image, a run leaves that of the Pis alone, or fails for that reason.
-            and (name.startswith("[") or (name in newest.digests and name in self.own))
+            and (not is_file(name) or (name in newest.digests and name in self.own))
         ]
+
+    def list_undone_subjects(self, newest: AppliedSettings) -> list[str]:
+        """Return the sections and files whose unseen settings this run would undo."""
+        undone = (name for name in self.list_unseen(newest) if self.asked.digests.get(name) != newest.digests.get(name))
+        return list(dict.fromkeys(map(_subject_of, undone)))
 
     def describe_undoing(self, newest: AppliedSettings) -> str:
         """Return what stops this run, or "" if it may continue."""
-        undone = [name for name in self.list_unseen(newest) if self.asked.digests.get(name) != newest.digests.get(name)]
+        undone = self.list_undone_subjects(newest)
         if not undone or self.if_outdated is not IfOutdated.STOP:
             return ""
         installed, asked = ({_subject_of(name) for name in record.digests} for record in (newest, self.asked))
         subjects_by_verb: dict[str, list[str]] = {}
-        for subject in dict.fromkeys(map(_subject_of, undone)):
+        for subject in undone:
             verb = "remove" if subject not in asked else "bring back" if subject not in installed else "change"
             subjects_by_verb.setdefault(verb, []).append(subject)
         effects = "; ".join(f"{verb} {', '.join(subjects)}" for verb, subjects in subjects_by_verb.items())
-        return (
-            f"{newest.who} changed the Pis from another copy of this folder, last on {newest.when}. "
-            f"This copy lacks those changes, and would {effects}"
-        )
+        return f"{newest.describe_origin()}. This copy lacks those changes, and would {effects}"
 
     def build_records(self, newest: AppliedSettings) -> tuple[AppliedSettings, AppliedSettings]:
         """Return what the nodes and this copy store for this run."""
@@ -125,6 +132,11 @@ def _flatten(prefix: str, table: Table) -> Iterator[tuple[str, Any]]:
             yield from _flatten(f"{prefix}{key}.", value)
         else:
             yield prefix + key, value
+
+
+def is_file(name: str) -> bool:
+    """Tell whether the name of a setting stands for a file or an image, and not for a key of the inventory."""
+    return not name.startswith("[")
 
 
 def _subject_of(name: str) -> str:

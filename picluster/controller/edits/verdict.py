@@ -28,6 +28,7 @@ from picluster.controller.edits.missing_files import refuse_missing_files
 from picluster.controller.edits.moved_apps import judge_absent_apps, judge_origins
 from picluster.controller.edits.neighbours import describe_moved_neighbours
 from picluster.controller.edits.old_addresses import judge_old_addresses
+from picluster.controller.edits.outdated_copies import UPDATE_ADVICE
 from picluster.controller.edits.renames import map_mounted_folders, match_edited_services
 from picluster.controller.edits.service_rules import judge_backups, judge_services
 from picluster.controller.edits.volume_rules import judge_volumes
@@ -118,10 +119,12 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
 
 
 def _refuse_outdated_copy(situation: EditSituation) -> Refusal | None:
+    epoch = situation.asked.configuration.epoch
+    if all(holdings.inventory and holdings.inventory.configuration.epoch > epoch for holdings in situation.seen.values()):
+        return None  # each node refuses an older epoch by itself, even with --overwrite
     copy = situation.copy
     reason = copy and copy.describe_undoing(copy.choose_newest(holdings.applied for holdings in situation.seen.values()))
-    advice = "Bring this copy and its secrets up to date. To undo those changes instead, run: picluster up --overwrite"
-    return Refusal(RefusalCode.OUTDATED_COPY, situation.asked.cluster, reason, advice) if reason else None
+    return Refusal(RefusalCode.OUTDATED_COPY, situation.asked.cluster, reason, UPDATE_ADVICE) if reason else None
 
 
 def _apply_rules(situation: EditSituation) -> Iterator[Finding]:

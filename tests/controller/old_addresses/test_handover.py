@@ -22,8 +22,10 @@ class World:
         self.steps = []
         self.login_address = NEW
         self.answers_after = True
+        self.is_outdated = False
         monkeypatch.setattr(handover, "send", self._answer)
         monkeypatch.setattr(handover, "ConfigPusher", lambda *_: self)
+        monkeypatch.setattr(handover, "guard_push", self._guard)
         monkeypatch.setattr(handover, "_is_listening", lambda _, port: port == 22 and self._answers())
         monkeypatch.setattr(handover, "LOGIN_S", 0)
         monkeypatch.setattr(handover, "RETURN_S", 0)
@@ -38,6 +40,10 @@ class World:
     @property
     def inventory(self):
         return read_inventory(self.path)
+
+    def _guard(self, *_):
+        if self.is_outdated:
+            raise PiclusterError("this copy is outdated")
 
     def _answers(self):
         return self.answers_after or "up" not in self.steps
@@ -89,6 +95,14 @@ def test_the_way_back_is_kept_only_after_a_login_at_the_old_address(world, way):
     with pytest.raises(PiclusterError, match="reverts the change by itself"):
         way(world.begin(), world.inventory.configuration.find_address("house"))
     assert world.steps[-1] == "return"
+
+
+def test_reset_and_export_give_no_address_back_from_an_outdated_copy(world):
+    world.begin().take_from_node(world.inventory.node("pi1"))
+    world.steps, world.is_outdated = [], True
+    with pytest.raises(PiclusterError, match="outdated"):
+        world.begin().give_back_alone(world.inventory.configuration.find_address("house"))
+    assert world.steps == []
 
 
 def test_a_port_that_has_fallen_silent_is_no_success(world):

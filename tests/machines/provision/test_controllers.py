@@ -73,7 +73,8 @@ def test_a_copy_from_before_another_key_says_so_before_it_brings_the_old_one_bac
     second = copied(stage)
     stage.picluster("key", "rotate", "--yes")
     with stage.elsewhere(second, BEN):
-        said = stage.picluster("up", answers=[(YES, "n")]).text
+        assert "would change the cluster key" in " ".join(stage.picluster("up", "--yes", code=2).text.split())
+        said = stage.picluster("up", "--overwrite", answers=[(YES, "n")]).text
         assert "Check for a newer copy of the secrets" in said
         assert "nothing was done" in said
     assert "nothing to do" in stage.picluster("up", "--yes").text

@@ -20,6 +20,7 @@ from picluster.apps.links.tasks import describe_closed_ports
 from picluster.controller.cluster.config_push import ConfigPusher, PushedFiles
 from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.old_addresses.edits import add_floating, remove_floating, set_sites
+from picluster.controller.plan.commands.local_copy import guard_push
 from picluster.controller.plan.report import Report
 from picluster.core.console.dialogue import show_lines, show_progress
 from picluster.core.model.inventory import FloatingAddress, Inventory, Node
@@ -118,6 +119,7 @@ class Handover:
     def give_back_alone(self, floating: FloatingAddress) -> None:
         """Do so as a step of another command: nothing else is installed, and other Pis may be off or reset."""
         [node] = (node for node in self._session.inventory.nodes if node.name == floating.was)
+        guard_push(self._session, self._build_files_without(floating).text, self._session.inventory.nodes)
         show_lines(*self._return(node, floating))
 
     def finish_return(self, node: Node) -> list[str]:
@@ -152,14 +154,17 @@ class Handover:
         """Let the node answer at its old address beside the holder. Only then the inventory ends the floating."""
         self._say(f"giving {floating.address} back to {node.name}")
         self._ask(node, "recall", str(floating.address))
-        path = self._session.path
-        text = remove_floating(read_document(path).text, read_inventory(path), floating)
-        files = PushedFiles(*load_for_nodes(text, str(path)), self._session.secrets.read_cluster_key())
+        files = self._build_files_without(floating)
         outcome = ConfigPusher(self._session.pool, identify_controller()).push_files(files, [node], "inventory")[node.name]
         if outcome.failure:
             raise PiclusterError(f"{node.name}: {outcome.failure}")
         self._ask(node, "share", str(floating.address))
         return self._edit(lambda text, inventory: remove_floating(text, inventory, floating))
+
+    def _build_files_without(self, floating: FloatingAddress) -> PushedFiles:
+        path = self._session.path
+        text = remove_floating(read_document(path).text, read_inventory(path), floating)
+        return PushedFiles(*load_for_nodes(text, str(path)), self._session.secrets.read_cluster_key())
 
     def _say(self, text: str) -> None:
         self._session.watcher.clear_display()

@@ -8,28 +8,41 @@ import json
 import re
 import tarfile
 import time
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import asdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, replace
 
+from picluster.controller.cluster.installed_inventory import InstalledServices
+from picluster.controller.edits.guard import ANSWER_S, record_settings
 from picluster.controller.edits.outdated_copies import (
+    UPDATE_ADVICE,
     AppliedSettings,
+    Digests,
     IfOutdated,
     LocalCopy,
     digest_inventory,
+    is_file,
     read_applied_settings,
 )
+from picluster.controller.edits.requests import GetHoldings
+from picluster.controller.plan.commands.node_material import prepare_material
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.inventory import Inventory
+from picluster.core.model.inventory import Inventory, Node
 from picluster.core.system.files import create_file, replace_file_without_backup
-from picluster.errors import PiclusterError
-from picluster.provision.commands.ssh_session import identify_controller
+from picluster.core.texts.node_failures import describe_failures_by_reason
+from picluster.errors import PiclusterError, ProvisionError
+from picluster.inventory.files import read_for_nodes
+from picluster.provision.commands.ssh_session import Session, identify_controller
 from picluster.provision.node_context import Material
+from picluster.provision.nodes.calls import send_quietly
 from picluster.provision.secrets import PRIVATE, Secrets
+from picluster.services.commands.container_images import open_container_images
 from picluster.services.install.service_files import seed_name
 from picluster.sites.certificates.page import SERVED
 
 APPLIED = "applied.json"
 RECEIVERS = "notify.json"
+CLUSTER_KEY = "the cluster key"
 DERIVED_SECRETS = re.compile(rf"{SERVED}/.*|sites/.*(?<!\.users\.cfg)")
 """Each copy makes these by itself, such as certificates. The lists of users are the owner's."""
 
@@ -45,32 +58,19 @@ class LocalFolder:
     if_outdated: IfOutdated
 
     def read(self) -> LocalCopy:
-        """Files get digests with a key that no node has, since they may be passwords, and each node stores the record."""
-        key = self.secrets.controller_key_path.read_bytes().strip()
-        files = {name: hmac.digest(key, content, "sha256").hex()[:16] for name, content in self._list_files()}
-        own, asked = (
-            {**digest_inventory(text.decode(errors="replace")), **files}
-            for text in (self.own_text, self.material.inventory_text)
-        )
-        run = AppliedSettings(0, identify_controller(), time.strftime("%Y-%m-%d at %H:%M %Z"), asked)
-        last = read_applied_settings(self._read_secret(APPLIED).decode(errors="replace"))
-        return LocalCopy(last, own, run, self.if_outdated)
+        files = _digest_files(self.secrets, self._list_files())
+        own = {**_digest_text(self.own_text), **files}
+        asked = _describe_run({**_digest_text(self.material.inventory_text), **files})
+        return LocalCopy(_read_last(self.secrets), own, asked, self.if_outdated)
 
     def store(self, applied: AppliedSettings) -> None:
-        path = self.secrets.directory / APPLIED
-        text = json.dumps(asdict(applied)) + "\n"
-        try:
-            if path.exists():
-                replace_file_without_backup(path, text.encode())
-            else:
-                create_file(path, text, PRIVATE)
-        except OSError as error:
-            raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
+        _store_last(self.secrets, applied)
 
     def _list_files(self) -> Iterator[tuple[str, bytes]]:
         files = self.material.service_files
         pinned = self.get_pinned_images()
-        yield f"the receivers in {RECEIVERS}", self._read_secret(RECEIVERS)
+        yield CLUSTER_KEY, self.material.cluster_key
+        yield f"the receivers in {RECEIVERS}", _read_secret(self.secrets, RECEIVERS)
         for service in self.inventory.services:
             for path, name in service.files:
                 if name in files:
@@ -84,14 +84,110 @@ class LocalFolder:
             if service.container and service.container.image in pinned:
                 yield f"the image {service.container.image}", pinned[service.container.image].encode()
 
-    def _read_secret(self, name: str) -> bytes:
-        path = self.secrets.directory / name
-        try:
-            return path.read_bytes()
-        except FileNotFoundError:
-            return b""
-        except OSError as error:
-            raise PiclusterError(f"{path} cannot be read: {error.strerror}") from error
+
+@frozen_dataclass
+class _FolderWithoutFiles:
+    """The folder in a run that installs only the inventory `text` and the cluster key."""
+
+    session: Session
+    text: bytes
+    on_nodes: Collection[AppliedSettings]
+
+    def read(self) -> LocalCopy:
+        secrets = self.session.secrets
+        key = _digest_files(secrets, [(CLUSTER_KEY, secrets.read_cluster_key())])
+        copy = LocalCopy(_read_last(secrets), {}, AppliedSettings())
+        files = {name: digest for name, digest in copy.choose_newest(self.on_nodes).digests.items() if is_file(name)}
+        own = _digest_text(read_for_nodes(self.session.path)[1]) | {name: copy.last.digests.get(name, "") for name in files}
+        return replace(copy, own=own | key, asked=_describe_run(_digest_text(self.text) | files | key))
+
+    def store(self, applied: AppliedSettings) -> None:
+        _store_last(self.session.secrets, applied)
+
+
+def guard_push(session: Session, text: bytes, nodes: Sequence[Node]) -> None:
+    """Record that the nodes get the inventory `text` and the cluster key without `up`. Raises ProvisionError instead if that
+    would undo what was applied from another copy, or if no node answers."""
+    outcomes = send_quietly(session.pool, nodes, GetHoldings(), ANSWER_S)
+    if outcomes and not any(outcome.ok for outcome in outcomes.values()):
+        failures = {name: str(outcome.failure) for name, outcome in outcomes.items()}
+        raise ProvisionError("\n".join(describe_failures_by_reason(failures)))
+    on_nodes = {name: outcome.value.applied for name, outcome in outcomes.items() if outcome.value and outcome.value.text}
+    folder = _FolderWithoutFiles(session, text, on_nodes.values())
+    copy = folder.read()
+    if reason := copy.describe_undoing(copy.choose_newest(on_nodes.values())):
+        raise ProvisionError(f"{reason}. {UPDATE_ADVICE}")
+    record_settings(folder, on_nodes, [node for node in nodes if node.name in on_nodes], session.pool, identify_controller())
+
+
+def compare_before_recovery(
+    session: Session, installed: InstalledServices, on_nodes: Collection[AppliedSettings], *, dry_run: bool
+) -> list[str]:
+    """Return a warning if a recovery from this copy may undo what was applied from another one.
+
+    Except in a dry run, the copy records which settings of the nodes it has. Otherwise, on a new computer, the recovery's
+    own edits of the inventory would look like changes that it has missed.
+    """
+    if not any(record.serial for record in on_nodes):
+        return []
+    owner_inventory, own_text = read_for_nodes(session.path)
+    inventory, text = installed.merge_into(owner_inventory, own_text)
+    copy = _FolderWithoutFiles(session, text, on_nodes).read()
+    newest = copy.choose_newest(on_nodes)
+    if newest == copy.last:
+        return []
+    with suppress(PiclusterError):  # `up` reports a missing file later, when the majority is back
+        material = prepare_material(session, inventory, text, lambda _text: None, dry_run=True)
+        images = open_container_images(session.path, lambda _text: None).notes
+        copy = LocalFolder(session.secrets, inventory, own_text, material, lambda: images, IfOutdated.CONTINUE).read()
+    if not dry_run:
+        _store_last(session.secrets, replace(copy, asked=newest).build_records(newest)[1])
+    if not (subjects := copy.list_undone_subjects(newest)):
+        return []
+    return [
+        f"! {newest.describe_origin()}. This copy lacks the changes to {', '.join(subjects)}.",
+        "  The recovery may undo them. If you still have that copy, bring this one and its secrets up to date first.",
+    ]
+
+
+def _digest_text(text: bytes) -> dict[str, str]:
+    return dict(digest_inventory(text.decode(errors="replace")))
+
+
+def _digest_files(secrets: Secrets, files: Iterable[tuple[str, bytes]]) -> dict[str, str]:
+    """The digests use a key that no node has, since the files may be passwords, and each node stores the record."""
+    key = secrets.controller_key_path.read_bytes().strip()
+    return {name: hmac.digest(key, content, "sha256").hex()[:16] for name, content in files}
+
+
+def _describe_run(digests: Digests) -> AppliedSettings:
+    return AppliedSettings(0, identify_controller(), time.strftime("%Y-%m-%d at %H:%M %Z"), digests)
+
+
+def _read_last(secrets: Secrets) -> AppliedSettings:
+    return read_applied_settings(_read_secret(secrets, APPLIED).decode(errors="replace"))
+
+
+def _store_last(secrets: Secrets, applied: AppliedSettings) -> None:
+    path = secrets.directory / APPLIED
+    text = json.dumps(asdict(applied)) + "\n"
+    try:
+        if path.exists():
+            replace_file_without_backup(path, text.encode())
+        else:
+            create_file(path, text, PRIVATE)
+    except OSError as error:
+        raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
+
+
+def _read_secret(secrets: Secrets, name: str) -> bytes:
+    path = secrets.directory / name
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return b""
+    except OSError as error:
+        raise PiclusterError(f"{path} cannot be read: {error.strerror}") from error
 
 
 def _read_names_and_contents(packed: bytes) -> bytes:

@@ -22,6 +22,7 @@ from picluster.controller.cluster.membership import remove_board_identity
 from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.edits.holdings import runners
 from picluster.controller.edits.outdated_copies import IfOutdated
+from picluster.controller.plan.commands.local_copy import compare_before_recovery
 from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.recovery.commands.survey import ASK_S, survey_cluster
 from picluster.controller.recovery.data_choice import Rescue
@@ -105,7 +106,12 @@ class Recovery:
         if not state.nodes:
             return False
         show_lines(*describe_recovery_plan(state, decision))
-        if not has_steps(state, decision) or self._settings.dry_run:
+        if not has_steps(state, decision):
+            return False
+        records = [] if self.has_begun else [holdings.applied for holdings in state.nodes.values()]
+        if warning := compare_before_recovery(self._session, state.installed, records, dry_run=self._settings.dry_run):
+            show_lines(*warning)
+        if self._settings.dry_run:
             return False
         is_agreed = confirm(
             "Continue?" if self.has_begun and not decision.voters else phrase_confirmation(state), yes=self._settings.yes
