@@ -180,6 +180,10 @@ def create_service_threads(place: NodeSettings, watch: AgentClient) -> Iterator[
         from picluster.services.system.card_writes import report_card_writes  # noqa: PLC0415  as above
 
         yield CompanionPart("card writes", partial(report_card_writes, watch))
+    if any(service.container and service.container.shares for service in place.inventory.services):
+        from picluster.services.system.share_probes import watch_shares  # noqa: PLC0415  as above
+
+        yield CompanionPart("shares", partial(watch_shares, place.inventory.services, place.run_dir, watch))
     if any(service.is_rehearsed for service in place.inventory.services):
         from picluster.services.rehearsals.system.record_file import read_machine_state, read_records  # noqa: PLC0415  as above
         from picluster.services.rehearsals.worker import RehearsalWorker  # noqa: PLC0415  as above

@@ -69,6 +69,7 @@ class Code(enum.Enum):
     HANDOVER = "handover"
     NOT_CHECKED = "not-checked"
     PORT_SILENT = "port-silent"
+    SHARE_SILENT = "share-silent"
     USES_DEVICE = "uses-device"
     ONE_COPY = "one-copy"
     COPY_UNDER_WAY = "copy-under-way"
@@ -147,6 +148,7 @@ SENTENCES = {
     Code.MOVED_IN_VAIN: "it has failed on another Pi too, so it stays",
     Code.NOT_CHECKED: "it is not checked, since the companion does not run",
     Code.PORT_SILENT: "its port {} does not answer",
+    Code.SHARE_SILENT: "the server of the share {} does not answer",
     Code.USES_DEVICE: "it uses {}",
     Code.ONE_COPY: "one copy of its data",
     Code.COPY_UNDER_WAY: "{} gets one: {}",

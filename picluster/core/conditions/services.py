@@ -52,6 +52,7 @@ CURES = {
     Code.NO_IMAGE: ("", ""),
     Code.PORTS_LEFT: ("To see which", "picluster doctor"),
     Code.NO_SHARE: ("Check that its server is on, and that /etc/fstab on that Pi has a line for it", ""),
+    Code.SHARE_SILENT: ("Check that the server is on and connected", ""),
     Code.CARD_FULL: ("Delete files on that card", ""),
     Code.CARD_DAMAGED: ("", ""),
     Code.UNREACHABLE: ("To see which", "picluster doctor"),

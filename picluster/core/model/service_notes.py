@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterable
 
 from picluster.core.conditions.reasons import Code
@@ -32,6 +33,11 @@ def end_note_name(service: str) -> str:
 def seed_note_name(service: str) -> str:
     """Return the name of the note in which the service's start lists the owner's edits of seed files that are not used."""
     return f"{service}.seeds"
+
+
+def silent_share_name(share: str) -> str:
+    """Return the name of the file in the agent's run directory that exists while the share's server does not answer."""
+    return f"silent-share.{zlib.crc32(share.encode()):08x}"
 
 
 def ports_stamp_name(service: str) -> str:

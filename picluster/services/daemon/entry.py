@@ -12,7 +12,7 @@ from picluster.agent.system.executor_socket import EXECUTOR_SOCKET, ExecutorEnd,
 from picluster.agent.system.lease_record import read_leases
 from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.measures import MEGABYTE
-from picluster.core.model.service_notes import NOTE_BYTES, note_path, ports_stamp_path
+from picluster.core.model.service_notes import NOTE_BYTES, note_path, ports_stamp_path, silent_share_name
 from picluster.core.model.services import LEASES_DIR
 from picluster.core.portable.line_writer import LineWriter
 from picluster.core.signal_orders import Order
@@ -89,6 +89,7 @@ def run_executor() -> None:
             shares_in_check=partial(
                 card.ask, partial(list_shares_in_check, ServiceProcesses().pids), unknown=tuple[str, ...]()
             ),
+            is_share_silent=is_share_silent,
             queue=partial(StartQueue, os.cpu_count() or 1, read_free_memory_mb),
         )
         executor = Executor(world)
@@ -142,6 +143,10 @@ def has_left_ports(service: str) -> bool:
         return Path(ports_stamp_path(service)).stat().st_size > 0
     except OSError:
         return False
+
+
+def is_share_silent(share: str) -> bool:
+    return os.access(f"/run/picluster/{silent_share_name(share)}", os.F_OK, follow_symlinks=False)
 
 
 def read_service_note(service: str) -> str:

@@ -154,6 +154,8 @@ class StatusReporter:
             own_reasons = parse_reasons(self._world.own_note(name))
             devices = self._world.used_devices(name)[:MOST_DEVICES] if self._tasks[name].image else ()
             device_reasons = (make_reason(Code.USES_DEVICE, path) for path in devices)
+            silent_shares = filter(self._world.is_share_silent, self._tasks[name].shares)
+            own_reasons += tuple(make_reason(Code.SHARE_SILENT, share) for share in silent_shares)
             return [work_done, *warnings, *own_reasons, *self._monitor.list_card_damage(name)[:1], *device_reasons]
         needed_sigkill = (
             Reason(Code.NEEDED_SIGKILL) if self._monitor.endings[name].was_killed and name not in self._kills else None

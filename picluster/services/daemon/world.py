@@ -113,6 +113,8 @@ class ExecutorDependencies:
     """Returns the type of the file system that is mounted at a share, or an empty string if none is."""
     shares_in_check: Callable[[str], tuple[str, ...]] = lambda _service: ()
     """Returns the shares that a service's start is looking into."""
+    is_share_silent: Callable[[str], bool] = lambda _share: False
+    """Whether the companion has found that the server of a mounted share does not answer."""
     queue: Callable[[], StartQueue] = StartQueue
     freezer: Freezer | None = None
     """Pauses services. Without a freezer, a service that should be paused is killed."""

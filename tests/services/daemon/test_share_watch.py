@@ -68,6 +68,20 @@ def test_a_start_that_hangs_in_a_share_names_it_within_seconds(tmp_path):
     assert board.report() == (ServiceState.STARTING, "")
 
 
+def test_a_running_service_names_a_silent_share_and_keeps_running(tmp_path):
+    board, silent = Board(tmp_path / "leases"), set()
+    board.executor = Executor(replace(board.world, file_system=lambda _share: "nfs4", is_share_silent=silent.__contains__))
+    board.hears(Guard((TASK,)))
+    board.starts_end_in("active")
+    board.holds(TASK, 3)
+    silent.add("/nas")
+    assert board.holds(TASK, 5) == 0
+    assert board.report() == (ServiceState.RUNNING, "the server of the share /nas does not answer")
+    silent.clear()
+    board.holds(TASK, 5)
+    assert board.report() == (ServiceState.RUNNING, "")
+
+
 def test_one_that_is_mounted_on_demand_lacks_from_a_failure_until_it_is_mounted(tmp_path):
     board, seen = Board(tmp_path / "leases"), []
     board.executor = Executor(replace(board.world, file_system=lambda _share: kind))
