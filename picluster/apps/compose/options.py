@@ -22,6 +22,7 @@ from picluster.services.containers.option_reader import parse_tmpfs
 
 DOCKER_GATEWAY = "172.17.0.1"
 ARM_PLATFORM = re.compile(r"linux/(?:arm.*|aarch64)")
+INTEL_IMAGE = re.compile(r"(?<![a-z0-9])(?:amd64|x86[_-]64|i386)(?![a-z0-9])")
 OTHER_CONTAINER = re.compile(r"(?:service|container):.*")
 
 
@@ -77,6 +78,9 @@ def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         stack.notes.add_unsupported(
             section.path_of("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64", Weight.DOUBTFUL
         )
+    elif not platform and INTEL_IMAGE.search(draft.image):
+        problem = f"{draft.image} is named for an architecture that a Pi cannot run"
+        stack.notes.add_unsupported(section.path_of("image"), problem, "Use an image for linux/arm64", Weight.DOUBTFUL)
 
 
 def _note_differences(section: Section, container: Container, stack: Stack) -> None:

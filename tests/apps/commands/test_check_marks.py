@@ -48,6 +48,11 @@ def judge(capsys):
         (f"{WEB}, volumes: ['/var/lib/docker/containers:/logs:ro']", "", "✓", "/var/lib/docker"),
         (f"{WEB}, labels: [sh.acme.autoload.domain=news]", "", "✓", "labels for sh.acme.autoload"),
         ("image: socket-proxy, ports: [2375], volumes: ['/run/docker.sock:/s']", "", "!", "only forwards Docker's socket"),
+        *(
+            (f"image: '{image}', ports: [80]", "", "✓", "an architecture that a Pi cannot run")
+            for image in ("me/a:amd64-latest", "amd64/nginx", "me/a-x86_64:1")
+        ),
+        ("image: nextcloud/all-in-one, ports: [80], volumes: ['/run/docker.sock:/s']", "", "!", "needs Docker's socket"),
         ("image: busybox", "", "!", "nobody can reach it"),
         ("image: redis", "", "!", "nobody can reach it"),
         (f"{WEB}, pull_policy: never", "", "✓", "a registry has to have a"),
@@ -227,3 +232,10 @@ def test_a_file_whose_services_are_commented_out_is_still_a_compose_file(desk, c
     desk.write({"side/compose.yml": "services: {}\n"})
     assert main(["services", "add", "./side", "--yes"]) == 2
     assert "it has no services. Add one" in " ".join(capsys.readouterr().err.split())
+
+
+@pytest.mark.parametrize(("ports", "is_doubted"), [("[6881]", True), ("[6881, '81:8080']", False)])
+def test_a_web_port_in_a_variable_counts_as_exposed(desk, capsys, ports, is_doubted):
+    write_service(desk, f"image: a, ports: {ports}, environment: [WEBUI_PORT=8080], networks: [front]", FRONT, app="side")
+    assert main(["services", "add", "./side", "--yes"]) == 0
+    assert ("uses the exposed ports of side" in capsys.readouterr().out) is is_doubted
