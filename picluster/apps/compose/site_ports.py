@@ -19,7 +19,7 @@ WEB_PORT_VARIABLE = re.compile(r"^(?:WEB|WEB_?UI|HTTP)_?PORT$")
 
 
 def list_exposed_ports(section: Section, draft: ServiceDraft) -> tuple[int, ...]:
-    """Return the TCP ports in the container that the service names in `expose`, `ports` or a variable such as `WEBUI_PORT`."""
+    """Return the container's TCP ports from `expose`, `ports` and a variable such as `WEBUI_PORT`."""
     variables = (value for name, value in draft.environment.items() if WEB_PORT_VARIABLE.search(name))
     exposed = (
         match[1]
