@@ -77,6 +77,7 @@ OTHERS = {
     "monitoring/history": {"time"},
     "services/install/seed_archives": {"pathlib", "sys"},
     "services/install/service_files": {"pathlib"},
+    "volumes/daemon/scheduler": {"threading", "time"},
     "volumes/daemon/entry": {"pathlib", "select", "sys", "threading", "time"},
     "sites/acme/daemon/entry": {"os", "pathlib", "sys", "time"},
     "__init__": {"sys"},

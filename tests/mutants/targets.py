@@ -166,7 +166,7 @@ TARGETS = {
     "vitals": Target("core/vitals", "core/vitals", "agent/system/sensors monitoring/doctor lights/commands"),
     "volumes": Target(
         "volumes/rules volumes/daemon/handovers.py volumes/daemon/stalls.py volumes/daemon/warm_starts.py "
-        "volumes/daemon/first_copy.py",
+        "volumes/daemon/first_copy.py volumes/daemon/scheduler.py",
         "volumes/rules volumes/daemon",
         "volumes/daemon/test_daemon.py volumes/daemon/test_failing_storage.py volumes/daemon/test_simulation.py",
         "volumes/daemon/test_lineage.py volumes/daemon/test_mirrors.py volumes/system/test_stored_data.py "

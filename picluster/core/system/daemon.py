@@ -22,7 +22,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from picluster.core.signal_orders import Order
-from picluster.core.stagger import compute_staggered_pause_s
 from picluster.core.system.sd_notify import Supervisor
 from picluster.core.system.signals import Signals
 
@@ -70,7 +69,7 @@ class Job:
 class Daemon:
     """The event loop of a daemon.
 
-    Only the main thread may create and use it, except for `call_soon` and `stop`. Sources, sockets and timers are forgotten
+    Only the main thread may create and use it, except for `call_soon`, `fail` and `stop`. Sources, sockets and timers are forgotten
     when `run` returns, so a daemon that reads its files again sets them up again.
     """
 
@@ -133,9 +132,13 @@ class Daemon:
             try:
                 work()
             except Exception as error:
-                self.call_soon(partial(_raise, error))
+                self.fail(error)
 
         return Job(run_and_forward_error)
+
+    def fail(self, error: Exception) -> None:
+        """Have `run` raise this error of another thread."""
+        self.call_soon(partial(_raise, error))
 
     def stop(self, order: Order = Order.STOP) -> None:
         """Let `run` return, as a signal does."""
@@ -203,34 +206,6 @@ class Daemon:
                 answer(caller, line)
                 self._run_timers()  # on a busy board each new thread takes long, and the watchdog must not wait for all
             callers.flush()
-
-
-class RegularJobs:
-    """Many jobs with one period. Each keeps a thread of its own, so one that hangs holds up no other."""
-
-    def __init__(self, daemon: Daemon, period_s: float) -> None:
-        self._daemon = daemon
-        self._period_s = period_s
-        self._jobs: list[Job] = []
-        self._ended = threading.Event()
-
-    def add(self, name: str, work: Step) -> None:
-        """Do the work now, and then once in each period. Call this in the main thread."""
-        job = self._daemon.create_job(partial(self._repeat, name, work))
-        job()
-        self._jobs.append(job)
-        self._daemon.supervisor.reset_watchdog()  # on a busy board, each of dozens of new threads takes long
-
-    def end(self, timeout_s: float) -> None:
-        """Begin no more work, and wait up to `timeout_s` for each job that is under way."""
-        self._ended.set()
-        for job in self._jobs:
-            job.join(timeout_s)
-
-    def _repeat(self, name: str, work: Step) -> None:
-        while not self._ended.is_set():
-            work()
-            self._ended.wait(compute_staggered_pause_s(name, self._period_s, time.monotonic()))
 
 
 def log(text: str) -> None:

@@ -25,7 +25,7 @@ from picluster.core.portable.line_writer import LineWriter
 from picluster.core.requests import Answer, Request
 from picluster.core.system import board_reset
 from picluster.core.system.clock import BootClock
-from picluster.core.system.daemon import Daemon, Job, RegularJobs, log
+from picluster.core.system.daemon import Daemon, Job, log
 from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import ControlError, VolumeError
 from picluster.provision.remote.edits.copies import list_applied
@@ -37,6 +37,7 @@ from picluster.volumes.daemon.handovers import Handovers
 from picluster.volumes.daemon.last_changes import SILENCE_S
 from picluster.volumes.daemon.mirror_comparison import MirrorComparison
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.scheduler import Scheduler
 from picluster.volumes.daemon.scrub import CheckableCopy, CheckDependencies, DamageChecks
 from picluster.volumes.daemon.stalls import TICK_S, StallDetector
 from picluster.volumes.daemon.storage_watch import StorageWatch
@@ -125,6 +126,7 @@ class ServedVolumes:
             log=write_log,
             failed_since_ns=lambda name: self.storage[name].stall.failed_since_ns,
             has_booted=has_booted,
+            scheduler=Scheduler(daemon.fail),
         )
         lists = StartListFiles(
             PLACE / "start.lists", {}, lambda name: find_newest_snapshots(self._assignment, self._node, name)
@@ -133,8 +135,8 @@ class ServedVolumes:
         self._space = SpaceWatch(PLACE, (), write_log)
         self.replicator = Replicator(self._node, self._starts, self._space)
         self._guard = WriteGuard(partial(has_data, self._node), log)
-        self._polls = RegularJobs(daemon, POLL_INTERVAL_S)
-        self._checks = RegularJobs(daemon, POLL_INTERVAL_S)
+        self._polling: dict[str, threading.Lock] = {}
+        """A lock for each volume, which is held during its poll."""
         self._has_jobs = False
         self._ended = threading.Event()
         self._reloading = threading.Lock()
@@ -156,8 +158,8 @@ class ServedVolumes:
         """Stop the watches, apply the spooled snapshots and release the unused volumes, before the replicator exits."""
         self._ended.set()
         self._guard.end()
-        self._checks.end(0.0)
-        self._polls.end(POLL_INTERVAL_S)  # or a poll would mount its volume again
+        for lock in self._polling.values():
+            lock.acquire(timeout=POLL_INTERVAL_S)  # or a poll would mount its volume again
         self._space.end()
         apply_spools(self._node, self._assignment.local_volumes)
         self.replicator.end()
@@ -177,9 +179,9 @@ class ServedVolumes:
             self._daemon.call_soon(partial(self._start_jobs, volume))
 
     def _start_jobs(self, volume: Volume) -> None:
-        """Schedule the regular poll and damage check of a volume, and with the first volume the jobs that all share.
+        """Schedule the regular work for a volume, and with the first volume the jobs that all share.
 
-        Each volume has jobs of its own, so that a slow disk delays no other volume, and not the watch on that disk.
+        Each volume has tasks of its own, so that a slow disk delays no other volume, and not the watch on that disk.
         """
         daemon = self._daemon
         if not self._has_jobs:
@@ -191,9 +193,21 @@ class ServedVolumes:
                 ),
             )
             Job(partial(self._starts.run_until_ended, self._ended))()
-        self._polls.add(volume.name, partial(poll_volume, self.replicator, self._guard, volume, {volume.name}))
-        add_check = partial(self._checks.add, f"check of {volume.name}", self.storage[volume.name].checks.poll)
-        daemon.call_later(POLL_INTERVAL_S, add_check)  # after `resume`
+        scheduler = self._node.scheduler
+        storage = self.storage[volume.name]
+        self._polling[volume.name] = threading.Lock()
+        scheduler.repeat(TICK_S, storage.stall.probe)
+        scheduler.repeat(POLL_INTERVAL_S, partial(self._poll_unless_ended, volume, {volume.name}))
+        scheduler.repeat(POLL_INTERVAL_S, partial(self._check_unless_ended, storage), POLL_INTERVAL_S)  # after `resume`
+
+    def _poll_unless_ended(self, volume: Volume, unpolled_volumes: set[str]) -> None:
+        with self._polling[volume.name]:
+            if not self._ended.is_set():
+                poll_volume(self.replicator, self._guard, volume, unpolled_volumes)
+
+    def _check_unless_ended(self, storage: StorageWatch) -> None:
+        if not self._ended.is_set():
+            storage.checks.poll()
 
 
 def apply_spools(node: LocalNode, volumes: Iterable[Volume]) -> None:

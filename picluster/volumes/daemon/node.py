@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Generator, Iterable, Mapping
+from dataclasses import field
 from pathlib import Path
 from typing import Protocol
 
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.model.containers import Volume
 from picluster.core.model.volume_space import Space
+from picluster.volumes.daemon.scheduler import Scheduler
 from picluster.volumes.rules.lineage import Lineage
 from picluster.volumes.rules.messages import AnswerKind, Request
 from picluster.volumes.rules.mirror import Mirror
@@ -302,6 +304,7 @@ class LocalNode:
     """The services that run once at the address of a volume's services, and have processes here."""
     has_initial_data: Callable[[Volume], bool] = lambda _volume: True
     """Whether the directory at a volume's path has files. Raises OSError."""
+    scheduler: Scheduler = field(default_factory=Scheduler)
 
     def close_by_force(self, volume: Volume, unmount: Callable[[Volume], None]) -> None:
         """Kill the services that still use a volume, and then unmount it. Raises VolumeError.

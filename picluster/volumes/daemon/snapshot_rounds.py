@@ -1,6 +1,6 @@
 """Takes the snapshots of a volume that was opened here, and sends them to the other nodes.
 
-Each other node has a thread that works in rounds: take a snapshot, send its difference, delete the old one. One more thread
+Each other node has a task that works in rounds: take a snapshot, send its difference, delete the old one. One more task
 watches the data for reasons to start a round early (`picluster.volumes.rules.schedule`).
 """
 
@@ -10,12 +10,13 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
+from functools import partial
 
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
-from picluster.core.stagger import compute_staggered_pause_s
 from picluster.errors import VolumeError
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.scheduler import compute_pause_s
 from picluster.volumes.daemon.turn_state import NEVER_NS, PeerCopy, TurnState
 from picluster.volumes.rules.messages import ListSnapshots, OfferSnapshot, TakeSnapshot
 from picluster.volumes.rules.progress import Progress
@@ -44,12 +45,14 @@ class SnapshotRounds:
     """Copies one volume to the other nodes during one turn."""
 
     def __init__(self, node: LocalNode, volume: Volume, writer: RecordWriter, turn: TurnState, opened_ns: int) -> None:
-        """Read the volume's lineage and snapshots, without starting any thread. Raises VolumeError."""
+        """Read the volume's lineage and snapshots, without starting any task. Raises VolumeError."""
         self._node = node
         self._volume = volume
         self._writer = writer
         self._turn = turn
-        self._threads: dict[str, threading.Thread] = {}
+        self._receiving_peers: set[str] = set()
+        """The peers with a round under way."""
+        self._watch_problem = ""
         self._prompted_ns = NEVER_NS
         """When a change or a lack of space last called for an early round. Nobody waits for that round, so nodes whose
         rounds fail are not tried earlier."""
@@ -71,16 +74,14 @@ class SnapshotRounds:
         """Snapshots of earlier turns that other nodes may have."""
 
     def start(self) -> None:
-        threading.Thread(target=self._watch_data, daemon=True).start()
+        self._node.scheduler.add(self._watch_data, compute_pause_s(CHANGE_CHECK_S))
         for peer in self._turn.copies:
-            self._threads[peer] = threading.Thread(target=self._send_rounds, args=(peer,), daemon=True)
-            self._threads[peer].start()
+            self._turn.add_task(partial(self._send_round_if_due, peer))
 
     def await_last_round(self, peer: str) -> None:
-        """Wait for the peer's sending thread, after the turn has ended. Raises VolumeError if it is still sending."""
-        if (thread := self._threads.get(peer)) is not None:
-            thread.join(LAST_ROUND_S)
-            if thread.is_alive():
+        """Wait for the peer's last round, after the turn has ended. Raises VolumeError if that takes too long."""
+        with self._turn.changed:
+            if not self._turn.changed.wait_for(lambda: peer not in self._receiving_peers, LAST_ROUND_S):
                 raise VolumeError(f"an earlier transfer to {peer} is still under way")
 
     def find_last_in_sync_ns(self, copy: PeerCopy) -> int:
@@ -90,21 +91,16 @@ class SnapshotRounds:
 
     # ── between rounds ──────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _watch_data(self) -> None:
-        """Look for changes and lack of space every second while the volume is open, until the turn ends."""
-        problem = ""
-        while True:
-            pause_s = compute_staggered_pause_s(self._volume.name, CHANGE_CHECK_S, self._node.now_ns() / NS_PER_S)
-            with self._turn.changed:
-                if self._turn.changed.wait_for(lambda: self._turn.has_ended, pause_s):
-                    return
-            try:
-                if self._turn.is_open and not self._turn.is_lease_late:
-                    self._react_to_changes()
-            except (VolumeError, OSError) as error:
-                if str(error) != problem:
-                    problem = str(error)
-                    self._node.log(f"{self._volume.name}: {problem}")
+    def _watch_data(self) -> float | None:
+        """The step that looks for changes and lack of space while the volume is open."""
+        try:
+            if self._turn.is_open and not self._turn.is_lease_late:
+                self._react_to_changes()
+        except (VolumeError, OSError) as error:
+            if str(error) != self._watch_problem:
+                self._watch_problem = str(error)
+                self._node.log(f"{self._volume.name}: {error}")
+        return None if self._turn.has_ended else compute_pause_s(CHANGE_CHECK_S)
 
     def _react_to_changes(self) -> None:
         """Act if the data may have changed since the last snapshot: start an early round, free space, or flush old writes to
@@ -135,10 +131,10 @@ class SnapshotRounds:
             files.flush(self._volume)
 
     def _request_early_round(self) -> None:
-        """Wake the sending threads, so that those whose last round succeeded start another now."""
+        """Wake the sending tasks, so that those whose last round succeeded start another now."""
         with self._turn.changed:
             self._prompted_ns = self._node.now_ns()
-            self._turn.changed.notify_all()
+            self._turn.announce_change()
 
     def _make_room(self, *, is_urgent: bool) -> None:
         """Free space by replacing old snapshots, which hold the files that the service has deleted. The nodes that answer
@@ -165,36 +161,36 @@ class SnapshotRounds:
             copy.snapshot = ""
             copy.base = ""
             copy.confirmed_ns = NEVER_NS
-            self._turn.changed.notify_all()
+            self._turn.announce_change()
 
     # ── rounds ──────────────────────────────────────────────────────────────────────────────────────────────────────
 
-    def _send_rounds(self, peer: str) -> None:
-        """Send rounds to one peer whenever they are due, until the turn ends."""
+    def _send_round_if_due(self, peer: str) -> float | None:
+        """The step that sends rounds to one peer. None begins while the lease is late."""
         copy = self._turn.copies[peer]
-        while self._wait_for_round(copy):
-            try:
-                self._run_round(peer, copy)
-                problem = ""
-            except (VolumeError, OSError) as error:
-                problem = str(error)
-            if problem != copy.problem or copy.finished_round_ns == NEVER_NS:
-                self._node.log(f"{self._volume.name}: {problem or f'{peer} has a copy'}")
-            self._finish_round(copy, problem)
-            self._delete_obsolete_snapshots()
-
-    def _wait_for_round(self, copy: PeerCopy) -> bool:
-        """Wait until the copy's next round is due, and note its start. Return False if the turn has ended.
-
-        The wait goes on while the lease is late.
-        """
         with self._turn.changed:
-            while not self._turn.has_ended and not self._is_due(copy):
-                self._turn.changed.wait((copy.due_ns - self._node.now_ns()) / NS_PER_S)
-            self._turn.changed.wait_for(lambda: self._turn.has_ended or not self._turn.is_lease_late)
+            if self._turn.has_ended:
+                return None
+            if self._turn.is_lease_late:
+                return RETRY_S
+            if not self._is_due(copy):
+                return (copy.due_ns - self._node.now_ns()) / NS_PER_S
             copy.started_ns = self._node.now_ns()
             copy.active_ns = copy.started_ns
-            return not self._turn.has_ended
+            self._receiving_peers.add(peer)
+        try:
+            self._run_round(peer, copy)
+            problem = ""
+        except (VolumeError, OSError) as error:
+            problem = str(error)
+        if problem != copy.problem or copy.finished_round_ns == NEVER_NS:
+            self._node.log(f"{self._volume.name}: {problem or f'{peer} has a copy'}")
+        self._finish_round(copy, problem)
+        self._delete_obsolete_snapshots()
+        with self._turn.changed:
+            self._receiving_peers.remove(peer)
+            self._turn.changed.notify_all()
+        return 0.0
 
     def _is_due(self, copy: PeerCopy) -> bool:
         """Return whether a round for this copy should start now, by the schedule or on request."""
@@ -224,7 +220,7 @@ class SnapshotRounds:
             copy.finished_round_ns = copy.started_ns
             copy.progress = None
             copy.in_transfer = ()
-            self._turn.changed.notify_all()
+            self._turn.announce_change()
 
     def _compute_next_round_ns(self, copy: PeerCopy) -> int:
         """Return when the copy's next regular round starts.

@@ -1,13 +1,13 @@
 """Runs the copying of a volume from its opening on this node until its lease ends or its last changes have arrived.
 
-The threads of `snapshot_rounds` send the data. One more thread watches the lease and has `current_copies` write the record,
+The tasks of `snapshot_rounds` send the data. One more task watches the lease and has `current_copies` write the record,
 so that no transfer can delay that.
 """
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any
 
 from picluster.core.measures import NS_PER_S
@@ -18,6 +18,7 @@ from picluster.errors import VolumeError
 from picluster.volumes.daemon.current_copies import CurrentCopies
 from picluster.volumes.daemon.majority_record import MajorityRecord
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.scheduler import compute_pause_s
 from picluster.volumes.daemon.snapshot_rounds import LITTLE_BYTES, SnapshotRounds
 from picluster.volumes.daemon.turn_state import NEVER_NS, STALL_S, TurnState
 from picluster.volumes.daemon.volume_lease import LeaseState, VolumeLease
@@ -37,26 +38,27 @@ class Sender:
     """Copies a volume for one turn. It ends with the lease, or when the volume is closed and all copies have everything."""
 
     def __init__(self, node: LocalNode, record: MajorityRecord, volume: Volume, writer: RecordWriter) -> None:
-        """Prepare the copying for the writer's turn, without starting any thread. Raises VolumeError."""
+        """Prepare the copying for the writer's turn, without starting any task. Raises VolumeError."""
         self.writer = writer
         self._node = node
         self._record = record
         self._volume = volume
         self.lease = VolumeLease(node, volume.name)
         self.opened_ns = node.now_ns()
+        self._refresh_ns = NEVER_NS
         self._turn = TurnState(node, volume)
         self._rounds = SnapshotRounds(node, volume, writer, self._turn, self.opened_ns)
         self._current_copies = CurrentCopies(node, record, volume, writer, self._turn)
 
     def start(self, complete_nodes: Iterable[str], on_lease_end: Callable[[LeaseState], None]) -> None:
-        """Start the threads that watch the lease, write the record and send snapshots.
+        """Start the tasks that watch the lease, write the record and send snapshots.
 
         `complete_nodes` have all data. Other copies are of unknown age until their first round. `on_lease_end` is called
         when the lease is late, and when it has ended.
         """
         for peer in self._turn.copies.keys() & set(complete_nodes):
             self._turn.copies[peer].confirmed_ns = self._node.now_ns()
-        threading.Thread(target=self._watch_lease_and_record, args=(on_lease_end,), daemon=True).start()
+        self._turn.add_task(partial(self._watch_lease_and_record, on_lease_end), is_urgent=True)
         self._rounds.start()
 
     def await_last_round(self, peer: str) -> None:
@@ -96,7 +98,7 @@ class Sender:
                 self._turn.closed_ns = now_ns
                 self._turn.round_requested_ns = now_ns
                 self._write_closing_note(True)
-                self._turn.changed.notify_all()
+                self._turn.announce_change()
 
     def reopen(self) -> bool:
         """Continue the turn, since a service uses the volume again and no other node has opened it meanwhile. Return False
@@ -108,12 +110,12 @@ class Sender:
             return not self._turn.has_ended
 
     def end(self) -> None:
-        """Tell all threads of this sender to stop for good, without sending the last changes."""
+        """Tell all tasks of this sender to stop for good, without sending the last changes."""
         with self._turn.changed:
             if not self._turn.has_ended:
                 self._turn.has_ended = True
                 self._write_closing_note(False)
-                self._turn.changed.notify_all()
+                self._turn.announce_change()
 
     def catch_up(self, peer: str, report: Callable[[str], None]) -> None:
         """Send rounds to the peer until little is left, or until they get no shorter, as in a live migration. `report` gets
@@ -124,7 +126,7 @@ class Sender:
             with self._turn.changed:
                 asked_ns = self._node.now_ns()
                 self._turn.round_requested_ns = asked_ns
-                self._turn.changed.notify_all()
+                self._turn.announce_change()
                 while not self._turn.changed.wait_for(
                     lambda: self._turn.has_ended or copy.finished_round_ns >= asked_ns,  # noqa: B023  called at once
                     WATCH_S,
@@ -177,58 +179,52 @@ class Sender:
 
     # ── the lease and the record ──────────────────────────────────────────────────────────────────────────────────────
 
-    def _watch_lease_and_record(self, on_lease_end: Callable[[LeaseState], None]) -> None:
-        """Keep the voters' record up to date until the lease ends, or all peers have everything of the closed volume.
+    def _watch_lease_and_record(self, on_lease_end: Callable[[LeaseState], None]) -> float | None:
+        """The step that follows the lease, and keeps the voters' record up to date while that is valid.
 
-        `on_lease_end` is called with `LATE` when the lease becomes late, and with `ENDED` when it is over. The turn is ended
-        once all peers have everything.
+        `on_lease_end` is called once with `LATE` when the lease becomes late, and with `ENDED` when it is over. No rounds
+        begin while it is late, and one is requested after its renewal.
         """
-        node = self._node
-        refresh_ns = NEVER_NS
-        while not self._turn.has_ended:
-            if not self._await_lease(on_lease_end):
-                on_lease_end(LeaseState.ENDED)
-                return
-            if node.now_ns() >= refresh_ns:  # a voter may have missed the record, and the next opening may depend on it
-                refresh_ns = node.now_ns() + REFRESH_S * NS_PER_S
-                self._record.refresh(self._volume, self.writer)
-            judgement = self._current_copies.judge_copies()
-            current_nodes, is_sending = judgement
-            is_recorded = self._current_copies.write_record(current_nodes)
-            with self._turn.changed:
-                if self._current_copies.judge_copies() != judgement and is_recorded:
-                    continue
-                if self._turn.closed_ns is not None and not self._turn.has_ended:
-                    self._write_closing_note(
-                        is_sending
-                        or self._current_copies.judge_copies() != judgement
-                        or self._current_copies.is_record_overdue(self._turn.closed_ns)
-                    )
-                    if is_recorded and len(self.list_complete_peers()) == len(self._turn.copies):
-                        self.end()
-                        return
-                self._turn.changed.wait(self._compute_wait_s())
-
-    def _await_lease(self, on_lease_end: Callable[[LeaseState], None]) -> bool:
-        """Wait while the lease is late and the services are paused. Return whether the lease goes on.
-
-        `on_lease_end` is called once, when the lease becomes late. If it is then renewed, a round is requested. The turn's
-        `is_lease_late` is set until that renewal, which holds back new rounds.
-        """
-        while (state := self.lease.read_state()) is LeaseState.LATE and self.is_open:
-            if not self._turn.is_lease_late:
-                self._turn.is_lease_late = True
+        turn = self._turn
+        if turn.has_ended and not turn.is_lease_late:
+            return None
+        state = self.lease.read_state()
+        if state is LeaseState.LATE and self.is_open:
+            if not turn.is_lease_late:
+                turn.is_lease_late = True
                 on_lease_end(state)
-            with self._turn.changed:
-                self._turn.changed.wait(LATE_WATCH_S)
-        if state is not LeaseState.VALID or self._turn.has_ended:
-            return False
-        if self._turn.is_lease_late:
-            with self._turn.changed:
-                self._turn.is_lease_late = False
-                self._turn.round_requested_ns = self._node.now_ns()
-                self._turn.changed.notify_all()
-        return True
+            return LATE_WATCH_S
+        if state is not LeaseState.VALID or turn.has_ended:
+            on_lease_end(LeaseState.ENDED)
+            return None
+        if turn.is_lease_late:
+            with turn.changed:
+                turn.is_lease_late = False
+                turn.round_requested_ns = self._node.now_ns()
+                turn.announce_change()
+        return self._update_record()
+
+    def _update_record(self) -> float | None:
+        """Return when to call this again. The turn is ended once all peers have everything of the closed volume."""
+        if self._node.now_ns() >= self._refresh_ns:  # a voter may have missed the record, and the next opening may need it
+            self._refresh_ns = self._node.now_ns() + REFRESH_S * NS_PER_S
+            self._record.refresh(self._volume, self.writer)
+        judgement = self._current_copies.judge_copies()
+        current_nodes, is_sending = judgement
+        is_recorded = self._current_copies.write_record(current_nodes)
+        with self._turn.changed:
+            if self._current_copies.judge_copies() != judgement and is_recorded:
+                return 0.0
+            if self._turn.closed_ns is not None and not self._turn.has_ended:
+                self._write_closing_note(
+                    is_sending
+                    or self._current_copies.judge_copies() != judgement
+                    or self._current_copies.is_record_overdue(self._turn.closed_ns)
+                )
+                if is_recorded and len(self.list_complete_peers()) == len(self._turn.copies):
+                    self.end()
+                    return None
+            return self._compute_wait_s()
 
     def _compute_wait_s(self) -> float:
         """Return how long the watch may sleep: until the lease or a copy expires, and `WATCH_S` at most."""
@@ -237,7 +233,9 @@ class Sender:
             self.lease.end_ns - now_ns,
             *(self._turn.compute_expiry_ns(copy) - now_ns for copy in self._turn.copies.values()),
         ]
-        return min([WATCH_S, *(remaining_ns / NS_PER_S for remaining_ns in remaining_times_ns if remaining_ns > 0)])
+        return min(
+            [compute_pause_s(WATCH_S), *(remaining_ns / NS_PER_S for remaining_ns in remaining_times_ns if remaining_ns > 0)]
+        )
 
     def _write_closing_note(self, is_closing: bool) -> None:
         """Write or clear the note that tells the executor that the last changes are still being sent."""

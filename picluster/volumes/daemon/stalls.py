@@ -7,7 +7,6 @@ power cut at that moment.
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
 from typing import Protocol
 
@@ -17,8 +16,6 @@ TICK_S = 1.0
 HANGING_TICKS = 25
 """A worn card pauses for up to ten seconds and goes on. Ticks are counted, not seconds: a replicator that was stopped for a
 while knows nothing about that time."""
-IDLE_S = 30.0
-"""How long the probing thread waits for the next tick. If late ticks ended it, its restarts would make them later still."""
 
 
 class Probe(Protocol):
@@ -35,13 +32,11 @@ class Probe(Protocol):
 
 
 class StallDetector:
-    """Detects that the storage of one volume hangs or is read-only."""
+    """Detects that the storage of one volume hangs or is read-only. Two threads call `tick` and `probe` equally often."""
 
     def __init__(self, probe: Probe, now_ns: Callable[[], int]) -> None:
         self._probe = probe
         self._now_ns = now_ns
-        self._probing: threading.Thread | None = None
-        self._has_ticked = threading.Event()
         self._ticks = 0
         """The number of ticks since the storage last worked."""
         self._worked_ns = now_ns()
@@ -60,22 +55,8 @@ class StallDetector:
         return self._worked_ns if self.fault else None
 
     def tick(self) -> None:
-        """Count one tick, and have the storage probed in the background. This never blocks."""
+        """Count one tick. This never blocks."""
         self._ticks += 1
-        if self._probing is None or not self._probing.is_alive():
-            self._probing = threading.Thread(target=self._probe_at_ticks, daemon=True)
-            self._probing.start()
-        else:
-            self._has_ticked.set()
-
-    def _probe_at_ticks(self) -> None:
-        """Probe the storage at each tick, until no more come. The thread stays, since starting one costs more than a
-        probe."""
-        while True:
-            self.probe()
-            self._has_ticked.clear()
-            if not self._has_ticked.wait(IDLE_S):
-                return
 
     def probe(self) -> None:
         """Probe the storage once, and reset the count of ticks unless it is read-only or stuck. This may block.

@@ -34,6 +34,8 @@ class StorageWatch:
         self._report_failure = report_failure
         self._blocks = blocks
         self._fault = ""
+        self._noted: tuple[object, ...] = ()
+        """What the notes on faults and wear say."""
 
     def answer(self, request: AskHealth | DigestBlock) -> CopyHealth | Digest:
         """Answer another node with the health of this node's copy, or with the digest of a block. Raises OSError."""
@@ -53,6 +55,10 @@ class StorageWatch:
             storage = "disk" if self._volume.disk_on(node.name) else "card"
             advice = f"Check the power supply of {node.name}, reboot it, and replace that {storage} if it happens again"
             self._report_failure(f"The storage of {name} {self._fault} on {node.name}. {advice}")
+        findings = (self._fault, self.checks.gives_way, self.checks.worn_nodes)
+        if findings == self._noted:
+            return
+        self._noted = findings
         damage = make_reason(Code.COPY_DAMAGED, name) if self.checks.gives_way else None
         node.write_note(
             fault_note_name(name), encode_reasons(make_reason(Code.STORAGE_FAILED, self._fault) if self._fault else damage)

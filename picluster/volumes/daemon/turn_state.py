@@ -1,4 +1,4 @@
-"""The state that the threads of a volume's sender share (`picluster.volumes.daemon.snapshot_sender`)."""
+"""The state that the tasks of a volume's sender share (`picluster.volumes.daemon.snapshot_sender`)."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from picluster.core.measures import NS_PER_S
 from picluster.core.model.containers import Volume
 from picluster.volumes.daemon.node import LocalNode
+from picluster.volumes.daemon.scheduler import Step, Task
 from picluster.volumes.rules.progress import Progress
 from picluster.volumes.rules.schedule import SlowRounds
 
@@ -55,7 +56,9 @@ class TurnState:
         self._volume = volume
         self.copies = {peer: PeerCopy(SlowRounds(volume.copy_s)) for peer in volume.nodes if peer != node.name}
         self.changed = threading.Condition()
-        """The condition on which the threads wait for a change of this state."""
+        """The lock of this state, on which requests wait for its changes."""
+        self.tasks: list[Task] = []
+        """The tasks that run after each change."""
         self.has_ended = False
         self.is_lease_late = False
         """Whether the lease is late. Nothing is sent or recorded then."""
@@ -69,6 +72,16 @@ class TurnState:
     def is_open(self) -> bool:
         """Whether the volume is in use: it was not closed, and the turn has not ended."""
         return not self.has_ended and self.closed_ns is None
+
+    def announce_change(self) -> None:
+        """Wake all that wait for a change. The caller holds `changed`."""
+        self.changed.notify_all()
+        for task in self.tasks:
+            self._node.scheduler.wake(task)
+
+    def add_task(self, step: Step, *, is_urgent: bool = False) -> None:
+        with self.changed:
+            self.tasks.append(self._node.scheduler.add(step, is_urgent=is_urgent))
 
     def has_stalled(self, copy: PeerCopy, since_ns: int) -> bool:
         """Return whether the transfer to a copy has made no progress for `STALL_S`, counted from `since_ns` at the

@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 
 from picluster.core.signal_orders import Order
-from picluster.core.system.daemon import Daemon, Job, RegularJobs
+from picluster.core.system.daemon import Daemon, Job
 from picluster.core.system.file_changes import watch_file_changes
 from picluster.core.system.request_socket import RequestSocket
 from picluster.errors import VolumeError
@@ -126,37 +126,3 @@ def test_a_file_that_is_replaced_is_noticed(daemon, tmp_path):
     with watch_file_changes(daemon, [file], look):
         daemon.run()
     assert seen == ["old", "new"]
-
-
-def test_a_regular_job_starts_one_thread_and_its_end_is_awaited(daemon):
-    threads = []
-
-    def note_thread():
-        threads.append(threading.current_thread())
-        if len(threads) == 10:
-            daemon.stop()
-
-    jobs = RegularJobs(daemon, 0.001)
-    jobs.add("note", note_thread)
-    daemon.run()
-    jobs.end(PATIENCE_S)
-    [thread] = set(threads)
-    assert not thread.is_alive()
-
-
-def test_a_regular_job_that_hangs_holds_up_no_other(daemon):
-    released = threading.Event()
-    starts = []
-
-    def count():
-        starts.append("quick")
-        if starts.count("quick") >= 5 and "hanging" in starts:
-            daemon.stop()
-
-    jobs = RegularJobs(daemon, 0.001)
-    jobs.add("hanging", lambda: (starts.append("hanging"), released.wait(PATIENCE_S)))
-    jobs.add("quick", count)
-    daemon.run()
-    jobs.end(0.0)
-    released.set()
-    assert starts.count("hanging") == 1

@@ -108,6 +108,7 @@ def test_a_file_system_that_is_blocked_hangs_until_it_works_again(pi):
     stall = StallDetector(StorageProbe(pi.volume, pi.place), lambda: next(clock))
     stall.probe()
     with frozen(pi.volume.path):
+        threading.Thread(target=stall.probe).start()
         for _ in range(HANGING_TICKS):
             assert stall.fault == ""
             stall.tick()
