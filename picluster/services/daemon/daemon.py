@@ -7,7 +7,7 @@ the kernel has to work.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 from picluster.core.frozen import replace
 from picluster.core.model.executor_messages import (
@@ -28,9 +28,9 @@ from picluster.services.daemon.service_monitor import ASK_NS, STATUS_NS, Service
 from picluster.services.daemon.status_reporter import StatusReporter
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.effects import Effect, Freeze, Kill, Permit, Reset, Start, Stop, Thaw
-from picluster.services.rules.lifecycle import ServiceLifecycle
+from picluster.services.rules.lifecycle import IDLE_NS, ServiceLifecycle
 from picluster.services.rules.pauses import KillCause
-from picluster.services.rules.unit_view import GONE, UNKNOWN
+from picluster.services.rules.unit_view import GONE, UNKNOWN, UnitView
 
 REST_FACTOR = 5
 """After a pass the executor rests so many times as long. With its real-time priority, it would otherwise take the processor
@@ -63,6 +63,12 @@ class Executor:
         self._knows_all_services = False
         """Whether the agent has named all services. The agent would consider those missing that a report lacks."""
         self._maintenance = False
+        self._last_guard: Guard | None = None
+        self._quiet_until_ns = 0
+        """No pass is needed before then, unless something happens. It is 0 while services start or stop."""
+        self._notes_stamp = 0
+        self._watched: Mapping[str, UnitView] = {}
+        """The last views of the services that need a lease."""
         self._due_ns = 0
         self._rested_ns = 0
         self.pause_s = 0.0
@@ -92,8 +98,8 @@ class Executor:
     def turn(self) -> None:
         """Run one pass of the main loop: handle requests, observe the services, act by the rules, and report to the agent.
 
-        A pass that is not due yet ends after the requests, if these only renew leases and systemd has no news. Afterwards
-        `pause_s` says how long the next pass can wait.
+        A pass that is not due yet ends after the requests, if these only repeat earlier ones and systemd has no news. While
+        all is quiet, a pass is due only for the next report. Afterwards `pause_s` says how long the next turn can wait.
         """
         world = self._world
         has_news = world.systemd.read()
@@ -103,12 +109,20 @@ class Executor:
             self._carry_out(self._handle_request(request))
         if has_news:
             self._due_ns = min(self._due_ns, self._rested_ns)
+            self._quiet_until_ns = 0
+        elif self._due_ns <= (now_ns := world.now_ns()) and self._is_still_quiet(now_ns):
+            self._due_ns = min(now_ns + IDLE_NS, self._quiet_until_ns)
         if (remaining_ns := self._due_ns - world.now_ns()) > 0:
             # systemd also sends signals about units that a query made it load. To query again after each signal would be an
             # endless loop, in a process with real-time priority.
             self.pause_s = remaining_ns / 1e9
-            return
+        else:
+            self._run_pass()
+
+    def _run_pass(self) -> None:
+        world = self._world
         began_ns = world.now_ns()
+        self._notes_stamp = world.notes_stamp()
         views = self._monitor.observe_services([drain.unit for drain in self._draining.values()])
         now_ns = world.now_ns()
         self._carry_out(self._lifecycle.follow_leases(world.leases()))  # Read after the clock, as this process may stall.
@@ -126,6 +140,9 @@ class Executor:
         watched = {task.name: views[task.name] for task in guarded}
         now_ns = world.now_ns()
         pause_ns = min(self._lifecycle.compute_tick_delay_ns(now_ns, watched), ASK_NS if self._draining else STATUS_NS)
+        is_quiet = pause_ns == IDLE_NS and not (effects or any(self._lifecycle.pauses)) and self._are_at_rest(views)
+        self._quiet_until_ns = self._reporter.due_ns if is_quiet else 0
+        self._watched = watched
         rest_ns = min(REST_FACTOR * (now_ns - began_ns), LONGEST_REST_NS)
         if self._lifecycle.has_deadline_before(now_ns + 2 * LONGEST_REST_NS, watched):
             rest_ns = 0
@@ -134,10 +151,29 @@ class Executor:
         self._due_ns = now_ns + pause_ns
         self.pause_s = pause_ns / 1e9
 
+    def _are_at_rest(self, views: Mapping[str, UnitView]) -> bool:
+        """Tell whether the services that should run here do, and no other one starts or stops."""
+        held = self._lifecycle.list_held_services()
+        return all(
+            view.state == "active" and view.has_processes and not view.crashing
+            if name in held and not self._tasks[name].stopped
+            else view.state in ("active", "inactive", "failed")
+            for name, view in views.items()
+        )
+
+    def _is_still_quiet(self, now_ns: int) -> bool:
+        """Tell whether no lease is about to end, no service has got a process, and no note of the replicator has changed."""
+        return (
+            now_ns < self._quiet_until_ns
+            and not self._lifecycle.has_deadline_before(now_ns + IDLE_NS, self._watched)
+            and self._world.notes_stamp() == self._notes_stamp
+            and not any(self._world.processes.pids(name) for name, view in self._watched.items() if not view.has_processes)
+        )
+
     def _is_renewal(self, request: Request) -> bool:
-        """Tell whether the request only prolongs a lease. Each address has several a second, which need no look at
-        services."""
-        if isinstance(request, Extend):
+        """Tell whether the request only prolongs a lease, or repeats the list of services. These come all the time, and need
+        no look at services."""
+        if isinstance(request, Extend) or (self._knows_all_services and request == self._last_guard):
             return True
         if not isinstance(request, Hold) or request.maintenance != self._maintenance:
             return False
@@ -148,6 +184,7 @@ class Executor:
         match request:
             case Guard():
                 self._knows_all_services = True
+                self._last_guard = request
                 self._set_maintenance(on=request.maintenance)
                 self._guard_services(request.tasks)
                 for removed in set(self._lifecycle.pauses) - {task.name for task in request.tasks}:

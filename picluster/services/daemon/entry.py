@@ -33,7 +33,7 @@ from picluster.services.system.shares import Shares, list_shares_in_check
 from picluster.services.system.systemd_bus import Systemd
 from picluster.services.system.used_devices import UsedDevices
 from picluster.volumes.system.drbd_kernel import release_suspended_writes
-from picluster.volumes.system.replicator_socket import read_note
+from picluster.volumes.system.replicator_socket import read_note, read_notes_stamp
 
 CONFIGURATION = Path("/etc/picluster/agent.toml")
 """The configuration file that the agent's unit names."""
@@ -78,6 +78,7 @@ def run_executor() -> None:
             reset=partial(reset_board, journal),
             emit=log,
             volume_note=read_note,
+            notes_stamp=read_notes_stamp,
             own_note=read_service_note,
             used_devices=partial(card.ask, UsedDevices(ServiceProcesses().pids).list_devices, unknown=tuple[str, ...]()),
             detail=systemd.detail,

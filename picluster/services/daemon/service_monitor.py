@@ -25,6 +25,8 @@ ASK_NS = 40_000_000
 """Shortest time between two queries to systemd: its answers wake the executor up, too."""
 STATUS_NS = 2_000_000_000
 """Interval of status reports to the agent while nothing changes."""
+ASK_ALL_NS = 20_000_000_000
+"""Interval of queries about units that are stopped and have no process."""
 ABSENT_VIEW_NS = 400_000_000
 PODMAN_KILL_MARGIN_S = 2
 """Podman kills a container this long before its `stop_s` is over."""
@@ -107,7 +109,7 @@ class ServiceMonitor:
         now_ns = self._world.now_ns()
         if now_ns >= self._asked_ns + ASK_NS:
             self._asked_ns = now_ns
-            if asks_for_all := now_ns >= self._asked_all_ns + STATUS_NS:
+            if asks_for_all := now_ns >= self._asked_all_ns + ASK_ALL_NS:
                 self._asked_all_ns = now_ns
             units = (task.unit for task in self._tasks.values() if asks_for_all or not self._is_dormant(task))
             systemd.request_states([*units, *other_units])

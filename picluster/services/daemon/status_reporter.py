@@ -45,6 +45,11 @@ class StatusReporter:
         self._last_reports: tuple[ServiceReport, ...] = ()
         self._last_report_ns = 0
 
+    @property
+    def due_ns(self) -> int:
+        """When the next report is due, even if nothing changes."""
+        return self._last_report_ns + STATUS_NS
+
     def record_kill(self, kill: Kill, now_ns: int) -> KillCause:
         """Remember for the reports why the service was killed, and return that cause.
 

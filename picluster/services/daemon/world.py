@@ -96,6 +96,8 @@ class ExecutorDependencies:
     """Writes a line to the journal."""
     volume_note: Callable[[str], str | None] = lambda _volume: ""
     """Returns the replicator's note on why a volume's copy here cannot be used: empty if it can, None if not known yet."""
+    notes_stamp: Callable[[], int] = lambda: 0
+    """Returns a number that changes with any note of the replicator."""
     end_wait: Callable[[str], None] = lambda _volume: None
     """Ends the waiting of writes to a volume whose other copy is silent. A killed process could not end before."""
     detail: Callable[[str, str], str | None] = lambda _unit, _name: ""

@@ -47,7 +47,7 @@ FIXED = struct.Struct("<4BIII")
 LARGEST_MESSAGE = 1 << 20
 MOST_UNSENT_BYTES = 1 << 18
 POLLED = (STATE, "NRestarts")
-TRUSTED_S = {"active": 2.0, "activating": 0.5}
+TRUSTED_S = {"active": 20.0, "activating": 0.5}
 """How long a polled property is trusted in these states, unless a signal comes. systemd signals each change of a unit."""
 
 

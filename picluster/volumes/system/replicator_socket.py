@@ -47,3 +47,10 @@ def read_note(volume: str, run_dir: Path = RUN_DIR) -> str | None:
     with suppress(OSError):
         return read_small(f"{run_dir}/{volume}.note").decode()
     return None
+
+
+def read_notes_stamp(run_dir: Path = RUN_DIR) -> int:
+    """Return when a note was last replaced or removed, or 0 if there has been none."""
+    with suppress(OSError):
+        return run_dir.stat().st_mtime_ns
+    return 0

@@ -12,6 +12,7 @@ from picluster.core.model.service_notes import start_note_name
 from picluster.core.model.services import ServiceState
 from picluster.core.model.volume_notes import format_opening_note, opening_note_name
 from picluster.services.daemon.daemon import Executor
+from picluster.services.daemon.service_monitor import ASK_ALL_NS
 from picluster.services.daemon.start_permits import Permits
 from picluster.services.daemon.world import ExecutorDependencies
 from picluster.services.rules.lifecycle import IDLE_NS
@@ -215,7 +216,7 @@ def test_systemd_is_rarely_asked_about_a_service_that_runs_elsewhere(board):
 
     board.hears(Guard((HOME,)))
     assert queries_in_ten_turns() == 0
-    board.now_ns += 2 * S
+    board.now_ns += ASK_ALL_NS
     assert queries_in_ten_turns() == 1
     board.hears(Hold("web", board.now_ns + 60 * S, (HOME,)))
     board.systemd.states[HOME.unit] = "inactive"
@@ -464,6 +465,7 @@ def test_it_does_not_answer_each_word_of_systemd_with_a_question(board):
         board.executor.turn()
         board.now_ns += S // 1_000
     assert not looks
+    board.now_ns = began_ns + 2 * S
     board.executor.turn()
     assert looks
 
@@ -572,3 +574,46 @@ def test_a_new_executor_does_not_report_a_running_service_as_stopping_before_its
     restarted(board, away_s=1)
     board.hears(Guard((HOME,)))
     assert board.told() == {"home": ServiceState.RUNNING}
+
+
+def let_rest(board, seconds, tasks=(HOME,)):
+    """Turns as the executor asks for them, with an agent that renews the lease. Returns how many were whole passes."""
+    passes, end_ns = 0, board.now_ns + round(seconds * S)
+    while board.now_ns < end_ns:
+        board.now_ns += min(S // 4, round(board.executor.pause_s * S) + 1)
+        board.waiting += [Guard((HOME,)), *([Hold("home", board.now_ns + 3 * S, tasks)] if tasks else [])]
+        board.systemd.queries.clear()
+        asked_ns = board.executor._monitor._asked_ns
+        board.executor.turn()
+        passes += board.executor._monitor._asked_ns != asked_ns
+    return passes
+
+
+@pytest.mark.parametrize("tasks", [(HOME,), ()], ids=["holder", "successor"])
+def test_at_rest_services_are_looked_at_only_for_each_report(board, tasks):
+    board.systemd.talks = False
+    let_rest(board, 4, tasks)
+    board.said.clear()
+    assert let_rest(board, 20, tasks) == len(board.said) == 10
+
+
+@pytest.mark.parametrize("phase_s", [0, 0.5, 1, 1.5])
+@pytest.mark.parametrize("event", ["its lease ends", "it starts without a lease"])
+def test_rest_delays_no_kill(board, event, phase_s):
+    board.systemd.talks, killed_ns = False, []
+    board.world.processes.kill = lambda _name: killed_ns.append(board.now_ns)
+    let_rest(board, 4 + phase_s, (HOME,) if event == "its lease ends" else ())
+    board.systemd.states[HOME.unit] = "active"
+    board.systemd.stop = lambda _unit: None
+    began_ns = board.now_ns
+    let_rest(board, 1.8, ())
+    assert killed_ns[0] - began_ns <= 1.501 * S
+
+
+def test_a_note_of_the_replicator_ends_the_rest(board):
+    board.systemd.talks = False
+    board.executor = Executor(replace(board.world, notes_stamp=lambda: hash(board.note)))
+    let_rest(board, 4.1, ())
+    assert let_rest(board, 1, ()) == 0
+    board.note = "changed"
+    assert let_rest(board, 0.5, ()) == 1
