@@ -62,7 +62,15 @@ from picluster.core.interfaces import (
 )
 from picluster.core.model.events import Event, EventKind, LoggedEvent, Severity
 from picluster.core.model.inventory import FloatingAddress
-from picluster.core.model.messages import Connected, DataReports, Fragment, Heartbeat, Probe, Services
+from picluster.core.model.messages import (
+    Bundle,
+    Connected,
+    DataReports,
+    Fragment,
+    Heartbeat,
+    Probe,
+    Services,
+)
 from picluster.core.model.snapshot import ClusterSnapshot, EventView, NodeView
 from picluster.errors import KernelError, TransitionError
 from picluster.failover.effects import Effect
@@ -236,7 +244,8 @@ class Agent:
         now_ns = clock.now_ns()
         if now_ns >= self.member.deadline_ns:
             self._late_renewals.note_turn(now_ns, max(self.member.deadline_ns, self._heartbeats.due_ns))
-            self._carry_out(self.member.tick(now_ns))
+            with self._effects.batch():
+                self._carry_out(self.member.tick(now_ns))
         self.latency_meter.turn()
         if self.member.fences:
             self._carry_out(self._silent_holders.turn(clock.now_ns()))
@@ -295,6 +304,10 @@ class Agent:
                 self._connections.receive_connections(clock.now_ns(), received.message)
             elif isinstance(received.message, DataReports):
                 self.services.receive_peer_data(clock.now_ns(), received.message, received.sender)
+            elif isinstance(received.message, Bundle):
+                with self._effects.batch():
+                    for message in received.message.messages:
+                        self._carry_out(self.member.receive(clock.now_ns(), received.sender, received.incarnation, message))
             elif not isinstance(received.message, Heartbeat | Fragment | Probe):
                 # A voter counts its grant from now on, so the clock is read after the claim was taken from the socket.
                 now_ns = clock.now_ns()

@@ -5,7 +5,8 @@ Safety depends on their order: a node stops answering for an address before it s
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 
 from picluster.agent.granted_terms import GrantedTerms
 from picluster.agent.hosting.service_leases import ServiceLeases
@@ -14,6 +15,7 @@ from picluster.agent.messenger import Messenger
 from picluster.core.interfaces import AddressKeeper, Clock
 from picluster.core.model.events import Event, EventKind, Severity
 from picluster.core.model.inventory import FloatingAddress
+from picluster.core.model.messages import Claim, Grant
 from picluster.errors import KernelError
 from picluster.failover.effects import (
     Announce,
@@ -75,6 +77,48 @@ class EffectRunner:
         """The time of the next attempt, for each interface on which sending failed."""
         self._gateway_questions: dict[int, str] = {}
         """The address for which the gateway was asked, by the number of the question."""
+        self._is_batching = False
+        self._unsent: dict[str, list[Claim | Grant]] = {}
+        """The messages of the present batch, by receiver."""
+        self._extensions: dict[str, Hold] = {}
+        """The longer leases of the present batch, by address."""
+
+    @contextmanager
+    def batch(self) -> Iterator[None]:
+        """Collect the renewals of this block, so that they share their datagrams and the kernel's transactions.
+
+        A claim, a grant and a longer lease are as safe when they come late. Any other effect waits for those before it.
+        """
+        self._is_batching = True
+        try:
+            yield
+        finally:
+            self._is_batching = False
+        self._finish_batch()
+
+    def _add_to_batch(self, effect: Effect) -> bool:
+        """Return False if the effect cannot wait. Those before it have been carried out then."""
+        me = self._messenger.identity.node
+        if isinstance(effect, Send) and isinstance(effect.message, Claim | Grant) and effect.to != me:
+            self._unsent.setdefault(effect.to, []).append(effect.message)
+            return True
+        if isinstance(effect, Hold) and 0 < self._held_until_ns.get(effect.address, 0) < effect.until_ns:
+            self._extensions[effect.address] = effect
+            return True
+        if isinstance(effect, LetGo):
+            self._extensions.pop(effect.address, None)
+        self._finish_batch()
+        return False
+
+    def _finish_batch(self) -> None:
+        unsent, self._unsent = self._unsent, {}
+        for receiver, messages in unsent.items():
+            self._messenger.send_together(self._clock.now_ns(), receiver, messages)
+        holds, self._extensions = list(self._extensions.values()), {}
+        if len(holds) > 1:
+            self._keeper.begin_renewals({hold.address: hold.until_ns for hold in holds})
+        if holds:
+            self._hold_addresses(holds)
 
     def retry_address_removals(self) -> None:
         """Try again to remove the addresses that the kernel has failed to take off this machine."""
@@ -100,6 +144,8 @@ class EffectRunner:
         failed_addresses: set[str] = set()
         all_removed = True
         for effect in effects:
+            if self._is_batching and all_removed and self._add_to_batch(effect):
+                continue
             if isinstance(effect, LetGo):
                 all_removed = (
                     self._remove_address(self._placement.get_floating_address(effect.address), may_return=effect.may_return)
@@ -166,7 +212,7 @@ class EffectRunner:
     def _run_on_keeper(self, effect: Prepare | Hold | Announce | Probe | AskGateway) -> bool:
         """Carry out an effect by the address keeper. Returns False if the address could not be held."""
         if isinstance(effect, Hold):
-            return self._hold_address(effect)
+            return self._hold_addresses([effect])
         if isinstance(effect, Prepare):
             self._keeper.prepare(self._placement.get_floating_address(effect.address))
         elif isinstance(effect, Announce):
@@ -184,22 +230,26 @@ class EffectRunner:
         else:
             self._messenger.send(now_ns, effect.to, effect.message)
 
-    def _hold_address(self, effect: Hold) -> bool:
-        """Keep the address on this machine until its lease ends, and pass the lease on to its services.
+    def _hold_addresses(self, effects: Sequence[Hold]) -> bool:
+        """Keep the addresses on this machine until their leases end, and pass the leases on to their services.
 
-        Returns False, after telling the failover rules, if the address could not be held.
+        Returns False if one could not be held. The failover rules hear of that last, since they may give up others too.
         """
-        try:
-            if self._keeper.hold(self._placement.get_floating_address(effect.address), effect.until_ns):
-                self._stuck_addresses.pop(effect.address, None)
-                self._held_until_ns[effect.address] = effect.until_ns
-                self._services.hold_address(effect.address, effect.until_ns, effect.alone_since_ns)
-                return True
-            reason = ""
-        except KernelError as error:
-            reason = str(error)
-        self.run(self._member.handle_hold_failure(self._clock.now_ns(), effect.address, reason))
-        return False
+        failures = {}
+        for effect in effects:
+            try:
+                if self._keeper.hold(self._placement.get_floating_address(effect.address), effect.until_ns):
+                    self._stuck_addresses.pop(effect.address, None)
+                    self._held_until_ns[effect.address] = effect.until_ns
+                else:
+                    failures[effect.address] = ""
+            except KernelError as error:
+                failures[effect.address] = str(error)
+        if held := [effect for effect in effects if effect.address not in failures]:
+            self._services.hold_addresses(held)
+        for address, reason in failures.items():
+            self.run(self._member.handle_hold_failure(self._clock.now_ns(), address, reason))
+        return not failures
 
     def _remove_address(self, floating: FloatingAddress, *, may_return: bool = False) -> bool:
         """Take the address off this machine, and have its services stopped, or paused if it `may_return`.

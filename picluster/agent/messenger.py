@@ -7,7 +7,7 @@ exception: a node that was given up has to learn that, also if it has left the i
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from random import Random
 
@@ -23,6 +23,8 @@ from picluster.core.model.events import Event
 from picluster.core.model.inventory import Inventory, Role
 from picluster.core.model.membership import PeerView
 from picluster.core.model.messages import (
+    Bundle,
+    Claim,
     DataReports,
     Dead,
     Envelope,
@@ -40,6 +42,7 @@ from picluster.failover.configuration_step import supersedes
 from picluster.failover.membership.path_choice import Networks
 from picluster.failover.membership.peer_link import PeerLink, silent_after_ns
 from picluster.failover.wire import Codec, Keyring, WireFault
+from picluster.failover.wire.body import MOST_BUNDLED
 from picluster.failover.wire.fragments import Reassembly, split_into_fragments
 from picluster.failover.wire.releases import FIRST_RELEASE, find_wire_support
 from picluster.failover.wire.vitals import trim_vitals_for_release
@@ -135,6 +138,15 @@ class Messenger:
         datagram = self._codec.encode(envelope)
         for endpoint in targets:
             self._datagrams.send(endpoint, datagram)
+
+    def send_together(self, now_ns: int, to: str, messages: Sequence[Claim | Grant]) -> None:
+        """Send the messages in as few datagrams as the peer can read. A silent one may come back with older software."""
+        link = self.links.get(to)
+        heartbeat = link.heartbeat if link is not None and link.is_heard(now_ns) else None
+        size = MOST_BUNDLED if heartbeat and find_wire_support(heartbeat.version).bundles else 1
+        for first in range(0, len(messages), size):
+            part = tuple(messages[first : first + size])
+            self.send(now_ns, to, Bundle(part) if len(part) > 1 else part[0])
 
     def review_paths(self, now_ns: int, peers: Iterable[str], networks: Networks) -> None:
         """Probe for better paths to these nodes, which are about to get a heartbeat. Of two nodes only the first by name

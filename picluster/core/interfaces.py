@@ -153,6 +153,9 @@ class AddressKeeper(Protocol):
         if the address is held already. False, with the gate closed, if that time passed before the call was done."""
         ...
 
+    def begin_renewals(self, until_ns: Mapping[str, int]) -> None:
+        """Do at once what the next calls of `hold` for these held addresses have in common. A failure is left to them."""
+
     def let_go(self, floating: FloatingAddress) -> None:
         """Stop answering: close the gate, then remove the address. Does nothing where it is not held. If the lease has not
         ended yet, TCP connections to the address are reset first, so that their clients reconnect."""
@@ -291,6 +294,9 @@ class Executor(Protocol):
     def ask(self, request: Request) -> bool:
         """Send the request without waiting. False where no executor receives it."""
         ...
+
+    def ask_together(self, requests: Sequence[Request]) -> None:
+        """Do what `ask` does for each, with one change of the firewall and of the record of leases."""
 
     def answers(self) -> list[Answer]:
         """Return the executor's messages that have arrived since the last call, without waiting."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from picluster.agent.hosting.data_handovers import DataHandovers
 from picluster.agent.hosting.executor_requests import ExecutorRequests
@@ -14,9 +14,10 @@ from picluster.agent.hosting.service_catalog import ServiceCatalog
 from picluster.agent.hosting.service_states import ServiceStates
 from picluster.agent.hosting.user_orders import UserOrders
 from picluster.core.interfaces import Executor
-from picluster.core.model.executor_messages import Drain, Drained, Leave, Left
+from picluster.core.model.executor_messages import Drain, Drained, Leave, Left, Request
 from picluster.core.model.inventory import Inventory
 from picluster.core.model.services import RunMode, Service, ServiceState, drain_unit
+from picluster.failover import effects
 
 SLOW_STOP_S = 5
 """How much longer than its `stop_s` a service that leaves the inventory is waited for."""
@@ -60,24 +61,24 @@ class ServiceLeases:
         """Addresses whose services have ended, without an executor that reports it."""
         self._removal_deadline_ns = 0
 
-    def hold_address(self, address: str, until_ns: int, alone_since_ns: int = 0) -> None:
-        """Tell the executor that the address is held until `until_ns`, so that its services start or keep running.
+    def hold_addresses(self, holds: Iterable[effects.Hold]) -> None:
+        """Tell the executor until when the addresses are held, so that their services start or keep running."""
+        requests = (self._prepare_hold(hold.address, hold.until_ns, hold.alone_since_ns) for hold in holds)
+        self._executor.ask_together([request for request in requests if request is not None])
 
-        No other node has held it since `alone_since_ns`. After a boot, nothing starts until the voters' orders are known.
-        """
+    def _prepare_hold(self, address: str, until_ns: int, alone_since_ns: int) -> Request | None:
+        """After a boot, nothing starts until the voters' orders are known."""
         is_new = address not in self.held_addresses
         self.held_addresses.add(address)
         if address not in self._catalog.service_addresses:
-            return
+            return None
         self._outbox.has_news = self._outbox.has_news or is_new
         is_informed = self._kept_orders.may_start_services(self._catalog.inventory.configuration.voters)
         if not is_informed and not any(self._executor.runs(task.name) for task in self._tasks.build_run_once_tasks(address)):
-            return  # they may have been stopped while this node was off
-        request = self._requests.build_hold_request(
+            return None  # they may have been stopped while this node was off
+        return self._requests.build_hold_request(
             address, until_ns, maintenance=self._orders.maintained, alone_since_ns=alone_since_ns
         )
-        if request is not None:
-            self._executor.ask(request)
 
     def release_address(self, address: str, *, may_return: bool = False) -> None:
         """Have the services of an address that is no longer held ended, or paused if it `may_return` and that is safe."""

@@ -11,7 +11,7 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -81,10 +81,23 @@ class AgentEnd:
 
         A lease in the request is first recorded, and that of a `Hold` is passed to the kernel's gate.
         """
-        if isinstance(request, Hold) and request.tasks and self._make_gate is not None:
-            self._open_gate(self._make_gate, request)
-        if isinstance(request, Hold | Extend):
-            self._leases.record_lease(request)
+        self._apply_leases([request])
+        return self._send(request)
+
+    def ask_together(self, requests: Sequence[Request]) -> None:
+        """Implements `picluster.core.interfaces.Executor`. Each is a datagram, which an executor of 0.7.0 can read."""
+        self._apply_leases(requests)
+        for request in requests:
+            self._send(request)
+
+    def _apply_leases(self, requests: Sequence[Request]) -> None:
+        holds = (request for request in requests if isinstance(request, Hold))
+        until_ns = {task.name: hold.until_ns for hold in holds for task in hold.tasks}
+        if until_ns and self._make_gate is not None:
+            self._open_gate(self._make_gate, until_ns)
+        self._leases.record_lease(*(request for request in requests if isinstance(request, Hold | Extend)))
+
+    def _send(self, request: Request) -> bool:
         datagram = encode_executor_message(request)
         for socket_path in (
             (str(REPLICATOR_SOCKET),) if isinstance(request, SendData) else (self._lab_executor, self._executor)
@@ -94,15 +107,15 @@ class AgentEnd:
                 return True
         return False
 
-    def _open_gate(self, make_gate: MakeGate, hold: Hold) -> None:
-        """Let the services of `hold` send packets until their lease ends. After a kernel error the gate is no longer used.
+    def _open_gate(self, make_gate: MakeGate, until_ns: dict[str, int]) -> None:
+        """Let these services send packets until their leases end. After a kernel error the gate is no longer used.
 
         Services without a control group of version 2 are left out.
         """
-        groups = {task.name: group for task in hold.tasks if (group := self._processes.get_v2_group(task.name))}
+        groups = {name: group for name in until_ns if (group := self._processes.get_v2_group(name))}
         try:
             self._gate = self._gate or make_gate()
-            self._gate.open(groups, hold.until_ns)
+            self._gate.open(groups, until_ns)
         except (KernelError, OSError):
             self._make_gate = None  # docs/guides/services.md describes what is not covered then
 

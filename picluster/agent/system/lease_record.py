@@ -61,20 +61,21 @@ class LeaseRecord:
         self._services: dict[str, list[str]] = {}
         """The names of the services of each address."""
 
-    def record_lease(self, request: Hold | Extend) -> None:
-        """Write the request's lease to the file, for each service of its address.
+    def record_lease(self, *requests: Hold | Extend) -> None:
+        """Write each request's lease to the file, for each service of its address.
 
         A record that cannot be renewed is removed, or a new permit would be judged by the history of an old lease. The
         executor's permits then count alone.
         """
-        if isinstance(request, Hold):
-            self._services[request.address] = [task.name for task in request.tasks]
-            for task in request.tasks:
-                self._set_lease(task.name, ServiceLease(request.until_ns, request.alone_since_ns, task.may_pause))
-        else:
-            for name in self._services.get(request.address, ()):
-                self._set_lease(name, replace(self._leases[name], until_ns=request.until_ns))
-        if not self._services.get(request.address):
+        for request in requests:
+            if isinstance(request, Hold):
+                self._services[request.address] = [task.name for task in request.tasks]
+                for task in request.tasks:
+                    self._set_lease(task.name, ServiceLease(request.until_ns, request.alone_since_ns, task.may_pause))
+            else:
+                for name in self._services.get(request.address, ()):
+                    self._set_lease(name, replace(self._leases[name], until_ns=request.until_ns))
+        if not any(self._services.get(request.address) for request in requests):
             return
         try:
             self._write_file()

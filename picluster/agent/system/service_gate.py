@@ -64,8 +64,8 @@ class ServiceGate:
         except OSError as error:
             raise KernelError(f"the kernel cannot silence services ({error.strerror})") from error
 
-    def open(self, groups: Mapping[str, tuple[Path, int]], until_ns: int) -> None:
-        """Let these services send packets until `until_ns` (CLOCK_BOOTTIME); after that the kernel drops them.
+    def open(self, groups: Mapping[str, tuple[Path, int]], until_ns: Mapping[str, int]) -> None:
+        """Let these services send packets until their `until_ns` (CLOCK_BOOTTIME); after that the kernel drops them.
 
         `groups` has each service's control group and the group's level. Raises KernelError if the kernel does not support
         such rules.
@@ -75,7 +75,7 @@ class ServiceGate:
         for name, (group_path, level) in groups.items():
             with suppress(FileNotFoundError):
                 existing_groups[name] = (group_path.stat().st_ino, level)
-        self._until_ns.update(dict.fromkeys(existing_groups, until_ns))
+        self._until_ns.update((name, until_ns[name]) for name in existing_groups)
         try:
             if any(self._installed_groups.get(name) != group for name, group in existing_groups.items()):
                 self._installed_groups |= existing_groups

@@ -280,11 +280,18 @@ class Probe:
     is_answer: bool = False
 
 
+@frozen_dataclass
+class Bundle:
+    """The claims or grants for several addresses in one datagram. Each counts as if it had come alone."""
+
+    messages: tuple[Claim | Grant, ...]
+
+
 LeaseMessage = Claim | Grant | Refusal | Offer | Release
 """The messages that decide about the lease of an address."""
 FencingMessage = Unheard | Dead
 """The messages about a holder that has fallen silent (`picluster.failover.fencing`)."""
-Message = Heartbeat | Services | DataReports | Fragment | Connected | Probe | LeaseMessage | FencingMessage
+Message = Heartbeat | Services | DataReports | Fragment | Connected | Probe | Bundle | LeaseMessage | FencingMessage
 
 
 @frozen_dataclass

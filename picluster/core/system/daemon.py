@@ -69,8 +69,8 @@ class Job:
 class Daemon:
     """The event loop of a daemon.
 
-    Only the main thread may create and use it, except for `call_soon`, `fail` and `stop`. Sources, sockets and timers are forgotten
-    when `run` returns, so a daemon that reads its files again sets them up again.
+    Only the main thread may create and use it, except for `call_soon`, `fail` and `stop`. Sources, sockets and timers are
+    forgotten when `run` returns, so a daemon that reads its files again sets them up again.
     """
 
     def __init__(self) -> None:

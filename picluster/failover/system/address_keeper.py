@@ -28,7 +28,7 @@ reading detects it.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 
 from picluster.core.conditions.reasons import Code, make_reason
@@ -166,6 +166,13 @@ class KernelAddressKeeper:
             if not self._lacks_own_address(floating):
                 now_ns = self._clock.now_ns()
                 self._addresses.refresh(floating, now_ns, now_ns)
+
+    def begin_renewals(self, until_ns: Mapping[str, int]) -> None:
+        """Extend the gates of these held addresses in one transaction. After a failure, `hold` tries each alone."""
+        if self._gate is not None:
+            with suppress(KernelError):
+                held = {name: end_ns for name, end_ns in until_ns.items() if name in self._until_ns}
+                self._gate.extend_together(Moment(time.time_ns(), self._clock.now_ns()), held)
 
     def hold(self, floating: FloatingAddress, until_ns: int) -> bool:
         """Take the address or renew its lease in the kernel until `until_ns`. Return False, with the address removed, if

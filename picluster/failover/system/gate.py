@@ -60,7 +60,7 @@ import ipaddress
 import itertools
 import struct
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple, Self
 
@@ -90,6 +90,7 @@ from picluster.failover.system.gate_rules import (
     Renewal,
     build_address_rules,
     families_of,
+    join_renewals,
     match_outside_lease,
     prepare_renewal,
     set_names_of,
@@ -179,6 +180,8 @@ class Gate:
         """When the leases of open addresses end (CLOCK_BOOTTIME), by name."""
         self._wall_end_ns: dict[str, int] = {}
         """When the latest lease of each address ends, by the wall clock."""
+        self._extended_ns: dict[str, int] = {}
+        """The leases that `extend_together` has put into the kernel, until `open` is called with them."""
         self._generation = known or KnownGeneration()
         self._expected_rules: list[bytes] = []
         """Our rules as the kernel reported them after their creation."""
@@ -233,6 +236,8 @@ class Gate:
         name = floating.name
         if self._covered.get(name) is not floating:
             self.cover(floating)
+        if self._extended_ns.pop(name, None) == until_ns == self._until_ns.get(name):
+            return
         end_ns = now.wall_ns + until_ns - now.boot_ns
         # By either clock: the other set must not stay open longer than this lease.
         is_shorter = until_ns < self._until_ns.get(name, 0) or end_ns < self._wall_end_ns.get(name, 0)
@@ -243,6 +248,27 @@ class Gate:
         renewal.fill(*self._encode_lease(now, until_ns))
         self._commit_renewal(renewal, now)
         self._next_set[name] = 1 - set_index
+
+    def extend_together(self, now: Moment, leases: Mapping[str, int]) -> None:
+        """Do the work of the next `open` of each of these addresses, by name, in one transaction. That is left to `open`
+        for a lease that does not grow by both clocks. Raises KernelError."""
+        wall_offset_ns = now.wall_ns - now.boot_ns
+        longer = {
+            name: until_ns
+            for name, until_ns in leases.items()
+            if until_ns > self._until_ns.get(name, until_ns) and until_ns + wall_offset_ns > self._wall_end_ns[name]
+        }
+        renewals = []
+        for name, until_ns in longer.items():
+            self._until_ns[name] = until_ns
+            self._wall_end_ns[name] = until_ns + wall_offset_ns
+            renewals.append(self._renewals[name][self._next_set[name]])
+            renewals[-1].fill(*self._encode_lease(now, until_ns))
+        if renewals:
+            self._commit_renewal(join_renewals(renewals), now)
+        self._extended_ns = longer
+        for name in longer:
+            self._next_set[name] = 1 - self._next_set[name]
 
     def shut(self, floating: FloatingAddress) -> None:
         """Block the address at once. This has no effect if it is blocked already or not covered. Raises KernelError.

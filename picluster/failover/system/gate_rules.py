@@ -6,9 +6,11 @@
 from __future__ import annotations
 
 import struct
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from picluster.core.model.inventory import FloatingAddress
+from picluster.core.system.network.netlink import HEADER, NLM_F_ACK
 from picluster.core.system.network.nftables import (
     DROP,
     NFPROTO_ARP,
@@ -49,6 +51,8 @@ class Renewal:
     timeouts: tuple[int, ...]
     generation: int
     """Offset of the ruleset's generation, four bytes."""
+    last_change: slice
+    """The place of the last message before the batch's end."""
 
     def fill(self, end: bytes, timeout_ms: bytes) -> None:
         """Write the lease's encoded end and timeout into the prepared batch."""
@@ -84,7 +88,22 @@ def prepare_renewal(floating: FloatingAddress, set_to_fill: str, *sets_to_empty:
         changes.append(fill_set(family, TABLE, set_to_fill, END_MARK, TIMEOUT_MARK, start))
     prepared = bytearray(encode_batch(*changes, if_still=GENERATION_MARK))
     (generation_at,) = _find_offsets(prepared, GENERATION_MARK)
-    return Renewal(prepared, _find_offsets(prepared, END_MARK), _find_offsets(prepared, TIMEOUT_MARK), generation_at)
+    changes_end = HEADER.unpack_from(prepared)[0] + sum(map(len, changes))
+    offsets = _find_offsets(prepared, END_MARK), _find_offsets(prepared, TIMEOUT_MARK)
+    return Renewal(prepared, *offsets, generation_at, slice(changes_end - len(changes[-1]), changes_end))
+
+
+def join_renewals(renewals: Sequence[Renewal]) -> Renewal:
+    """Return one batch with the changes of these filled ones. Only its last change asks for an acknowledgement."""
+    *others, last = renewals
+    changes_start = HEADER.unpack_from(last.batch)[0]
+    joined = last.batch[:changes_start]
+    for renewal in others:
+        length, kind, flags, *numbers = HEADER.unpack_from(renewal.batch, renewal.last_change.start)
+        header_at = len(joined) + renewal.last_change.start - changes_start
+        joined += renewal.batch[changes_start : renewal.last_change.stop]
+        HEADER.pack_into(joined, header_at, length, kind, flags & ~NLM_F_ACK, *numbers)
+    return Renewal(joined + last.batch[changes_start:], (), (), last.generation, slice(0))
 
 
 def _build_ip_rules(floating: FloatingAddress, set_id: int, table: str) -> list[bytes]:

@@ -75,6 +75,9 @@ class LoopbackAddressKeeper:
     def prepare(self, floating: FloatingAddress) -> None:
         """Do nothing, since a bound port answers at once."""
 
+    def begin_renewals(self, until_ns: Mapping[str, int]) -> None:
+        """Ports have nothing in common."""
+
     def hold(self, floating: FloatingAddress, until_ns: int) -> bool:
         """Bind the address's port, or keep it, until `until_ns`. Return False, with the port closed, if that time has
         passed.

@@ -9,6 +9,7 @@ import struct
 from collections.abc import Callable
 
 from picluster.core.model.messages import (
+    Bundle,
     Claim,
     Connected,
     DataReport,
@@ -68,6 +69,9 @@ _KIND_CONNECTED = 11
 _KIND_FRAGMENT = 12
 _KIND_GRANT_WITH_HISTORY = 13
 _KIND_PROBE = 14
+_KIND_BUNDLE = 15
+MOST_BUNDLED = 20
+"""So many claims fit into a datagram, with the longest names."""
 _REPORT = struct.Struct("!BIBII")
 _NO_PERCENT = 0xFF
 _NO_AGE = 0xFFFF_FFFF
@@ -169,6 +173,9 @@ def _write_message(message: Message, room: int, sequence: int) -> tuple[int, byt
             return _KIND_RELEASE, fixed + write_name(message.address) + write_optional_name(message.successor)
         case Offer():
             return _KIND_OFFER, _OFFER.pack(CAUSE_CODES[message.cause]) + write_name(message.address)
+        case Bundle():
+            parts = (_write_message(part, room, sequence) for part in message.messages)
+            return _KIND_BUNDLE, bytes([len(message.messages)]) + b"".join(bytes([kind]) + data for kind, data in parts)
         case Heartbeat():
             return _KIND_HEARTBEAT, write_heartbeat(message, room, sequence)
         case _:
@@ -269,10 +276,27 @@ def _read_probe(body: bytes, offset: int) -> tuple[Probe, int]:
     return Probe(number, (False, True)[is_answer]), offset + _PROBE.size
 
 
-_READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
-    _KIND_HEARTBEAT: read_heartbeat,
+def _read_bundle(body: bytes, offset: int) -> tuple[Bundle, int]:
+    count = body[offset]
+    offset += 1
+    if not 2 <= count <= MOST_BUNDLED:
+        raise make_malformed_error(f"a bundle of {count} messages")
+    messages = []
+    for _ in range(count):
+        message, offset = _BUNDLED_READERS[body[offset]](body, offset + 1)
+        messages.append(message)
+    return Bundle(tuple(messages)), offset
+
+
+_BUNDLED_READERS: dict[int, Callable[[bytes, int], tuple[Claim | Grant, int]]] = {
     _KIND_CLAIM: _read_claim,
     _KIND_GRANT: _read_grant,
+    _KIND_GRANT_WITH_HISTORY: _read_grant_with_history,
+}
+_READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
+    **_BUNDLED_READERS,
+    _KIND_BUNDLE: _read_bundle,
+    _KIND_HEARTBEAT: read_heartbeat,
     _KIND_REFUSAL: _read_refusal,
     _KIND_RELEASE: _read_release,
     _KIND_OFFER: _read_offer,
@@ -282,6 +306,5 @@ _READERS: dict[int, Callable[[bytes, int], tuple[Message, int]]] = {
     _KIND_DATA: read_data_reports,
     _KIND_CONNECTED: read_connected,
     _KIND_FRAGMENT: read_fragment,
-    _KIND_GRANT_WITH_HISTORY: _read_grant_with_history,
     _KIND_PROBE: _read_probe,
 }

@@ -21,6 +21,7 @@ class WireSupport:
     grant_history: bool
     fallbacks: bool
     """Whether the agent answers probes, and knows that the note of a node on Wi-Fi is no fault."""
+    bundles: bool
 
 
 @lru_cache(maxsize=16)
@@ -38,4 +39,5 @@ def find_wire_support(version: str) -> WireSupport:
         fragments=is_at_least(4),
         grant_history=is_at_least(6),
         fallbacks=is_at_least(8),
+        bundles=is_at_least(8),
     )

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from random import Random
 
 from picluster.core.frozen import frozen_dataclass
-from picluster.core.model.messages import FencingMessage, LeaseMessage
+from picluster.core.model.messages import Claim, FencingMessage, Grant, LeaseMessage
 from picluster.lab.simulation.network import Network
 from picluster.lab.simulation.safety_checker import Oracle
 from picluster.lab.simulation.timeline import Journal, Timeline
@@ -63,9 +63,21 @@ class Surroundings:
     """The function that is called with a node whose agent has started."""
     moves: Counter[str] = field(default_factory=Counter)
     """How often an address was taken, by cause."""
+    has_bundles: bool = False
+    """Whether the claims or grants that a node sends to a peer at one moment are lost, delayed and repeated together."""
+    _last_bundles: dict[tuple[str, str], tuple[int, list[int]]] = field(default_factory=dict)
+    """The time and the delays of the last such datagram, by sender and receiver."""
 
     def send(self, receiver: str, packet: Packet) -> None:
         """Send one datagram, which may be lost, late or repeated."""
         deliver = self.post[receiver]
-        for delay_ns in self.network.draw_delays_ns(packet.sender, receiver):
+        for delay_ns in self._draw_delays_ns(receiver, packet):
             self.timeline.call_later(delay_ns, deliver, packet)
+
+    def _draw_delays_ns(self, receiver: str, packet: Packet) -> Iterable[int]:
+        ends = packet.sender, receiver
+        if not (self.has_bundles and isinstance(packet.message, Claim | Grant) and self.older.isdisjoint(ends)):
+            return self.network.draw_delays_ns(*ends)
+        if ends not in self._last_bundles or self._last_bundles[ends][0] != self.timeline.now_ns:
+            self._last_bundles[ends] = self.timeline.now_ns, list(self.network.draw_delays_ns(*ends))
+        return self._last_bundles[ends][1]

@@ -1,7 +1,7 @@
 """Runs the regular work of all volumes on a few threads.
 
-One thread does whatever is due, step after step. A second one takes over the rest if a step does not return soon, as during a
-transfer or on a disk that hangs. So each step that blocks costs a thread, and delays the others only briefly.
+One thread does whatever is due, step after step. A second one takes over the rest if a step does not return soon, as during
+a transfer or on a disk that hangs. So each step that blocks costs a thread, and delays the others only briefly.
 """
 
 from __future__ import annotations

@@ -6,6 +6,7 @@ import pytest
 
 from picluster.agent.effect_runner import EffectRunner
 from picluster.core.model.events import Event, EventKind, Severity
+from picluster.core.model.messages import Grant
 from picluster.errors import KernelError
 from picluster.failover import effects as to
 from picluster.failover.voter import Holder
@@ -13,6 +14,8 @@ from picluster.failover.voter import Holder
 SECOND, NOW_NS = 10**9, 100 * 10**9
 HOLD, ANNOUNCE, LET_GO = to.Hold("web", NOW_NS + SECOND), to.Announce("web", NOW_NS + 1), to.LetGo("web")
 TOOK, SEND = to.Emit(Event(EventKind.TOOK, Severity.INFO, "", "web")), to.Send("pi2", None)
+LONGER, LONGER_DNS = (to.Hold(name, HOLD.until_ns + 1) for name in ("web", "dns"))
+GRANT = to.Send("pi2", Grant("web", 1))
 COPY, REFUSED = to.CopyData("web", "pi2"), KernelError("refused")
 
 
@@ -57,7 +60,7 @@ def runner_with(answers):
         (
             [to.Prepare("web"), HOLD, ANNOUNCE, TOOK],
             {},
-            "kernel.prepare kernel.hold services.hold_address kernel.announce TOOK",
+            "kernel.prepare kernel.hold services.hold_addresses kernel.announce TOOK",
         ),
         ([HOLD, ANNOUNCE, TOOK], {"kernel.hold": False}, "kernel.hold member.handle_hold_failure"),
         ([HOLD, ANNOUNCE, to.Probe("dns")], {"kernel.hold": REFUSED}, "kernel.hold member.handle_hold_failure kernel.probe"),
@@ -66,12 +69,12 @@ def runner_with(answers):
         (
             [HOLD, LET_GO, SEND],
             {},
-            "kernel.hold services.hold_address last-look kernel.let_go services.release_address wire.send",
+            "kernel.hold services.hold_addresses last-look kernel.let_go services.release_address wire.send",
         ),
         (
             [to.Hold("web", NOW_NS + SECOND // 20), LET_GO],
             {},
-            "kernel.hold services.hold_address kernel.let_go services.release_address",
+            "kernel.hold services.hold_addresses kernel.let_go services.release_address",
         ),
         (
             [LET_GO, SEND, to.LetGo("dns"), TOOK],
@@ -119,3 +122,22 @@ def test_a_mute_interface_gets_another_chance_after_5_s(later_ns, expected):
     calls.clear()
     runner.retry_interfaces(NOW_NS + later_ns)
     assert calls == expected
+
+
+@pytest.mark.parametrize(
+    ("effects", "expected"),
+    [
+        ([LONGER, GRANT, LONGER_DNS, GRANT], "wire.send_together kernel.begin_renewals kernel.hold kernel.hold HOLD"),
+        ([LONGER, ANNOUNCE], "kernel.hold HOLD kernel.announce"),
+        ([LONGER, HOLD], "kernel.hold HOLD kernel.hold HOLD"),
+        ([LONGER, LET_GO, SEND], "last-look kernel.let_go services.release_address wire.send"),
+        ([GRANT, SEND, GRANT], "wire.send_together wire.send wire.send_together"),
+    ],
+)
+def test_a_batch_joins_only_renewals_and_never_holds_what_it_has_let_go(effects, expected):
+    runner, calls = runner_with({})
+    runner.run([HOLD, to.Hold("dns", HOLD.until_ns)])
+    calls.clear()
+    with runner.batch():
+        runner.run(effects)
+    assert calls == expected.replace("HOLD", "services.hold_addresses").split()

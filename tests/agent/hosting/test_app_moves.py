@@ -12,6 +12,7 @@ from picluster.core.model.containers import service_of_unit
 from picluster.core.model.messages import Services
 from picluster.core.model.service_notes import end_note_name
 from picluster.core.model.services import ServiceReport, ServiceState
+from picluster.failover import effects
 from picluster.inventory import load
 from picluster.inventory.app_parts import group_services_into_apps
 from picluster.services.daemon.daemon import Executor
@@ -51,6 +52,9 @@ class Pi:
 
     def ask(self, request):
         return not self.to_executor.append(request)
+
+    def ask_together(self, requests):
+        self.to_executor += requests
 
     def requests(self):
         return [self.to_executor.pop(0) for _ in range(len(self.to_executor))]
@@ -100,7 +104,7 @@ class Home:
         for _ in range(time_s):
             self.now_s, now_ns = self.now_s + 1, (self.now_s + 1) * S
             holder, other = sorted(self.pis.values(), key=lambda pi: pi.name != self.holders[-1])
-            holder.services.leases.hold_address("web", now_ns + 9 * S)
+            holder.services.leases.hold_addresses([effects.Hold("web", now_ns + 9 * S)])
             has_left = holder.live()
             other.live()
             for one, two in ((holder, other), (other, holder)):
@@ -122,7 +126,7 @@ class Home:
         self.holders.append("pi2")
         for _ in range(time_s):
             self.now_s += 1
-            self.pis["pi2"].services.leases.hold_address("web", (self.now_s + 9) * S)
+            self.pis["pi2"].services.leases.hold_addresses([effects.Hold("web", (self.now_s + 9) * S)])
             self.pis["pi2"].live()
             self.pis["pi2"].services.reporter.build_reports(self.now_s * S)
         self.pis["pi1"] = Pi(self, "pi1")

@@ -15,6 +15,7 @@ from picluster.core.conditions.notes import encode_reasons
 from picluster.core.conditions.reasons import Code, make_reason
 from picluster.core.model.messages import DataReports
 from picluster.core.model.service_notes import DAMAGE_NOTE
+from picluster.failover import effects
 from picluster.failover.fitness import Fitness
 from picluster.failover.succession import Succession
 from picluster.failover.wire.fragments import Reassembly, split_into_fragments
@@ -77,7 +78,7 @@ class Home:
             now_ns = self.now_s * S
             holder = self.pis[self.holders[-1]] if self.holders else None
             if holder:
-                holder.services.leases.hold_address("web", now_ns + 9 * S)
+                holder.services.leases.hold_addresses([effects.Hold("web", now_ns + 9 * S)])
             has_left = [pi for pi in self.pis.values() if pi.live()]
             self.exchange_reports()
             if holder is None and self.now_s > 13:

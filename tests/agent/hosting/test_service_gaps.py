@@ -6,6 +6,7 @@ from picluster.core.conditions.reasons import Code, Reason
 from picluster.core.model.events import EventKind
 from picluster.core.model.services import ServiceReport, ServiceState
 from picluster.core.texts.moves import describe_move_time
+from picluster.failover import effects
 from tests.agent.hosting.test_services import holding
 
 
@@ -34,7 +35,7 @@ def test_a_move_is_timed_until_its_service_answers():
     bench.agent.services.leases.release_address("web")
     bench.executor.say(ServiceReport("home", ServiceState.STARTING))
     bench.step()
-    bench.agent.services.leases.hold_address("web", bench.clock.ns + 10**9)
+    bench.agent.services.leases.hold_addresses([effects.Hold("web", bench.clock.ns + 10**9)])
     bench.run(100)
 
     def move():

@@ -10,6 +10,7 @@ from picluster.core.model.executor_messages import Drain, Drained, Extend, Guard
 from picluster.core.model.messages import Heartbeat, Services
 from picluster.core.model.services import ServiceOrder, ServiceReport, ServiceState
 from picluster.core.model.vitals import Vitals
+from picluster.failover import effects
 from tests.agent.support.workbench import Bench, inventory, releases
 
 pytestmark = pytest.mark.slow
@@ -307,7 +308,7 @@ def test_an_agent_that_begins_anew_remembers_what_was_stopped():
     bench = Bench(more=HOME)
     bench.boot.orders = (ServiceOrder("home", 4, True),)
     services = LocalServices(bench.executor, bench.boot, "pi1", bench.inventory)
-    services.leases.hold_address("web", 1)
+    services.leases.hold_addresses([effects.Hold("web", 1)])
     assert requests(bench, Hold)[-1].tasks == (replace(TASKS[0], stopped=True),)
 
 

@@ -165,6 +165,9 @@ class NoKernel:
 
     def prepare(self, floating: FloatingAddress) -> None: ...
 
+    def begin_renewals(self, _until_ns) -> None:
+        pass
+
     def hold(self, floating: FloatingAddress, until_ns: int) -> bool:  # noqa: ARG002  nothing is held
         return True
 
@@ -201,6 +204,10 @@ class NoExecutor:
 
     def answers(self) -> list[Answer]:
         return []
+
+    def ask_together(self, requests) -> None:
+        for request in requests:
+            self.ask(request)
 
     def runs(self, _service: str) -> bool:
         return False

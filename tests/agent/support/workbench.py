@@ -21,7 +21,7 @@ from picluster.core.model.events import Event, EventKind, LoggedEvent
 from picluster.core.model.executor_messages import Answer, Guard, Request, Status
 from picluster.core.model.inventory import FloatingAddress, Inventory, IPAddress, Role
 from picluster.core.model.local_network import NetworkInterface
-from picluster.core.model.messages import Claim, Grant, Heartbeat, Message, Release, TcpClient
+from picluster.core.model.messages import Bundle, Claim, Grant, Heartbeat, Message, Release, TcpClient
 from picluster.core.model.services import MaintenanceOrder, ServiceOrder, ServiceReport, ServiceState
 from picluster.errors import KernelError
 from picluster.failover.wire import Codec, Keyring
@@ -159,6 +159,9 @@ class Keeper:
     def prepare(self, floating: FloatingAddress) -> None:
         """What is seen of it is `hold`."""
 
+    def begin_renewals(self, _until_ns) -> None:
+        pass
+
     def hold(self, floating: FloatingAddress, _until_ns: int) -> bool:
         if self.late:
             self.record.append(("hold too late", floating.name))
@@ -266,6 +269,10 @@ class Executor:
     def fileno(self) -> int:
         return 104
 
+    def ask_together(self, requests) -> None:
+        for request in requests:
+            self.ask(request)
+
     def runs(self, service: str) -> bool:
         return service in self.running
 
@@ -312,6 +319,10 @@ class Clients:
         del self.waiting[service]
 
 
+def unbundle(message: Message) -> tuple[Message, ...]:
+    return message.messages if isinstance(message, Bundle) else (message,)
+
+
 class Puppet:
     """A peer of the agent. It believes, and is believed, as any other node; it votes yes unless told to be `mute`."""
 
@@ -336,9 +347,9 @@ class Puppet:
 
     def listen(self) -> None:
         for received in self.messenger.receive(self.bench.clock.ns):
-            self.heard.append(received.message)
-            if isinstance(received.message, Claim) and not self.mute:
-                self.say(Grant(received.message.address, received.message.number, received.message.ask), received.sender)
+            self.heard += (messages := unbundle(received.message))
+            grants = [Grant(claim.address, claim.number, claim.ask) for claim in messages if isinstance(claim, Claim)]
+            self.messenger.send_together(self.bench.clock.ns, received.sender, [] if self.mute else grants)
 
     def heard_of(self, kind: type[Message]) -> list[Message]:
         return [message for message in self.heard if isinstance(message, kind)]
@@ -392,7 +403,7 @@ class Bench:
                 words.append((f"told {entry.kind.value}", entry.address))
             elif isinstance(entry, tuple) and entry[0] == "sent":
                 envelope = self.codec.decode(entry[2])
-                words.append((f"sent {type(envelope.message).__name__.lower()}", envelope.receiver))
+                words += ((f"sent {type(part).__name__.lower()}", envelope.receiver) for part in unbundle(envelope.message))
             elif isinstance(entry, tuple):
                 words.append(tuple(str(part) for part in entry))
         return words

@@ -1,6 +1,7 @@
 """The gates of addresses and of services change one ruleset."""
 
 import json
+import re
 import subprocess
 import time
 from pathlib import Path
@@ -18,7 +19,7 @@ from picluster.core.system.network.nftables import (
 )
 from picluster.failover.system.gate import Gate, KnownGeneration, Moment
 from picluster.failover.system.gate_rules import TABLE
-from tests.failover.system.scene import FLOATING, MS, Scene
+from tests.failover.system.scene import BOTH, FLOATING, MS, Scene
 from tests.support.isolation import isolated
 
 
@@ -31,15 +32,15 @@ def test_renewals_of_services_are_no_foreign_change_and_hide_none() -> None:
         services = ServiceGate(known)
         groups = {"home": (Path("/"), 1)}
         until_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME) + 600_000 * MS
-        services.open(groups, until_ns)
+        services.open(groups, {"home": until_ns})
         for _ in range(3):
             addresses.open(FLOATING, Moment.now(), until_ns)
-            services.open(groups, until_ns)
+            services.open(groups, {"home": until_ns})
             assert known.number == read_generation(netlink)
         assert not addresses.take_restored_flag()
         for service_until_ns in (until_ns, 0, 0):  # the last one changes nothing
             netlink.commit(encode_batch(delete_table(NFPROTO_INET, TABLE)))
-            services.open(groups, service_until_ns)
+            services.open(groups, {"home": service_until_ns})
             addresses.open(FLOATING, Moment.now(), until_ns)
             assert addresses.take_restored_flag()
 
@@ -50,10 +51,10 @@ def test_a_renewal_restores_the_rules_of_all_services_after_a_flush() -> None:
     services = ServiceGate()
     until_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME) + 600_000 * MS
     for name in ("home", "diary"):
-        services.open({name: (Path("/"), 1)}, until_ns)
+        services.open({name: (Path("/"), 1)}, {name: until_ns})
     before = subprocess.check_output(["nft", "--terse", "list", "ruleset"])
     subprocess.run(["nft", "flush", "ruleset"], check=True)
-    services.open({"home": (Path("/"), 1)}, until_ns)
+    services.open({"home": (Path("/"), 1)}, {"home": until_ns})
     assert subprocess.check_output(["nft", "--terse", "list", "ruleset"]) == before != b""
 
 
@@ -77,7 +78,39 @@ def test_a_gate_without_a_lease_is_restored_too() -> None:
 def test_the_kernel_gets_the_timeout_of_a_services_lease() -> None:
     services = ServiceGate()
     for lease_s in (1_000, 5_000):
-        services.open({"home": (Path("/"), 1)}, time.clock_gettime_ns(time.CLOCK_BOOTTIME) + lease_s * 1_000 * MS)
+        services.open({"home": (Path("/"), 1)}, {"home": time.clock_gettime_ns(time.CLOCK_BOOTTIME) + lease_s * 1_000 * MS})
         listing = subprocess.check_output(["nft", "--json", "list", "set", "inet", "picluster-services", "home"])
         [element] = json.loads(listing)["nftables"][1]["set"]["elem"]
         assert lease_s - 100 < element["elem"]["timeout"] <= lease_s
+
+
+@pytest.mark.needs("root", "nft")
+@isolated
+def test_leases_that_are_renewed_together_take_one_transaction_and_end_as_if_alone() -> None:
+    def renew(gate, turn, *, is_joint):
+        now = Moment(2_000_000_000 * 1_000 * MS, 0)
+        leases = {floating.name: (turn + number) * 3_600_000 * MS for number, floating in enumerate(BOTH)}
+        if is_joint:
+            gate.extend_together(now, leases)
+        for floating in BOTH:
+            gate.open(floating, now, leases[floating.name])
+
+    def play(*, is_joint):
+        gate, rulesets, transactions = Gate(), [], []
+        gate.cover(*BOTH)
+        for turn in (1, 2, 3, 2, 4, 5):
+            if turn == 4:
+                subprocess.run(["nft", "flush", "ruleset"], check=True)
+            before = read_generation(netlink)
+            renew(gate, turn, is_joint=is_joint)
+            transactions.append(read_generation(netlink) - before)
+            rulesets.append(re.sub(rb"expires \w+", b"", subprocess.check_output(["nft", "list", "ruleset"])))
+        gate.close()
+        return rulesets, transactions
+
+    with Netlink(NETLINK_NETFILTER) as netlink:
+        alone, _ = play(is_joint=False)
+        joint, transactions = play(is_joint=True)
+    assert joint[:4] == alone[:4]
+    assert joint[5] == alone[5]
+    assert [transactions[number] for number in (1, 2, 3, 5)] == [1, 1, 2, 1]

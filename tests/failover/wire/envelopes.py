@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import (
+    Bundle,
     Cause,
     Claim,
     Connected,
@@ -28,6 +29,7 @@ from picluster.core.model.messages import (
 )
 from picluster.core.model.vitals import Vitals
 from picluster.failover.wire import Codec, Keyring
+from picluster.failover.wire.body import MOST_BUNDLED
 
 KEY = "00112233445566778899aabbccddeeff" * 2
 OTHER_KEY = "ffeeddccbbaa99887766554433221100" * 2
@@ -42,6 +44,7 @@ causes = st.sampled_from(Cause)
 
 claims = st.builds(Claim, names, u64, u32, u32, st.booleans(), causes)
 grants = st.builds(Grant, names, u64, st.booleans())
+bundles = st.builds(Bundle, st.lists(claims | grants, min_size=2, max_size=MOST_BUNDLED).map(tuple))
 refusals = st.builds(Refusal, names, u64, st.sampled_from(RefusalReason), optional_names, u32)
 offers = st.builds(Offer, names, causes)
 releases = st.builds(Release, names, u64, optional_names, causes)
@@ -94,7 +97,9 @@ def in_envelopes(messages: st.SearchStrategy[Message]) -> st.SearchStrategy[Enve
 
 
 envelopes = in_envelopes(
-    st.one_of(claims, grants, refusals, offers, releases, heartbeats, unheard, dead, probes, data_reports, connected)
+    st.one_of(
+        claims, grants, bundles, refusals, offers, releases, heartbeats, unheard, dead, probes, data_reports, connected
+    )
 )
 
 
@@ -165,6 +170,7 @@ EXAMPLES: tuple[Envelope, ...] = (
     ),
     envelope(Offer("web", Cause.MOVED)),
     envelope(Probe(7, is_answer=True)),
+    envelope(Bundle((Grant("web", 12), Grant("web", 8, alone_ms=9)))),
     envelope(Unheard("pi3")),
     envelope(Dead("pi3", 0x0123456789ABCDEF)),
 )

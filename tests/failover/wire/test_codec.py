@@ -9,6 +9,7 @@ from hypothesis import given, settings
 
 from picluster.core.model.inventory import Role
 from picluster.core.model.messages import (
+    Bundle,
     Cause,
     Claim,
     Envelope,
@@ -21,7 +22,8 @@ from picluster.core.model.messages import (
     Release,
 )
 from picluster.errors import WireError
-from picluster.failover.wire import LONGEST_DATAGRAM, LONGEST_NOTE, WireFault
+from picluster.failover.wire import LONGEST_DATAGRAM, LONGEST_NAME, LONGEST_NOTE, WireFault
+from picluster.failover.wire.body import MOST_BUNDLED
 from picluster.failover.wire.fields import CAUSE_CODES, REASON_CODES, ROLE_CODES
 from picluster.failover.wire.keys import Keyring
 from picluster.failover.wire.seal import Seal
@@ -50,6 +52,12 @@ def test_what_is_decoded_is_what_was_encoded(sent: Envelope) -> None:
     assert CODEC.encode(CODEC.decode(datagram)) == datagram
 
 
+def test_the_largest_bundle_fits() -> None:
+    name = "n" * LONGEST_NAME
+    bundle = Bundle((Claim(name, 1, 1, 1),) * MOST_BUNDLED)
+    assert len(CODEC.encode(Envelope(name, 1, name, 1, 1, bundle))) <= LONGEST_DATAGRAM
+
+
 # The format itself: these bytes may change only together with the version.
 FRAME = "0123456789abcdef0000000000000029fedcba98765432100370693103706932"
 GOLDEN = [
@@ -68,6 +76,7 @@ GOLDEN = [
     "02" "0000000000000028" "00004e20" "000001c2" "00" "03706932" "0000000000000384" "ee6b2800" "00000000" "64" "03706933",
     "06" + FRAME + "06" "03776562",
     "0e" + FRAME + "0000000000000007" "01",
+    "0f" + FRAME + "02" "03" "000000000000000c" "00" "03776562" "0d" "0000000000000008" "00" "00000009" "03776562",
     "08" + FRAME + "03706933",
     "09" + FRAME + "0123456789abcdef" "03706933",
 ]  # fmt: skip

@@ -17,10 +17,10 @@ from picluster.failover.wire.releases import find_wire_support
         ("0.5.0", 3),
         ("0.6.0", 4),
         ("0.7.0", 4),
-        ("0.8.0", 5),
-        ("0.10.0", 5),
-        ("1.1.0", 5),
+        ("0.8.0", 6),
+        ("0.10.0", 6),
+        ("1.1.0", 6),
     ],
 )
 def test_each_release_understands_all_that_the_one_before_did(version, features):
-    assert astuple(find_wire_support(version)) == (True,) * features + (False,) * (5 - features)
+    assert astuple(find_wire_support(version)) == (True,) * features + (False,) * (6 - features)

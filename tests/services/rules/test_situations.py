@@ -13,6 +13,7 @@ from picluster.core.model.events import EventKind
 from picluster.core.model.executor_messages import Guard, Hold, Leave, Left, Task
 from picluster.core.model.messages import Services
 from picluster.core.model.services import MaintenanceOrder, ServiceReport, ServiceState
+from picluster.failover import effects
 from picluster.services.rules.effects import Kill, Permit, Reset, Start, Stop
 from picluster.services.rules.lifecycle import BUSY_POLL_NS, KILL_NS, RESET_NS, SIGKILL_TIMEOUT_NS, ServiceLifecycle
 from picluster.services.rules.unit_view import UnitView
@@ -314,7 +315,7 @@ def test_an_agent_that_begins_anew_goes_on_with_the_maintenance():
     bench = Bench(more=HOME)
     bench.boot.maintained = (MaintenanceOrder("", 1, True, 90_000),)
     services = LocalServices(bench.executor, bench.boot, "pi1", bench.inventory)
-    services.leases.hold_address("web", 1)
+    services.leases.hold_addresses([effects.Hold("web", 1)])
     assert requests(bench, Hold)[-1].maintenance
     assert services.reporter.build_summary(bench.clock.ns).maintenance == bench.boot.maintained
 

@@ -53,7 +53,8 @@ def test_a_hundred_steps_that_hang_hold_up_no_other_and_their_threads_end(ended)
     until(lambda: len(hanging) == 100 and threading.active_count() <= before + MOST_IDLE_THREADS + 1)
 
 
-def test_urgent_steps_go_first(ended, monkeypatch):
+@pytest.mark.usefixtures("ended")
+def test_urgent_steps_go_first(monkeypatch):
     monkeypatch.setattr(module, "PATIENCE_S", PATIENCE_S)
     scheduler, order = Scheduler(), []
 
