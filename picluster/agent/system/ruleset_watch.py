@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import errno
 import select
+import socket
 import threading
 import time
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from picluster.core.system.network.netlink import Message, Netlink, parse_attributes
+from picluster.core.system.network.bpf import JUMP_IF_EQUAL, LOAD_HALF, LOAD_WORD, PASS, REFUSE, encode_instruction
+from picluster.core.system.network.netlink import HEADER, KIND_OFFSET, Message, Netlink, parse_attributes
 from picluster.core.system.network.nftables import (
     GENERIC,
     NETLINK_NETFILTER,
@@ -31,6 +33,8 @@ from picluster.core.unit_steps import FIREWALL_REQUEST
 # linux/netfilter/nfnetlink.h, linux/netfilter/nf_tables.h
 NFNLGRP_NFTABLES = 7
 NFT_MSG_NEWGEN = 15
+TABLE_NAME_OFFSET = HEADER.size + GENERIC.size + 4
+"""The table is the first attribute of a notification about elements."""
 QUEUE_BYTES = 4 << 20
 QUIET_S = 0.1
 """Changes that follow each other within this time are judged together."""
@@ -78,9 +82,39 @@ def watch_ruleset(run_dir: Path) -> None:
 
 def open_notifications() -> Netlink:
     netlink = Netlink(NETLINK_NETFILTER, [NFNLGRP_NFTABLES])
-    netlink.ignore(*(NFNL_SUBSYS_NFTABLES << 8 | kind for kind in (NFT_MSG_NEWSETELEM, NFT_MSG_DELSETELEM, NFT_MSG_NEWGEN)))
+    netlink.set_filter(_build_renewal_filter())
     netlink.enlarge_queue(QUEUE_BYTES)
     return netlink
+
+
+def _build_renewal_filter() -> bytes:
+    """Return the program that drops new generations, and the changes of elements in the agent's own tables.
+
+    It sees only the first of a datagram's notifications. So one about another table has to pass, whatever its kind.
+    """
+
+    def jump_if_kind(kind: int, if_true: int, if_false: int) -> bytes:
+        return encode_instruction(JUMP_IF_EQUAL, socket.htons(NFNL_SUBSYS_NFTABLES << 8 | kind), if_true, if_false)
+
+    def jump_if_text(text: bytes, if_true: int, if_false: int) -> bytes:
+        return encode_instruction(JUMP_IF_EQUAL, int.from_bytes(text, "big"), if_true, if_false)
+
+    instructions = (
+        encode_instruction(LOAD_HALF, KIND_OFFSET),
+        jump_if_kind(NFT_MSG_NEWGEN, 9, 0),
+        jump_if_kind(NFT_MSG_NEWSETELEM, 1, 0),
+        jump_if_kind(NFT_MSG_DELSETELEM, 0, 8),
+        encode_instruction(LOAD_WORD, TABLE_NAME_OFFSET),
+        jump_if_text(b"picl", 0, 6),
+        encode_instruction(LOAD_WORD, TABLE_NAME_OFFSET + 4),
+        jump_if_text(b"uste", 0, 4),
+        encode_instruction(LOAD_HALF, TABLE_NAME_OFFSET + 8),
+        jump_if_text(b"r\0", 1, 0),
+        jump_if_text(b"r-", 0, 1),
+        REFUSE,
+        PASS,
+    )
+    return b"".join(instructions)
 
 
 def _request_after_deletions(netlink: Netlink, request: Path) -> None:

@@ -48,3 +48,17 @@ def test_only_a_deletion_by_another_program_needs_a_request(change, commands, de
 def test_renewals_do_not_wake_the_thread(change):
     change("add element ip picluster s { 10.0.0.1 }")
     assert change("flush set ip picluster s; add element ip picluster s { 10.0.0.2 }").receive_pending() == []
+
+
+@pytest.mark.parametrize("table", ["picluster_old", "netavark"])
+def test_elements_hide_nothing_that_follows_in_their_datagram(change, table):
+    element = f"add element ip {table} s {{ 10.0.0.1 }}"
+    assert read_changes(change(f"{element}; flush table ip picluster_old")) == PATIENCE_S
+
+
+def test_no_size_of_the_rules_makes_the_service_start_itself(change):
+    read_changes(change("add table ip picluster_last; add chain ip picluster_last c; add rule ip picluster_last c drop"))
+    for count in range(1, 25, 4):
+        rules = "; ".join(["add rule ip picluster_old c ip saddr { 10.0.0.1, 10.0.0.3 } drop"] * count)
+        flushes = "flush table ip picluster_old; flush table ip picluster_last"
+        assert read_changes(change(f"{flushes}; {rules}; add rule ip picluster_last c drop")) is None

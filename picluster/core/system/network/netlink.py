@@ -149,6 +149,10 @@ class Netlink:
         refusals = (encode_instruction(JUMP_IF_EQUAL, socket.htons(kind), 0, 1) + REFUSE for kind in kinds)
         attach_filter(self._socket, encode_instruction(LOAD_HALF, KIND_OFFSET) + b"".join(refusals) + PASS)
 
+    def set_filter(self, program: bytes) -> None:
+        """Replace the socket's filter by this program of `picluster.core.system.network.bpf`."""
+        attach_filter(self._socket, program)
+
     def enlarge_queue(self, size_bytes: int) -> None:
         """Needs CAP_NET_ADMIN outside of any user namespace. Otherwise the queue keeps its size."""
         with suppress(PermissionError):
