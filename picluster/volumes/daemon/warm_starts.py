@@ -33,6 +33,8 @@ class WarmStarts:
         self._recording = {service: threading.Lock() for service in lists.volumes}
         self._listed_services: set[str] = set()
         """The services that have a list."""
+        self._started_services: set[str] = set()
+        """The services that have run here since this process began."""
         self._saving = threading.Lock()
         self._sent_ns: dict[tuple[str, str], int] = {}
         """When a node last confirmed a service's present list, by service and node."""
@@ -47,10 +49,12 @@ class WarmStarts:
     def begin_recording(self, service: str) -> None:
         """Start recording, in the background, which files a starting service opens.
 
-        Each recorder sees every file that the node opens. So where many services start, as in a takeover, those that have a
-        list keep it.
+        Each recorder sees every file that the node opens, which slows starts down. So a service that has a list keeps it at
+        its first start on this node, as in a takeover, and while another start is recorded.
         """
-        if service in self._listed_services and any(lock.locked() for lock in self._recording.values()):
+        is_first_start = service not in self._started_services
+        self._started_services.add(service)
+        if service in self._listed_services and (is_first_start or any(lock.locked() for lock in self._recording.values())):
             return
         if service in self._recording and self._recording[service].acquire(blocking=False):
             threading.Thread(target=self._record_start, args=(service,), daemon=True).start()
@@ -90,6 +94,7 @@ class WarmStarts:
         OSError is only logged.
         """
         running_services = [service for service in self._lists.volumes if self._is_running_here(service)]
+        self._started_services.update(running_services)
         now_ns = self._node.now_ns()
         try:
             self._listed_services |= {

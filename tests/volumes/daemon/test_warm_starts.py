@@ -116,3 +116,14 @@ def test_a_start_is_recorded_only_when_its_volume_is_open():
     finally:
         nodes.up.clear()
     assert was_open == [True]
+
+
+def test_a_takeover_is_not_slowed_by_a_recording_but_the_next_restart_is_recorded(tmp_path):
+    pair, recorded = Pair(tmp_path), []
+    pair.start()
+    pair.turns(READ_S)
+    pair.lists["pi2"].record = recorded.append
+    for expected in ([], ["home"]):
+        pair.successor.begin_recording("home")
+        until(lambda: not pair.successor._recording["home"].locked(), "the start is over")
+        assert recorded == expected
