@@ -62,11 +62,13 @@ class Story:
         said = self.owner.asks(f"services add ./{self.name} {answers} --yes", 0)
         assert f"✓ {self.name} can fail over" in said
         self.inventory.write_text(f'{self.inventory.read_text()}\n[backup]\nto = "pi3"\n')
-        assert f"✓ {self.name} pi1 pi2, tried" in " ".join(self.owner.asks("up --yes", 0).split())
+        row = re.search(rf"✓ {self.name} +(pi[12]) +(pi[12]), tried", said := self.owner.asks("up --yes", 0))
+        assert row, said
+        self.holder, self.successor = row.groups()  # the Pi that is set up first gets the app
 
     @property
     def verdict(self):
-        return f"✓ {self.name}: pi2 takes over: tried"
+        return f"✓ {self.name}: {self.successor} takes over: tried"
 
     def use(self):
         self.until(lambda: self.app.ask(self.app.ready) is not None)
@@ -80,15 +82,15 @@ class Story:
         """With its real data. The copies that arrive meanwhile count as written too."""
         time.sleep(KEEP_S)
         self.settled()
-        before = self.written_mb("pi2")
+        before = self.written_mb(self.successor)
         assert self.verdict in " ".join(self.owner.asks(f"services rehearse {self.name}", 0).split())
         assert "outside its mounts, most" not in " ".join(self.owner.asks("doctor").split())
         assert "SAFE" in self.owner.asks("watch --once")
-        return f"✓ {self.written_mb('pi2') - before:.0f} MB"
+        return f"✓ {self.written_mb(self.successor) - before:.0f} MB"
 
     def power_cut(self):
         """Beside a start on the holder, from the moment at which its first container is started."""
-        pi = self.stage.pi("pi1")
+        pi = self.stage.pi(self.holder)
         self.owner.asks(f"services stop {self.name}", 0)
         pi.run("journalctl", "--rotate", "--vacuum-time=1s")
         with self.stage.begun("services", "start", self.name) as command:
@@ -100,9 +102,9 @@ class Story:
             self.app.write("summer")
         time.sleep(KEEP_S)
         self.settled()
-        away_s = time_takeover(self.stage, "pi1", lambda: self.reads("spring", "summer"))
-        self.stage.world.plug("pi1")
-        self.stage.world.wait_for_ssh("pi1")
+        away_s = time_takeover(self.stage, self.holder, lambda: self.reads("spring", "summer"))
+        self.stage.world.plug(self.holder)
+        self.stage.world.wait_for_ssh(self.holder)
         self.settled()
         return f"✓ {away_s:.1f} s ({warm_s:.1f} s)"
 

@@ -101,24 +101,25 @@ class Comparison:
         """
         stage = self._stage
         world = stage.world
-        successor = stage.pi(SUCCESSOR)
-        self._settle()
+        holder = self._await_holder()
+        successor = stage.pi(SUCCESSOR if holder == HOLDER else HOLDER)
         drop_cached_files(successor.root / "var/lib/containers", successor.root / "var/lib/picluster-volumes")
         successor.run("systemctl", "restart", "picluster-volumes")
         time.sleep(READ_AHEAD_S - KEEP_S)
         self._write(self._own)
         time.sleep(KEEP_S)
-        self._settle()
-        read_before = counters.count_read_bytes(world.card_device(SUCCESSOR))
+        if self._await_holder() != holder:
+            raise LabError(f"{self.name} has left {holder}. Run this on a quiet machine")
+        read_before = counters.count_read_bytes(world.card_device(successor.name))
         cut_s = time.time()
-        world.set_carrier(HOLDER, up=False)
-        world.freeze(HOLDER, whole=True)
+        world.set_carrier(holder, up=False)
+        world.freeze(holder, whole=True)
         answered_s = self._await_record(self._own)
-        read_bytes = counters.count_read_bytes(world.card_device(SUCCESSOR)) - read_before
+        read_bytes = counters.count_read_bytes(world.card_device(successor.name)) - read_before
         timeline = [*read_timeline(successor, cut_s, answered_s), (answered_s - cut_s, "the first answer")]
-        world.cut(HOLDER)
-        world.plug(HOLDER)
-        world.wait_for_ssh(HOLDER)
+        world.cut(holder)
+        world.plug(holder)
+        world.wait_for_ssh(holder)
         return Failover(answered_s - cut_s, read_bytes, timeline)
 
     def until(self, function: Callable[[], object]) -> object:
@@ -148,11 +149,11 @@ class Comparison:
         with self._stage.world.controller.enter():
             app.write(f"note{time.time_ns()}")  # type: ignore[attr-defined]  # each app of the zoo has it
 
-    def _settle(self) -> None:
-        views = [view for view in self._stage.settled(most_s=PATIENCE_S).services if view.name.startswith(self.name)]
-        self._stage.settled(*(view.name for view in views), most_s=PATIENCE_S)
-        if any(HOLDER not in view.runs_on for view in views):
-            raise LabError(f"{self.name} does not run on {HOLDER}. Run this on a quiet machine")
+    def _await_holder(self) -> str:
+        """Return the Pi that runs the app, when it has a successor."""
+        names = [view.name for view in self._stage.settled(most_s=PATIENCE_S).services if view.app == self.name]
+        views = self._stage.settled(*names, most_s=PATIENCE_S).services
+        return next(view.runs_on[0] for view in views if view.name in names)
 
     def _compose(self, *words: str) -> str:
         return run_beside_docker(self._stage.world, "docker", "compose", f"--project-directory=/srv/{self.name}", *words)
