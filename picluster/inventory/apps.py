@@ -33,8 +33,10 @@ class Weight(enum.IntEnum):
 
     DOUBTFUL = 1
     """Something is missing that the program may do without."""
-    LOSES_DATA = 2
-    DOES_NOT_WORK = 3
+    MAY_NOT_WORK = 2
+    """Something is missing that programs often depend on, and this one is not known to do without it."""
+    LOSES_DATA = 3
+    DOES_NOT_WORK = 4
 
 
 @frozen_dataclass

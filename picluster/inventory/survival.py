@@ -155,7 +155,7 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
         has_ports = any(service.container and service.container.network.unmanaged_ports for service in services)
         lack = "no port and no site in your network" if has_ports else "no port and no site"
         return f"has {lack}, so nobody can reach it. If it should answer, {proxy}publish a port or add a site"
-    return ""
+    return f"may not work on these Pis: {note}" if weight is Weight.MAY_NOT_WORK else ""
 
 
 def _find_space_shortage(services: Sequence[Service]) -> str:

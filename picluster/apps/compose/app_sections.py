@@ -316,9 +316,11 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
             continue
         if problem := explain_docker_tool(service.image):
             yield Weight.DOES_NOT_WORK, problem
-        if len(draft.imported.services) == 1 and find_known_image(service.image).role is ImageRole.SOCKET_PROXY:
+        known = find_known_image(service.image)
+        if len(draft.imported.services) == 1 and known.role is ImageRole.SOCKET_PROXY:
             yield Weight.DOES_NOT_WORK, "it only forwards Docker's socket, and nodes have none"
-        yield Weight.DOUBTFUL, f"{service.name} has no Docker socket here. Check whether it works without one"
+        weight = Weight.DOUBTFUL if known.works_without_docker else Weight.MAY_NOT_WORK
+        yield weight, f"{service.name} has no Docker socket here. Check whether it works without one"
 
 
 def explain_docker_tool(image: str) -> str:

@@ -47,6 +47,7 @@ class KnownImage:
     free_mb: int = 0
     disposable: Sequence[str] = ()
     ignores_pid_mode: str = ""
+    works_without_docker: bool = False
     two_part_majors_below: float = 1
     one_major_at_a_time: bool = False
     last_for_a_pi_4: Sequence[int] = ()

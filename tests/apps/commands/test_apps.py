@@ -73,7 +73,7 @@ def test_the_last_line_says_why_it_would_not_survive(desk, capsys, words, compos
             "✓ news can fail over, and loses about the last 60 s of its changes.",
         ),
         (
-            "news: {image: a, ports: [80], read_only: true, volumes: ['/run/docker.sock:/s']}",
+            "news: {image: homepage, ports: [80], read_only: true, volumes: ['/run/docker.sock:/s']}",
             "✓ news can fail over, but news has no Docker socket",
         ),
         ("news: {image: a}", "! news has no port and no site"),

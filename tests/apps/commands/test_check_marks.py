@@ -53,6 +53,16 @@ def judge(capsys):
             for image in ("me/a:amd64-latest", "amd64/nginx", "me/a-x86_64:1")
         ),
         ("image: nextcloud/all-in-one, ports: [80], volumes: ['/run/docker.sock:/s']", "", "!", "needs Docker's socket"),
+        *(
+            (f"{keys}, volumes: ['/var/run/docker.sock:/s{mode}']", "", mark, words)
+            for mode in ("", ":ro")
+            for keys, mark, words in (
+                (WEB, "!", "may not work on these Pis: news has no Docker socket"),
+                ("image: gitea/act_runner", "!", "may not work"),
+                ("image: a", "!", "nobody can reach it"),
+                ("image: louislam/uptime-kuma, ports: [80]", "✓", "but news has no Docker socket"),
+            )
+        ),
         ("image: busybox", "", "!", "nobody can reach it"),
         ("image: redis", "", "!", "nobody can reach it"),
         (f"{WEB}, pull_policy: never", "", "✓", "a registry has to have a"),
