@@ -117,6 +117,8 @@ class AppSource:
     optional_files: OptionalFiles = OptionalFiles()
     disposable: tuple[str, ...] = ()
     """Patterns of the directories that are left out of its containers' layers."""
+    is_proxy_left_out: bool = False
+    """Whether its Compose file has a reverse proxy that sites replace."""
 
     def docker_path_of(self, data: DataFolder) -> str:
         """Return the path of a data folder on the Docker host, resolved against the Compose file's folder."""

@@ -151,7 +151,11 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
         return f"does not survive a dead Pi: {cause}"
     if app and not is_reached(inventory, services):
         shared_networks = sorted({network for network, _ in app.hosts if not network.startswith(f"{app.project}_")})
-        proxy = f"add the proxy of its network {' or '.join(shared_networks)}, " if shared_networks else ""
+        proxy = (
+            f"add the proxy of its network {' or '.join(shared_networks)}, "
+            if shared_networks and not app.is_proxy_left_out
+            else ""
+        )
         has_ports = any(service.container and service.container.network.unmanaged_ports for service in services)
         lack = "no port and no site in your network" if has_ports else "no port and no site"
         return f"has {lack}, so nobody can reach it. If it should answer, {proxy}publish a port or add a site"

@@ -527,6 +527,7 @@ def _build_app_source(
         },
         optional_files=project.summarize_optional_files(imported),
         disposable=draft.disposable,
+        is_proxy_left_out=any(find_known_image(image).instead == "sites" for image in project.left_out.values()),
     )
 
 

@@ -150,7 +150,8 @@ class ComposeProject:
         self.variables = self.read_variables([".env"], required=False)
         self.names = self._list_files_to_merge()
         self.merged_document = merge_compose_files(self.names, self, {**HOME_FOLDERS, **self.variables})
-        self.left_out: tuple[str, ...] = ()
+        self.left_out: dict[str, str] = {}
+        """The images of the services that were left out, as the file writes them, by service."""
 
     @property
     def parts(self) -> list[str]:
@@ -162,7 +163,9 @@ class ComposeProject:
             return self
         project = copy.copy(self)
         project.merged_document = remove_services(self.merged_document, names)
-        project.left_out = (*self.left_out, *names)
+        services = cast("Mapping[object, object]", self.merged_document.content["services"])
+        images = {str(name): str(keys.get("image", "")) for name, keys in services.items() if isinstance(keys, dict)}
+        project.left_out = self.left_out | {name: images.get(name, "") for name in names}
         return project
 
     def read_document(self, path: str) -> Document:

@@ -249,3 +249,12 @@ def test_a_web_port_in_a_variable_counts_as_exposed(desk, capsys, ports, is_doub
     write_service(desk, f"image: a, ports: {ports}, environment: [WEBUI_PORT=8080], networks: [front]", FRONT, app="side")
     assert main(["services", "add", "./side", "--yes"]) == 0
     assert ("uses the exposed ports of side" in capsys.readouterr().out) is is_doubted
+
+
+@pytest.mark.parametrize(("tool", "is_advised"), [("traefik:3", False), ("watchtower", True)])
+def test_what_is_left_of_a_proxy_is_not_told_to_add_that_proxy(desk, capsys, tool, is_advised):
+    keys = f"image: '{tool}', volumes: ['/run/docker.sock:/s']}}, demo: {{image: a, networks: [front]"
+    write_service(desk, keys, FRONT, app="side")
+    assert main(["services", "add", "./side", "--yes"]) == 0
+    output = " ".join(capsys.readouterr().out.split())
+    assert ("nobody can reach it" in output, "add the proxy" in output) == (True, is_advised)
