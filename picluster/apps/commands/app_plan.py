@@ -65,6 +65,8 @@ SETTINGS = ("address", "nodes", "name", "size", "keep", "shares", "site", "port"
 """The names that `--set` accepts for an app."""
 GENERIC_SERVICE_NAMES = ("app", "server", "web", "main")
 """Service names that are too general to name an app."""
+DOCUMENT_SUFFIXES = (".json", ".xml", ".csv")
+"""Mounted files of these types count as data. Unlike a database or a log, they may have to be there at the first start."""
 
 
 @frozen_dataclass
@@ -116,6 +118,7 @@ class PlannedApp:
     is_keep_chosen: bool = False
     """Whether `keep` follows from the storage of its nodes, and not from the owner's word."""
     external_networks: frozenset[str] = frozenset()
+    missing_documents: Sequence[str] = ()
 
     @property
     def obstacle(self) -> str:
@@ -132,6 +135,8 @@ class PlannedApp:
                 for draft in self.imported.services
                 if (port := find_known_image(draft.image).setup_port) and not _find_open_port(draft, port, self.after)
             ]
+            if paths := self.missing_documents:
+                doubts.append(f"there is no {join_first_few(paths)}. Create what is missing, or bring the app's data")
             if parts := self._list_parts_without_proxy():
                 doubts.append(f"no site or proxy uses the exposed ports of {join_first_few(parts)}")
         return append_doubt(verdict, ". Also, ".join(doubts)) if doubts and verdict.startswith("✓") else verdict
@@ -229,7 +234,16 @@ def plan_app(
     planned = PlannedApp(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders)
     networks = list_external_networks(project.merged_document, project.variables)
     return replace(
-        planned, is_keep_chosen="keep" not in presets and not _find_earlier_keep(replaced), external_networks=networks
+        planned,
+        is_keep_chosen="keep" not in presets and not _find_earlier_keep(replaced),
+        external_networks=networks,
+        missing_documents=() if replaced else _list_missing_documents(project, imported),
+    )
+
+
+def _list_missing_documents(project: ComposeProject, imported: ConvertedProject) -> list[str]:
+    return sorted(
+        path for path in imported.data_sources if path.endswith(DOCUMENT_SUFFIXES) and project.files.is_file(path) is None
     )
 
 

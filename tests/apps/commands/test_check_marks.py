@@ -258,3 +258,14 @@ def test_what_is_left_of_a_proxy_is_not_told_to_add_that_proxy(desk, capsys, too
     assert main(["services", "add", "./side", "--yes"]) == 0
     output = " ".join(capsys.readouterr().out.split())
     assert ("nobody can reach it" in output, "add the proxy" in output) == (True, is_advised)
+
+
+@pytest.mark.parametrize(
+    ("name", "is_there", "is_doubted"),
+    [("login.json", False, True), ("login.xml", False, True), ("login.json", True, False), ("data", False, False)],
+)
+def test_a_missing_file_is_named_even_if_it_may_be_written(desk, capsys, name, is_there, is_doubted):
+    write_service(desk, f"{WEB}, volumes: ['./{name}:/app/{name}']", app="side")
+    desk.write({f"side/{name}": "{}"} if is_there else {})
+    assert main(["services", "add", "./side", "--yes"]) == 0
+    assert (f"but there is no {name}" in " ".join(capsys.readouterr().out.split())) is is_doubted
