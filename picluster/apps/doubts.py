@@ -27,6 +27,8 @@ OWN_NAME_VARIABLE = re.compile(
     re.IGNORECASE,
 )
 """Variables in which a program is told under which name or address clients reach it."""
+ESSENTIAL_VARIABLE = re.compile(r"(?:\w+_)?(?:ALLOWED_HOSTS|(?:DATABASE|DB|POSTGRES(?:QL)?|MYSQL|MONGO(?:DB)?)_UR[LI])")
+"""Variables that templates leave empty, and without which a program may refuse clients or have no database."""
 TUNNEL_VARIABLE = re.compile(r"SUBNET|CIDR|WIREGUARD|^WG|VPN", re.IGNORECASE)
 HOST_VARIABLE = re.compile(r"HOST(?:NAME)?$|SERVER$|ADDR(?:ESS)?$", re.IGNORECASE)
 HOST_VALUE = re.compile(r"([a-z][\w-]*)(?::\d+)?")
@@ -50,6 +52,7 @@ def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
             if not app.origin:  # `add --from` has judged these by what Docker runs
                 doubts += _list_lost_addresses(app, service, inventory)
                 doubts += _list_unknown_hosts(app, service, hosts)
+                doubts += () if app.heaviest else _list_empty_variables(app, service)  # an unset one is in `heaviest`
         obstacles = (text for weight, text in second_servers.get(name, ()) if weight is Weight.DOES_NOT_WORK)
         yield AppNeeds(name, next(obstacles, ""), list_missing_files(app, source), tuple(dict.fromkeys(doubts)))
 
@@ -89,6 +92,12 @@ def _read_variables(app: AppSource, service: Service) -> dict[str, str]:
     secret_lines = app.secrets.get(f"{service.name}.env", "").splitlines()
     variables = dict(service.container.environment) if service.container else {}
     return variables | dict(line.partition("=")[::2] for line in secret_lines)
+
+
+def _list_empty_variables(app: AppSource, service: Service) -> Iterator[str]:
+    for name, value in _read_variables(app, service).items():
+        if not value and ESSENTIAL_VARIABLE.fullmatch(name):
+            yield f"{name} is empty. Set it, or delete it if the app does not need it"
 
 
 def _list_lost_addresses(app: AppSource, service: Service, inventory: Inventory) -> Iterator[str]:

@@ -70,6 +70,8 @@ def judge(capsys):
         (f"{WEB}, secrets: [key]", "\nsecrets: {key: {external: true}}", "!", "it needs home.secrets/news-key"),
         (f"{WEB}, environment: ['MODE=$MODE']", "", "✓", "MODE has no value"),
         (f"{WEB}, environment: [MODE]", "", "✓", "MODE has no value"),
+        (f"{WEB}, environment: [DJANGO_ALLOWED_HOSTS=]", "", "✓", "DJANGO_ALLOWED_HOSTS is empty"),
+        (f"{WEB}, environment: {{DATABASE_URL: ''}}", "", "✓", "DATABASE_URL is empty"),
         (f"{WEB}, post_start: [{{command: a}}]", "", "✓", "runs nothing in containers"),
         *(
             (f"{WEB}, devices: [/dev/{name}]", "", "!", "is plugged in")
@@ -107,6 +109,7 @@ def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, mor
         ("image: borgmatic}, prepare: {image: busybox", "", "", {}),
         (f"{WEB}, {GATEWAY}}}, agent: {{image: b, network_mode: host", "", "", {}),
         ("image: gitea/act_runner", "", "", {}),
+        (f"{WEB}, environment: [SMTP_URL=, DB_URL=sqlite:///a, ALLOWED_HOSTS=*]", "", "", {}),
         ("image: ddclient}, cache: {image: redis", "", "", {}),
         ("image: prom/node-exporter, pid: host, ports: [80]", "", "", {}),
         ("image: nicolargo/glances, pid: host, environment: [GLANCES_OPT=-w --disable-process], ports: [80]", "", "", {}),
