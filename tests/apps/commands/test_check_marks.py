@@ -60,6 +60,8 @@ def judge(capsys):
                 (WEB, "!", "may not work on these Pis: news has no Docker socket"),
                 ("image: gitea/act_runner", "!", "may not work"),
                 ("image: a", "!", "nobody can reach it"),
+                ("image: ghcr.io/scanopy/scanopy/daemon, ports: [80]", "✓", "but news has no Docker socket"),
+                ("image: me/daemon, ports: [80]", "!", "may not work"),
                 ("image: louislam/uptime-kuma, ports: [80]", "✓", "but news has no Docker socket"),
             )
         ),
@@ -109,6 +111,7 @@ def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, mor
         ("image: borgmatic}, prepare: {image: busybox", "", "", {}),
         (f"{WEB}, {GATEWAY}}}, agent: {{image: b, network_mode: host", "", "", {}),
         ("image: gitea/act_runner", "", "", {}),
+        ("image: me/plex-auto-languages", "", "", {}),
         (f"{WEB}, environment: [SMTP_URL=, DB_URL=sqlite:///a, ALLOWED_HOSTS=*]", "", "", {}),
         ("image: ddclient}, cache: {image: redis", "", "", {}),
         ("image: prom/node-exporter, pid: host, ports: [80]", "", "", {}),
