@@ -233,12 +233,9 @@ def plan_app(
     imported = replace(imported, changed=(*_drop_cured_notes(imported.changed, apps_of(after)[name]), *seed_notes))
     planned = PlannedApp(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders)
     networks = list_external_networks(project.merged_document, project.variables)
-    return replace(
-        planned,
-        is_keep_chosen="keep" not in presets and not _find_earlier_keep(replaced),
-        external_networks=networks,
-        missing_documents=() if replaced else _list_missing_documents(project, imported),
-    )
+    documents = [] if replaced else _list_missing_documents(project, imported)
+    is_keep_chosen = "keep" not in presets and not _find_earlier_keep(replaced)
+    return replace(planned, is_keep_chosen=is_keep_chosen, external_networks=networks, missing_documents=documents)
 
 
 def _list_missing_documents(project: ComposeProject, imported: ConvertedProject) -> list[str]:
