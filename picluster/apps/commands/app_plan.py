@@ -232,15 +232,17 @@ def plan_app(
     seed_notes = _list_seed_notes(services_named(after, name), path, str(keys["compose"]))
     imported = replace(imported, changed=(*_drop_cured_notes(imported.changed, apps_of(after)[name]), *seed_notes))
     planned = PlannedApp(name, plan.text, after, sections + plan.sections, keys, imported, data_bytes, notes, plan, folders)
-    networks = list_external_networks(project.merged_document, project.variables)
-    documents = [] if replaced else _list_missing_documents(project, imported)
-    is_keep_chosen = "keep" not in presets and not _find_earlier_keep(replaced)
-    return replace(planned, is_keep_chosen=is_keep_chosen, external_networks=networks, missing_documents=documents)
+    planned = replace(planned, is_keep_chosen="keep" not in presets and not _find_earlier_keep(replaced))
+    return _add_project_facts(planned, project, has_data=bool(replaced))
 
 
-def _list_missing_documents(project: ComposeProject, imported: ConvertedProject) -> list[str]:
-    return sorted(
-        path for path in imported.data_sources if path.endswith(DOCUMENT_SUFFIXES) and project.files.is_file(path) is None
+def _add_project_facts(planned: PlannedApp, project: ComposeProject, *, has_data: bool) -> PlannedApp:
+    """Return the plan with what `add_doubts` needs. If the Pis already have the app's data, no file of it is missing."""
+    documents = (path for path in planned.imported.data_sources if path.endswith(DOCUMENT_SUFFIXES) and not has_data)
+    return replace(
+        planned,
+        external_networks=list_external_networks(project.merged_document, project.variables),
+        missing_documents=sorted(path for path in documents if project.files.is_file(path) is None),
     )
 
 
