@@ -119,9 +119,10 @@ class ControlGroup:
         (self._unified / "cgroup.freeze").write_text("0", encoding="ascii")
 
     def kill(self) -> None:
-        """Send SIGKILL to all processes at once, frozen ones included."""
+        """Send SIGKILL to all processes at once, frozen ones included. Later processes of the group are not frozen."""
         with suppress(FileNotFoundError):
             (self._unified / "cgroup.kill").write_text("1", encoding="ascii")
+            self.thaw()
 
     def remove_subgroups(self) -> None:
         """Remove the groups below this one, waiting until no process runs in them any more.
