@@ -19,7 +19,7 @@ from picluster.agent.system.service_processes import ServiceProcesses
 from picluster.core.model.containers import Volume, copies_note_name, derive_mirror_number
 from picluster.core.model.events import LAST_SECONDS
 from picluster.core.model.executor_messages import SendData
-from picluster.core.model.volume_notes import closing_note_name
+from picluster.core.model.volume_notes import closing_note_name, opening_note_name
 from picluster.core.portable.clock import reload_time_zone
 from picluster.core.portable.line_writer import LineWriter
 from picluster.core.requests import Answer, Request
@@ -399,6 +399,7 @@ def build_local_node(
         is_frozen=lambda volume: all(map(processes.is_frozen, list_running_services(volume))),
         is_unbroken=lambda volume, end_ns: is_unbroken(list_services(volume), end_ns),
         running_at_address=lambda volume: list(filter(processes.pids, get_assignment().services_at_address.get(volume, ()))),
+        is_awaited=lambda volume: read_note(opening_note_name(volume)) is not None,
         has_initial_data=lambda volume: Path(volume.path).exists() and any(Path(volume.path).iterdir()),
     )
 

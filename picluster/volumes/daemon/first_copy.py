@@ -21,9 +21,12 @@ class FirstCopy:
         """Whether a service has run at the address of each volume here. It stops for an update that brings the volume."""
 
     def notice(self, volume: Volume) -> None:
-        """Call this before the volume's services can start. Their own processes count only then, as an earlier version."""
+        """Call this before the volume is first opened. Its services' own processes count only then, as an earlier version,
+        unless they are a start that has waited for this replicator."""
+        node = self._node
         if volume.name not in self._was_in_use:
-            self._was_in_use[volume.name] = bool(self._node.running_at_address(volume.name))
+            is_running = bool(node.running_at_address(volume.name))
+            self._was_in_use[volume.name] = is_running and not node.is_awaited(volume.name)
 
     def may_begin_here(self, volume: Volume) -> bool:
         """Raises VolumeWaitsError if only a silent node could tell."""

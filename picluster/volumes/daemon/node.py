@@ -302,6 +302,8 @@ class LocalNode:
     """The time of day, which only messages use."""
     running_at_address: Callable[[str], Collection[str]] = lambda _volume: ()
     """The services that run once at the address of a volume's services, and have processes here."""
+    is_awaited: Callable[[str], bool] = lambda _volume: False
+    """Whether the start of a service waits for a volume."""
     has_initial_data: Callable[[Volume], bool] = lambda _volume: True
     """Whether the directory at a volume's path has files. Raises OSError."""
     scheduler: Scheduler = field(default_factory=Scheduler)

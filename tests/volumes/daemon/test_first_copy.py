@@ -18,6 +18,7 @@ from tests.volumes.daemon.house import VOTERS, until
 class Shared:
     """pi2 runs a proxy at the address. The first node of the volume is pi1."""
 
+    is_awaited = False
     neighbours = ("proxy",)
     with_files = ()
     with_0_7_0 = ()
@@ -25,6 +26,7 @@ class Shared:
     def replicator(self, name):
         node = replace(
             super().replicator(name)._node,
+            is_awaited=lambda _volume: self.is_awaited,
             running_at_address=lambda _volume: self.neighbours if name == "pi2" else (),
             has_initial_data=lambda _volume: name in self.with_files,
         )
@@ -70,6 +72,12 @@ def test_it_begins_on_the_holder_and_is_copied_to_the_first_node(house):
     house.open_on("pi2")
     until(lambda: house.poll() == house.notes["pi1"] == "" and house.records["pi3"].read("diary").current == ("pi1", "pi2"))
     assert house.records["pi3"].read("diary").writer == "pi2"
+
+
+def test_a_first_start_that_comes_before_the_replicator_is_no_earlier_version(house):
+    house.neighbours = house.running = {"diary"}
+    house.is_awaited = True
+    assert house.poll() == "its newest data is on pi1"
 
 
 def test_an_app_that_pauses_for_the_update_which_brings_the_volume_stays(house):
