@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from picluster.lab.booted.machine import Machine
 
 STEPS = (
-    (re.compile(r".*\btook (\S+)"), "the address {} is taken over"),
+    (re.compile(r"info took address=(\S+)"), "the address {} is taken over"),
     (re.compile(r"starts (\S+) \(.*"), "the executor starts {}"),
     (re.compile(r"opened (\S+): turn.*"), "the volume {} is mounted"),
     (re.compile(r".* container init \w+ \(.*name=([\w-]+)"), "Podman has created {}"),
