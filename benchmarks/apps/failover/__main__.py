@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import statistics
 import sys
 
 from benchmarks.apps.failover.comparison import Comparison
@@ -47,11 +48,13 @@ def found_cluster(world: WorldWithDocker, release: str) -> ClusterStage:
 def compare(comparison: Comparison) -> int:
     """Print the figures of one installed app, and return the exit code."""
     name = comparison.name
-    warm_s, cold_s = comparison.time_docker_starts()
+    warm_starts_s, cold_s = comparison.time_docker_starts()
+    warm_s = statistics.median(warm_starts_s)
+    spread = f"{min(warm_starts_s):.2f} to {max(warm_starts_s):.2f}"
     failover = comparison.time_failover()
     aim_s = LEASE_S + warm_s + MARGIN_S
     print(f"{name}: down for {failover.downtime_s:.2f} s, aim {aim_s:.2f} s")
-    print(f"  docker start: {warm_s:.2f} s with a warm cache, {cold_s:.2f} s with a cold one")
+    print(f"  docker start: {warm_s:.2f} s with a warm cache ({spread}), {cold_s:.2f} s with a cold one")
     print(f"  the successor read {failover.read_bytes / 1e6:.1f} MB from its card; load average {os.getloadavg()[0]:.1f}")
     print(*(f"  {seconds:6.2f} s  {text}" for seconds, text in failover.timeline), sep="\n", flush=True)
     return MET if failover.downtime_s <= aim_s else MISSED

@@ -5,7 +5,6 @@ from __future__ import annotations
 import http.client
 import shutil
 import socket
-import statistics
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -72,9 +71,9 @@ class Comparison:
     def stop(self) -> None:
         self._stage.picluster("services", "stop", self.name, most_s=PATIENCE_S)
 
-    def time_docker_starts(self) -> tuple[float, float]:
-        """Return the seconds from `docker start` to the first answer: with a warm cache, and with a cold one."""
-        warm_s = statistics.median(self._time_docker_start(is_cold=False) for _ in range(WARM_STARTS))
+    def time_docker_starts(self) -> tuple[list[float], float]:
+        """Return the seconds from `docker start` to the first answer: of the starts with a warm cache, and of a cold one."""
+        warm_s = [self._time_docker_start(is_cold=False) for _ in range(WARM_STARTS)]
         cold_s = self._time_docker_start(is_cold=True)
         self._compose("kill")
         return warm_s, cold_s
