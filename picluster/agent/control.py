@@ -163,7 +163,7 @@ def _convert_to_event(request: Request) -> Event:
     match request:
         case requests.DataKept(volume, place, reason):
             whereabouts = f"the data of this node is in {place} for a week"
-            text = f"{volume} continued elsewhere without its last changes here; {whereabouts}"
+            text = f"{volume} continued on another node without the last changes from this one; {whereabouts}"
             return Event(EventKind.DATA_KEPT, Severity.WARNING, text, reason=reason)
         case requests.UpdateEnded(undone=True):
             return Event(EventKind.UPDATE_UNDONE, Severity.WARNING, request.text, service=request.service)

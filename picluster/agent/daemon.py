@@ -441,7 +441,7 @@ class Agent:
         try:
             self.ports.keeper.forget(floating)
         except KernelError as error:
-            text = f"{floating.name} was removed, but the kernel keeps its guard until the agent is restarted: {error}"
+            text = f"{floating.name} was removed, but its kernel rules stay until the agent is restarted: {error}"
             self.emit(Event(EventKind.NOT_COVERED, Severity.WARNING, text, floating.name, reason=str(error)))
 
     def build_node_view(self) -> NodeView:
@@ -555,7 +555,7 @@ class Agent:
         if isinstance(observation, GatewayAnswered):
             return self._effects.handle_gateway_answer(now_ns, observation.number)
         if isinstance(observation, GateRestored):
-            text = "somebody had removed the firewall rules that end a lease in the kernel; they are back"
+            text = "another program removed the firewall rules that enforce leases; they were restored"
             self.emit(Event(EventKind.RESTORED, Severity.WARNING, text))
             return ()
         return self.placement.handle_link_change(now_ns, self.member, observation.interface, up=observation.up)

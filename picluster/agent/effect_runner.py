@@ -269,7 +269,7 @@ class EffectRunner:
             return False
         self._services.release_address(floating.name, may_return=may_return)
         if self._stuck_addresses.pop(floating.name, None):
-            text = f"{floating.name} is removed from this machine now"
+            text = f"{floating.name} has now been removed from this machine"
             self._emit(Event(EventKind.RELEASED, Severity.INFO, text, floating.name))
         return True
 

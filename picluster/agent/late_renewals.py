@@ -31,4 +31,4 @@ class LateRenewals:
         voters."""
         if now_ns < self._own_fault_ns + RECENT_NS:
             return self._own_fault
-        return unfit_note or "no majority of the voters answers. Is the network away?"
+        return unfit_note or "no majority of the voters answers. Is the network down?"

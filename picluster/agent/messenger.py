@@ -55,8 +55,8 @@ read it grows with the number of nodes. It exceeds the number of voters, so that
 
 
 ADVICE = {
-    WireFault.OTHER_KEY: "sealed with another key: compare the key file here with those of the nodes",
-    WireFault.VERSION: "of another version of the format: upgrade whichever is older, this program or a node's",
+    WireFault.OTHER_KEY: "signed with a different key: compare the key file here with those of the nodes",
+    WireFault.VERSION: "in a different format version: upgrade this program or the node, whichever is older",
 }
 """What to look for where a node is never heard, by what is wrong with the datagrams that come."""
 
@@ -393,7 +393,7 @@ class Messenger:
                 if self.counters[fault]:
                     yield str(make_reason(Code.DATAGRAMS_DROPPED, self.counters[fault], advice))
         for name in self._sightings.find_unknown_nodes(now_ns):
-            yield f"{name} says it belongs to this cluster, and the inventory does not have it"
+            yield f"{name} claims to belong to this cluster, but is not in the inventory"
         for name in self._sightings.other_clusters(now_ns):
             yield f"another cluster, {name}, is on this network"
 

@@ -70,7 +70,7 @@ def check_old_addresses(evidence: Evidence) -> Iterator[Finding]:
         ]
         clients = [client for side in sides for client in side.clients]
         uses = [f"{file.path} has it" for file in list_dns_files(inventory, old, own.files)]
-        uses += [f"within a day it was used by {join_first_few(clients)}"] if clients else []
+        uses += [f"in the last day it was used by {join_first_few(clients)}"] if clients else []
         if uses:
             changes = "; ".join(line.strip() for line in lines[2:])
             command = f"picluster float {old}{f' -i {evidence.place}' if evidence.place else ''}"

@@ -44,7 +44,7 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
     for place, damage in damages.items():
         yield warning(f"the backups at {place} failed their check", damage)
     if inventory.backup.node and not inventory.backup.also:
-        fix = 'A surge, fire or theft would lose all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
+        fix = 'A surge, fire or theft would lose it all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
         yield hint("every copy of the data and every backup is in these Pis", fix)
     now_s = median_low([patient.asked_s or patient.facts.clock_s for patient in evidence.patients] or [0.0])
     views = [view for patient in evidence.patients if patient.snapshot for view in patient.snapshot.services]
@@ -78,7 +78,7 @@ def _judge_service_record(name: str, record: Record, now_s: float, inventory_opt
     if record.failure:
         yield warning(f"the last backup of {name} failed: {record.failure}", "Then try again", command)
     elif not record.backed_up_s:
-        yield warning(f"{name} has no backup yet", "The first one comes tonight; or make it now", command)
+        yield warning(f"{name} has no backup yet", "The first one runs tonight; or make it now", command)
     elif age_s < -CLOCK_TOLERANCE_S:
         yield warning(f"the last backup of {name} is dated in the future", "Check the node's clock, then back up", command)
     elif age_s > LATE_S:

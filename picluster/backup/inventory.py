@@ -44,12 +44,12 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
         return None
     to = section.read_string("to", quote_value(nodes[-1] if nodes else "pi3"), required=True)
     if to == "":
-        section.warn("to", "it is empty, so nothing is backed up", "Name a node, a directory or a repository of restic")
+        section.warn("to", "it is empty, so nothing is backed up", "Name a node, a directory or a restic repository")
     elif to:
         _check_target(section, "to", to, nodes)
     also = section.read_string("also", '"rest:https://nas.lan/home"') or ""
     if also and (also == to or Backup(also).node):
-        fix = 'Name a disk such as "/mnt/usb", or a repository of restic such as "rest:https://nas.lan/home"'
+        fix = 'Name a disk such as "/mnt/usb", or a restic repository such as "rest:https://nas.lan/home"'
         section.add(
             "also", f"{quote_value(also)} is {'the first place too' if also == to else 'not a disk or a server'}", fix
         )
@@ -89,12 +89,12 @@ def _check_target(section: Table, key: str, target: str, nodes: Sequence[str]) -
         if not is_path(target) or not target.strip("/"):
             section.add(key, f"{quote_value(target)} is not a directory path", 'Write one such as "/mnt/usb"')
     elif kind not in KINDS or not rest or not target.isprintable() or " " in target:
-        fix = 'Name a node, a directory such as "/mnt/usb", or a repository of restic such as "rest:https://nas.lan/home"'
+        fix = 'Name a node, a directory such as "/mnt/usb", or a restic repository such as "rest:https://nas.lan/home"'
         section.add(key, f"{quote_value(target)} is not a place for backups", fix)
     elif (host := _parse_netloc(rest)) is None:
         section.add(key, f"{quote_value(target)} has no valid host", "Write an IPv6 address in brackets, such as [fd00::1]")
     elif ":" in host.rpartition("@")[0] or (kind == "rest" and UNESCAPED_LOGIN.match(rest)):
-        fix = "Leave it out here, and write RESTIC_REPOSITORY=… with it into backup/environment in the directory of secrets"
+        fix = "Leave it out here, and write RESTIC_REPOSITORY=… with it into backup/environment in the secrets folder"
         section.add(key, "it contains a password, and every node has a copy of this file", fix)
     elif not REPOSITORY_FORMS[kind][0].fullmatch(rest):
         section.warn(
@@ -109,7 +109,7 @@ def _warn_of_places(section: Table, places: Mapping[str, str], services: Sequenc
     """
     normalised_places = {key: posixpath.normpath(re.sub("/+", "/", place)) for key, place in places.items() if place}
     if len(normalised_places) > len({*normalised_places.values()}) and places["to"] != places["also"]:
-        section.warn("also", "this is the first place too", "Name another disk or server")
+        section.warn("also", "this is the same as the first destination", "Name another disk or server")
     for key, place in normalised_places.items():
         for volume in {volume for service in services for volume in service.volumes if is_within(place, volume.path)}:
             section.warn(key, f"it is inside the volume {volume.name}, and is lost with that", "Name another disk or server")

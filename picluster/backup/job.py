@@ -189,12 +189,12 @@ class BackupJob:
             notes.append(f"this version is marked: {', '.join(doubts)}. If data is missing, restore an earlier one")
         if earlier_versions and earlier_versions[-1].time_s > read_s + CLOCK_TOLERANCE_S:
             notes.append(
-                f"the version before has a later date: the clock of {dependencies.name} is wrong, or a clock was then"
+                f"the previous version has a later date: the clock of {dependencies.name} is wrong, or one was wrong then"
             )
         total_bytes = int(summary.get("total_bytes_processed", 0))
         for path in paths:
             if dependencies.data.is_too_large(path, total_bytes):
-                reason = "its files share blocks or are compressed, and would not fit written out"
+                reason = "its files share blocks or are compressed, and would not fit when expanded"
                 notes.append(f"this version cannot be restored into {path}: {reason}. Make the volume larger")
         note = "; ".join(filter(None, notes))
         return BackupResult(
@@ -383,7 +383,7 @@ class BackupJob:
         except NoRepositoryError as error:
             if self.place not in places and (places or not dependencies.has_backups()):
                 return {}
-            fix = "Bring it back, or begin an empty one with picluster backup --new-repository"
+            fix = "Bring it back, or create an empty one with picluster backup --new-repository"
             raise BackupError(f"the repository at {self.place} has vanished, with all its versions. {fix}") from error
         if self.place not in places:
             dependencies.write_place(self.place, PlaceRecord())

@@ -33,7 +33,7 @@ ERRORS = (
         r"\(40[13]\)|Unauthorized|Forbidden|Access ?Denied|Access Key Id|request signature",
         BackupError,
         "{place} refuses the login",
-        "Check backup/environment in the directory of secrets, and run picluster up",
+        "Check backup/environment in the secrets folder, and run picluster up",
     ),
     (
         # restic begins with these words whatever keeps it from the repository.
@@ -53,7 +53,7 @@ ERRORS = (
         "wrong password",
         BackupError,
         "the repository at {place} was made with another password",
-        "Put that one back into backup/password in the directory of secrets, and run picluster up; or name another place",
+        "Put that one back into backup/password in the secrets folder, and run picluster up; or name another destination",
     ),
     (
         "no space left|SSH_FX_FAILURE|disk quota",
@@ -64,7 +64,7 @@ ERRORS = (
     (
         "Host key verification failed",
         BackupError,
-        "{place} has a different host key than the known one, or it is not known yet",
+        "{place} has an unknown or changed host key",
         "Run picluster up, which compares it",
     ),
     (

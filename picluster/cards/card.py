@@ -62,7 +62,7 @@ class Wifi:
         if self.secret is not None and not PASSPHRASE.fullmatch(self.secret):
             valid_forms = "8 to 63 characters of ASCII, or 64 hexadecimal digits"
             raise ImageError(
-                f"the passphrase of the Wi-Fi {self.ssid!r} is not {valid_forms}. Check for extra blanks or lines"
+                f"the passphrase of the Wi-Fi {self.ssid!r} is not {valid_forms}. Check for extra spaces or lines"
             )
 
 

@@ -35,7 +35,7 @@ def find_stray_characters(secret: str) -> StrayCharacters | None:
         descriptions.append(f"{label['label']}= before it")
         rest = label["rest"]
     if rest != rest.strip():
-        descriptions.append("a blank at its beginning or end")
+        descriptions.append("a space at its start or end")
         rest = rest.strip()
     if len(rest) > 2 and rest[0] + rest[-1] in QUOTES:
         descriptions.append("quotes around it")

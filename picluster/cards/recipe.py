@@ -97,7 +97,7 @@ def _check_keys(table: Mapping[str, Any], source: str) -> None:
     bad_keys = [key for key in table if key not in types_by_key or type(table[key]) is not types_by_key[key]]
     bad_keys += [key for key in REQUIRED if key not in table]
     if bad_keys:
-        raise ImageError(f"{source}: {', '.join(bad_keys)}: unknown, missing, or of the wrong kind")
+        raise ImageError(f"{source}: {', '.join(bad_keys)}: unknown, missing, or of the wrong type")
     unknown_boards = [str(board) for board in table["boards"] if board not in BOARDS]
     if unknown_boards or not table["boards"]:
         raise ImageError(f"{source}: boards: {', '.join(unknown_boards) or 'none'}; known are {', '.join(BOARDS)}")

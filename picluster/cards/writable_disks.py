@@ -382,7 +382,7 @@ def _refuse_large_data_disk(disk_entry: Entry, _: _Machine) -> str:
         label = _get_text(entry, "label")
         if kind and (kind, label) not in CARD_FILE_SYSTEMS:
             part = _describe_part(_parse_part(entry))
-            return f"it is large and has content that no card for a Pi has ({part}). {_advise_wiping(disk_entry)}"
+            return f"it is large and has content that is unusual for a Pi's card ({part}). {_advise_wiping(disk_entry)}"
     return ""
 
 

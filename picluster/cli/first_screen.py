@@ -102,7 +102,7 @@ def _describe_cluster(path: Path) -> list[str]:
     if not any(node.version for node in snapshot.nodes):
         silence = f"{snapshot.cluster}: no Pi answered within {options.wait_s:g} s."
         return [
-            f"{silence}\nThey are off or not set up yet, or this computer is in another network.",
+            f"{silence}\nThey are off or not set up yet, or this computer is on another network.",
             _offer("up", "doctor"),
         ]
     return [describe_state(snapshot), offer_next_commands(snapshot)]

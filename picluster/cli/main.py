@@ -89,7 +89,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except ModuleNotFoundError as error:
         library = (error.name or "").partition(".")[0]
         if (error.name or "") in CONSOLE_PACKAGES:
-            print(f"{program}: this node has no software for that; run it on your own machine", file=sys.stderr)
+            print(f"{program}: this command is not installed on nodes; run it on your own machine", file=sys.stderr)
             return 2
         if library in NODE_LIBRARIES and WINDOWS:
             print(f"{program}: this option is for a node; log in to one with `picluster ssh NODE`", file=sys.stderr)

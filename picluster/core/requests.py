@@ -69,7 +69,7 @@ def read_fields(line: bytes) -> dict[str, str]:
         match json.loads(line):
             case dict() as request:
                 return {key: str(value) for key, value in request.items()}
-    raise ValueError('a request is a JSON object in one line, such as {"do": "status"}')
+    raise ValueError('a request must be a JSON object on one line, such as {"do": "status"}')
 
 
 def read_request(texts: Mapping[str, str], kinds: Iterable[type[Request]]) -> Request:

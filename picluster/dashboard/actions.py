@@ -75,12 +75,12 @@ class ClusterActions:
 
     keys = (
         Key("↑↓", "choose"),
-        Key("l", "log", "the latest log lines of the chosen service, or of a node's agent"),
+        Key("l", "log", "the latest log lines of the selected service, or of a node's agent"),
         Key("r", "restart", "restart the chosen service"),
-        Key("m", "move", "move the chosen service, or move one to the chosen node"),
-        Key("s", "standby", "the chosen node holds no address from now on, or takes part again"),
-        Key("d", "drill", "crash the chosen holder, and measure the outage"),
-        Key("i", "identify", "the lamps of the chosen node blink, to find it"),
+        Key("m", "move", "move the selected service, or move one to the selected node"),
+        Key("s", "standby", "put the selected node on standby, or end its standby"),
+        Key("d", "drill", "crash the selected holder, and measure the outage"),
+        Key("i", "identify", "blink the selected node's LEDs, to find it"),
     )
 
     def __init__(self, begin: CommandStarter, now_s: Callable[[], float] = time.monotonic) -> None:
@@ -269,7 +269,7 @@ def _choose_action(key: str, snapshot: ClusterSnapshot, chosen: str) -> CommandA
             else ("services", "logs", row.name)
         )
     needed_selection = {"r": "service", "l": "service or node", "m": "service or node"}.get(key, "node")
-    return f"which {needed_selection}? Choose one with the arrows first"
+    return f"which {needed_selection}? Select one with the arrow keys first"
 
 
 def _build_restart_confirmation(service: str, *, stopped: bool) -> Confirmation:
@@ -341,7 +341,7 @@ def _build_move_to_node_confirmation(node: NodeView, snapshot: ClusterSnapshot) 
 
 def _build_identify_confirmation(node: NodeView, _snapshot: ClusterSnapshot) -> Confirmation | str:
     """Return the y/n question for making a node's LEDs blink."""
-    return Confirmation(f"{node.name}: let its lamps blink, to find it?  y/n", {"y": ("identify", node.name)})
+    return Confirmation(f"{node.name}: blink its LEDs, to find it?  y/n", {"y": ("identify", node.name)})
 
 
 def _build_drill_confirmation(node: NodeView, snapshot: ClusterSnapshot) -> Confirmation | str:

@@ -20,7 +20,7 @@ def make_takeover_event(floating: FloatingAddress, previous: str, cause: Cause, 
 
 def make_release_event(floating: FloatingAddress, cause: Cause, successor: str) -> Event:
     """Return the event that the address was released on purpose. `successor` is empty if no node is fit to take over."""
-    outlook = f"{successor} is to take over" if successor else "nobody is fit to take over"
+    outlook = f"{successor} is to take over" if successor else "no node is able to take over"
     text = f"{floating.name} released ({cause.value}), {outlook}"
     return Event(
         EventKind.RELEASED, Severity.INFO if successor else Severity.BAD, text, floating.name, successor, cause.value
@@ -96,5 +96,5 @@ def make_conflict_event(floating: FloatingAddress, mac: str) -> Event:
 
 def make_address_restored_event(floating: FloatingAddress) -> Event:
     """Return the event that the address was put back after something had removed it from its interface."""
-    text = f"{floating.name} ({floating.address}) had been removed from its interface; it is back"
+    text = f"{floating.name} ({floating.address}) was removed from its interface, and has been restored"
     return Event(EventKind.RESTORED, Severity.WARNING, text, floating.name)

@@ -318,7 +318,7 @@ class Member:
         self._expire_leases(now_ns)
         candidacy = self.candidacies.get(address)
         if candidacy and candidacy.previous_holder.name == node and not candidacy.holder_wait.until_ns:
-            candidacy.plan_wait_for_holder(now_ns, "it lives and has paused apps")
+            candidacy.plan_wait_for_holder(now_ns, "it is running and has paused apps")
         return self._take_effects()
 
     def handle_power_off(self, now_ns: int, node: str, *, silent: bool) -> list[Effect]:

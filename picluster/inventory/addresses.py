@@ -34,7 +34,7 @@ def _read_floating_address(name: str, section: Table, network: Network, nodes: M
             "was", f"it has no effect, since there is no node {quote_value(was)} with an address", "Delete the line"
         )
     if (was or leads_to_sites) and address.version != 4:
-        section.add("address", "only the ports of an IPv4 address are passed on", "Delete the keys was and sites")
+        section.add("address", "only the ports of an IPv4 address are forwarded", "Delete the keys was and sites")
     return FloatingAddress(name, address, interface, candidates, failback, was=was, leads_to_sites=leads_to_sites)
 
 
@@ -67,7 +67,7 @@ def _check_candidates(section: Table, names: tuple[str, ...], nodes: Mapping[str
     """Record a mistake if there is no candidate, and for each candidate that is unknown or a witness. `names` are the
     candidates; `members` are only the names to suggest for an unknown one."""
     if not names and nodes:
-        section.add("candidates", "no node may hold this address", "Name a node that is not a witness, better two")
+        section.add("candidates", "no node may hold this address", "Name a node that is not a witness, or preferably two")
     for name in names:
         if name not in nodes:
             section.add("candidates", f"{quote_value(name)} names no node", suggest_option(name, members))
@@ -114,5 +114,5 @@ def check_old_addresses(sections: Mapping[str, Table], inventory: Inventory) -> 
     """Record a mistake for each address that passes its ports on, and has a service of its own."""
     for floating in inventory.configuration.addresses:
         if (floating.was or floating.leads_to_sites) and (services := inventory.services_of(floating.name)):
-            problem = f"its ports are passed on, so {services[0].app_name} cannot have this address"
+            problem = f"its ports are forwarded, so {services[0].app_name} cannot have this address"
             sections[floating.name].add("was" if floating.was else "sites", problem, "Give that another address")

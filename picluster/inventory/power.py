@@ -85,7 +85,7 @@ def _read_plug(power: Table, kind: PlugKind) -> Plug | None:
         power.add(
             "user",
             f"{quote_value(user)} is not a login",
-            "Write the one that the device asks for, without blanks and colons",
+            "Write the one that the device asks for, without spaces or colons",
         )
     secret = _read_secret_name(power)
     return None if host is None else Plug(kind, host, outlet, port, user or DEFAULT_USER, secret)
@@ -143,7 +143,7 @@ def _check_option(power: Table, name: str, value: str) -> None:
         fix = f"Put {name}=… into a file in the cluster's secrets, and write its name as secret"
         power.add("options", "every node gets a copy of this file, so it must not contain a password", fix)
     elif not value.isprintable():
-        power.add("options", f"{name} contains a line end or another control character", "Delete it")
+        power.add("options", f"{name} contains a newline or another control character", "Delete it")
 
 
 def _read_commands(power: Table) -> Commands | None:

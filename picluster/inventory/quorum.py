@@ -60,7 +60,7 @@ def _check_voter_count(section: Table, voters: tuple[str, ...], *, by_default: b
     if not voters:
         section.add("voters", "there are no voters", "Name three or five nodes; or delete the key: then all nodes vote")
     elif count > MOST_VOTERS:
-        problem = f"{preface}{count} voters are too many: each renewal waits for a majority of them"
+        problem = f"{preface}{count} voters are more than allowed: each renewal waits for a majority of them"
         section.add("voters", problem, f"Name {MOST_VOTERS} at most, such as voters = [{example}]")
     elif may_be_even:
         return

@@ -392,7 +392,7 @@ def check_domain(findings: Findings, path: KeyPath, name: str, example: str) -> 
         findings.add(path, f"{quote_value(name)} is not a name", fix)
     elif name.endswith(".local"):
         fix = f"Use another ending, such as {quote_value(example)}"
-        findings.add(path, "devices look for names in .local by mDNS, and ask no name server", fix)
+        findings.add(path, "devices resolve .local names by mDNS, not by DNS", fix)
     else:
         return True
     return False

@@ -57,7 +57,9 @@ def choose_mode(requested_mode: Mode) -> ModeChoice:
         return ModeChoice(requested_mode, "as you asked")
     obstacle = find_namespace_obstacle()
     if not obstacle:
-        return ModeChoice(Mode.NAMESPACES, "this machine has them, without root" if os.getuid() else "this machine has them")
+        return ModeChoice(
+            Mode.NAMESPACES, "this machine allows them without root" if os.getuid() else "this machine has them"
+        )
     if requested_mode is Mode.NAMESPACES:
         raise LabError(f"namespaces are not available: {obstacle}. Run the demo with --mode loopback")
     return ModeChoice(Mode.LOOPBACK, obstacle)

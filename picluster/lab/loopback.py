@@ -36,7 +36,7 @@ class LoopbackWorld(World):
         Fault.PARTITION: "the client stays on the holder's side here, and is answered until the lease ends; "
         "cut off as well, it would miss the whole lease (--mode namespaces)",
         Fault.FREEZE: "a frozen process keeps its port until it thaws, so the freeze sets the outage here; "
-        "a kernel that rents the address out ends it sooner (--mode namespaces)",
+        "a kernel that enforces the lease ends it sooner (--mode namespaces)",
     }
 
     def __init__(self, stack: Stack) -> None:

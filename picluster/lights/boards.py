@@ -86,7 +86,7 @@ ONBOARD = "onboard"
 NO_BOARD = "none"
 BOARDS: Mapping[str, Board] = {
     ONBOARD: Board("The Pi's own LEDs, ACT and PWR"),
-    NO_BOARD: Board("No lamps: the Pi's own LEDs keep their usual function"),
+    NO_BOARD: Board("No LEDs: the Pi's own LEDs keep their usual function"),
     "leds": Board("Single LEDs, each with its resistor", pins=Pins.COLOURS),
     "rgb": Board("An RGB LED, with three resistors", pins=Pins.RGB),
     "bar": Board("LEDs of one colour in a row, each with its resistor", pins=Pins.ROW),

@@ -39,10 +39,8 @@ class Stage:
 
 
 STAGES: Sequence[Stage] = (
-    Stage(2.0, Press.SHORT, "identify: its lamps mark the board for a minute; or end that", IDENTIFYING),
-    Stage(
-        8.0, Press.LONG, "standby: it takes no address; or takes part again", Light(Colour.AMBER, Pattern.SOLID, "let go")
-    ),
+    Stage(2.0, Press.SHORT, "identify: its LEDs blink for a minute, or stop blinking", IDENTIFYING),
+    Stage(8.0, Press.LONG, "standby: it takes no address, or leaves standby", Light(Colour.AMBER, Pattern.SOLID, "let go")),
     Stage(30.0, Press.VERY_LONG, "a clean shutdown", Light(Colour.RED, Pattern.SOLID, "let go")),
     Stage(float("inf"), None, "nothing, since something may be lying on the button", None),
 )

@@ -70,17 +70,17 @@ LIGHTS: Mapping[NodeState, Light] = {
     NodeState.WITNESS: Light(Colour.GREEN, Pattern.SLOW, "alive and voting, never takes an address"),
     NodeState.STANDBY: Light(Colour.AMBER, Pattern.SLOW, "told to take no address; safe to unplug"),
     NodeState.STARTING: Light(Colour.AMBER, Pattern.HEARTBEAT, "coming up, not counted yet"),
-    NodeState.DEGRADED: Light(Colour.AMBER, Pattern.FAST, "alive, but unfit or badly connected"),
-    NodeState.NO_QUORUM: Light(Colour.RED, Pattern.FAST, "reaches no majority: it may hold nothing"),
+    NodeState.DEGRADED: Light(Colour.AMBER, Pattern.FAST, "alive, but unhealthy or poorly connected"),
+    NodeState.NO_QUORUM: Light(Colour.RED, Pattern.FAST, "cannot reach a majority, so holds no address"),
     NodeState.LEFT: Light(None, Pattern.OFF, "stopped on purpose"),
-    NodeState.SILENT: Light(None, Pattern.OFF, "without power, or out of reach"),
+    NodeState.SILENT: Light(None, Pattern.OFF, "without power, or unreachable"),
 }
 IDENTIFYING = Light(Colour.BLUE, Pattern.CALL, "marked by `identify` or its button, to be found")
 """Blue, as on servers in racks. Lamps without blue show all their colours at once."""
 SERVICE_DOWN = Light(Colour.AMBER, Pattern.SOLID, "the address is here, and a service on this board is unhealthy")
 """A board without an address shows the same problem as degraded."""
-NO_AGENT = Light(Colour.RED, Pattern.FAST, "no agent answers on this board: it can hold nothing")
-LOST = Light(Colour.RED, Pattern.BLIP, "gone: without power, or out of reach")
+NO_AGENT = Light(Colour.RED, Pattern.FAST, "no agent answers on this board, so it holds no address")
+LOST = Light(Colour.RED, Pattern.BLIP, "gone: without power, or unreachable")
 """The light of a silent node on a panel, where a dark lamp among others is easily overlooked."""
 
 

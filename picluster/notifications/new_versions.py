@@ -14,7 +14,7 @@ KEY = "versions"
 WEEK_S = 7 * 86_400
 ATTEMPT_S = 3_600.0
 """How often the leader looks whether it is due, and tries again if no registry has answered."""
-ADVICE = ". Choose with: picluster services update. No such messages: picluster notify versions off"
+ADVICE = ". Choose with: picluster services update. To stop these messages: picluster notify versions off"
 
 
 def is_due(ledger: Ledger, settings: Settings, wall_s: float) -> bool:

@@ -97,6 +97,6 @@ def _judge_node(node: str, answer: Status | str, settings: Settings, running: Ma
     if {receiver_status.id for receiver_status in answer.receivers} != {receiver.id for receiver in settings.receivers}:
         return Row(node, False, "its notifier has a different list of receivers. Run: picluster up")
     if unheard := [other for other in running if other != node and other not in answer.hears]:
-        text = f"its notifier does not hear {join_with_and(unheard)}, so messages come more than once"
+        text = f"its notifier cannot reach {join_with_and(unheard)}, so messages come more than once"
         return Row(node, False, f"{text}. A firewall has to allow UDP to the agent's port plus {PORT_STEP}")
     return Row(node, True, "its notifier leads" if answer.leading else "its notifier runs")

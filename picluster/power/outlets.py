@@ -157,7 +157,7 @@ class TemporaryPowerCut:
         try:
             return self._restore_power()
         except KeyboardInterrupt:
-            self._emit(f"{self._node} may have no power, since giving it back was interrupted. {self._switch_on_advice}")
+            self._emit(f"{self._node} may have no power, since restoring it was interrupted. {self._switch_on_advice}")
             raise
 
 

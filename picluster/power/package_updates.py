@@ -35,7 +35,7 @@ class PendingUpdates:
     reboot: str = ""
     """Why the node needs a reboot now; empty if it does not."""
     interrupted: bool = False
-    """Whether an earlier update did not end."""
+    """Whether an earlier update did not finish."""
     on_our_standby: bool = False
     """Whether an earlier update left it on standby."""
     stale_lists: str = ""

@@ -123,7 +123,7 @@ class Service:
         if is_due(facts, self.name, hash_dependencies(self.restart_for)):
             return "restarted", "runs with the old files"
         if is_due(facts, f"{self.name}.reload", hash_dependencies(self.reload_for)):
-            return self._reload_state, "has not read the changed files"
+            return self._reload_state, "has not reloaded the changed files"
         if self.stale:
             return self._reload_state, self.stale
         return ("started" if unit.enabled not in ENABLED_STATES else ""), ""

@@ -100,7 +100,7 @@ def open_secrets(inventory: Path) -> Secrets:
         try:
             require_private(path)
         except OSError as error:
-            fix = f"`picluster new {inventory.stem}` makes what is missing"
+            fix = f"`picluster new {inventory.stem}` creates what is missing"
             raise PiclusterError(f"{path} cannot be read: {error.strerror}; {fix}") from error
     return secrets
 

@@ -88,7 +88,7 @@ class HostName:
         lines = _file_content_of(facts, "/etc/hosts").decode(errors="replace").splitlines()
         entries = [line.partition("#")[0].split() for line in lines]
         is_listed = any(fields[1:2] and fields[0] == "127.0.1.1" and self.name in fields[1:] for fields in entries)
-        return "" if is_listed else "is not in /etc/hosts, so every sudo asks a name server"
+        return "" if is_listed else "is not in /etc/hosts, so every sudo does a DNS lookup"
 
 
 @frozen_dataclass

@@ -94,7 +94,7 @@ class Write(Step):
     def __post_init__(self) -> None:
         """Raise ValueError if the content is too large to be sent within a step."""
         if len(self.content) > MAX_INVENTORY_BYTES:
-            raise ValueError(f"{self.path}: {len(self.content)} bytes are too many for a step")
+            raise ValueError(f"{self.path}: {len(self.content)} bytes exceed the limit for a step")
 
 
 @dataclass(frozen=True)

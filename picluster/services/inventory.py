@@ -235,7 +235,7 @@ def _check_order(sections: Mapping[str, Table], services: Sequence[Service]) -> 
                 reached.add(other)
                 unvisited += after.get(other, ())
         if name in reached:
-            sections[name].add("after", f"{name} waits for itself", "Remove one of the services from the circle")
+            sections[name].add("after", f"{name} waits for itself", "Remove one of the services from the loop")
             return
 
 

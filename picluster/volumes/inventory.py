@@ -71,7 +71,7 @@ def _read_path(name: str, section: Table) -> str:
     if not is_path(path) or path.rstrip("/") == "":
         section.add(
             "path",
-            f"{quote_value(path)} is not an absolute path of a directory",
+            f"{quote_value(path)} is not an absolute directory path",
             f'Write one such as "{DEFAULT_PARENT}/{name}"',
         )
     return path.rstrip("/")
@@ -84,9 +84,7 @@ def _read_keep(section: Table) -> tuple[int, bool]:
     match = DURATION.fullmatch(text)
     seconds = int(match[1]) * SECONDS[match[2]] if match else 0
     if text not in (HERE, EVERY_WRITE) and not SHORTEST_S <= seconds <= LONGEST_S:
-        fix = (
-            f'Write the changes that may be lost, such as "10 s" (from {SHORTEST_S} s to 24 h); "{EVERY_WRITE}"; or "{HERE}"'
-        )
+        fix = f'Write how much may be lost, such as "10 s" (from {SHORTEST_S} s to 24 h); "{EVERY_WRITE}"; or "{HERE}"'
         section.add("keep", f"{quote_value(text)} is not a valid time", fix)
     return seconds, text == EVERY_WRITE
 
@@ -119,7 +117,7 @@ def _read_disks(section: Table, nodes: Sequence[str], *, copied: bool) -> tuple[
         if nodes and node not in nodes:
             section.add("disks", f"{quote_value(node)} is not a node of this volume", suggest_option(node, nodes))
         elif not SERIAL.fullmatch(serial):
-            problem = f"{quote_value(serial)} is not a serial number of a disk"
+            problem = f"{quote_value(serial)} is not a disk's serial number"
             section.add("disks", problem, "Write it as lsblk shows it: picluster run -- lsblk -do SIZE,MODEL,SERIAL")
     if serial_by_node and not copied and len(nodes) > 1:
         problem = "without copies, a volume on a disk can have only one node"
@@ -134,7 +132,7 @@ def _check_mirrored(section: Table, volume: Volume, others: Mapping[str, Volume]
     """
     if volume.nodes and len(volume.nodes) != 2:
         problem = f"{quote_value(EVERY_WRITE)} needs two nodes, and this volume has {len(volume.nodes)}"
-        section.add("nodes", problem, 'Name two nodes, or write the changes that may be lost, such as keep = "10 s"')
+        section.add("nodes", problem, 'Name two nodes, or write how much may be lost, such as keep = "10 s"')
     for other in others.values():
         if other.mirrored and derive_mirror_number(other.name) == derive_mirror_number(volume.name):
             section.add("keep", f"DRBD would have the same device for {volume.name} and {other.name}", "Rename one of them")

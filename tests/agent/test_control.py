@@ -57,7 +57,7 @@ def test_a_companion_tells_how_the_board_feels_and_sees_this_node_alone(served: 
 def test_data_that_was_set_aside_is_named_in_the_events(served):
     assert served.asked({"do": "data-kept", "volume": "home", "place": "/kept/today"}) == {"ok": True}
     [event] = served.bench.told(EventKind.DATA_KEPT)
-    assert "home continued elsewhere" in event.text
+    assert "home continued on another node" in event.text
     assert "/kept/today" in event.text
     assert "needs volume and place" in served.asked({"do": "data-kept"})["error"]
 
@@ -196,7 +196,7 @@ def test_who_says_no_more_still_gets_its_answer(served: ServedAgent) -> None:
 
 @pytest.mark.parametrize("line", [b"", b"status", b"\xff", b"[" * 4_000, b'{"do": ', b'["status"]', b"9" * 4_090], ids=repr)
 def test_what_is_no_request_is_told_what_one_looks_like(line: bytes) -> None:
-    with pytest.raises(ValueError, match="a request is a JSON object"):
+    with pytest.raises(ValueError, match="a request must be a JSON object"):
         read_fields(line)
 
 

@@ -156,14 +156,16 @@ def test_its_picture_tells_of_company_that_it_cannot_read_and_of_strangers() -> 
     bench.agent.messenger.counters[WireFault.OTHER_KEY] += 3
     bench.step()
     strangers = (
-        "pi9 says it belongs to this cluster, and the inventory does not have it",
+        "pi9 claims to belong to this cluster, but is not in the inventory",
         "another cluster, attic, is on this network",
     )
     assert bench.agent.build_snapshot("12:00:00").notices == strangers
     for puppet in bench.puppets.values():
         puppet.mute = True
     bench.run(5_000, beating=False)
-    assert bench.agent.build_snapshot("12:00:00").notices[0].startswith("3 datagrams came that are sealed with another key")
+    assert (
+        bench.agent.build_snapshot("12:00:00").notices[0].startswith("3 datagrams came that are signed with a different key")
+    )
 
 
 def test_a_candidate_that_could_hold_nothing_says_so_and_leaves_it_to_others() -> None:

@@ -63,7 +63,7 @@ def test_where_it_cannot_be_let_go_of_no_release_is_sent(way_out: Callable[[Benc
     bench.keeper.refuse = set()
     bench.run(400)
     assert bench.keeper.held == set()
-    assert [event.text for event in bench.told(EventKind.RELEASED)] == ["web is removed from this machine now"]
+    assert [event.text for event in bench.told(EventKind.RELEASED)] == ["web has now been removed from this machine"]
 
 
 def test_where_one_cannot_be_let_go_of_the_others_are_and_nothing_is_said() -> None:

@@ -200,7 +200,7 @@ def test_a_candidate_asks_all_other_voters_for_what_it_may_hold() -> None:
     ("text", "reason"),
     [
         (THREE, "this cluster has no floating address"),
-        (WEB + 'candidates = ["pi2"]\n' + THREE, "pi1 may hold no floating address"),
+        (WEB + 'candidates = ["pi2"]\n' + THREE, "pi1 cannot hold a floating address"),
         (WEB + "[nodes.pi1]\n", "pi1 is the only voter"),
     ],
 )

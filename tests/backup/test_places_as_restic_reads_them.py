@@ -53,7 +53,7 @@ def test_each_kind_in_each_form():
 @pytest.mark.parametrize(
     ("keys", "remark"),
     [
-        ('to = "/mnt/usb"\nalso = "/mnt//usb/"', "the first place too"),
+        ('to = "/mnt/usb"\nalso = "/mnt//usb/"', "the same as the first destination"),
         ('to = "rest:https://me:a/b@nas.lan/home"', "contains a password"),
         ('to = "rest:https://me:a#b@nas.lan/home"', "contains a password"),
     ],

@@ -96,7 +96,7 @@ def test_which_version_a_restore_takes(at_day, day):
     assert rules.find_version(made(-3, 900, -2, -900, -1), "wiki", at_day and NOW_S + at_day * DAY_S).id == str(day)
 
 
-@pytest.mark.parametrize(("service", "why"), [("notes", "no backup of notes yet"), ("wiki", "the oldest one is of 2032")])
+@pytest.mark.parametrize(("service", "why"), [("notes", "no backup of notes yet"), ("wiki", "the oldest is from 2032")])
 def test_why_a_restore_finds_none(service, why):
     with pytest.raises(BackupError, match=why):
         rules.find_version(made(-365, -1), service, 0)

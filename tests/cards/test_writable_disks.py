@@ -124,7 +124,7 @@ def test_from_300_gb_on_a_disk_with_data_is_no_card(size_gb, is_refused):
     """Not all disks with backups are so large that their size alone says it."""
     backups = part("/dev/sdb1", (size_gb - 1) * GB, fstype="ext4", label="backups")
     refusal = judged(entry("/dev/sdb", size_gb * GB, backups, **USB))["sdb"].refusal
-    assert ("it is large and has content that no card for a Pi has" in refusal) is is_refused
+    assert ("it is large and has content that is unusual for a Pi's card" in refusal) is is_refused
     assert bool(refusal) is is_refused
 
 

@@ -178,7 +178,7 @@ NO_QUORUM = replace(
         *SILENT.events,
         event("12:03:36.8", "pi3 fell silent: no power, no network, or hung", Severity.BAD),
         event("12:03:36.9", "pi4 fell silent: no power, no network, or hung", Severity.BAD),
-        event("12:03:37.0", "pi2 reaches no majority of the voters", Severity.BAD),
+        event("12:03:37.0", "pi2 cannot reach a majority of the voters", Severity.BAD),
         event("12:03:37.0", "no quorum: 2 of 5 voters are here, 3 are needed", Severity.BAD),
     ),
     client=ClientView("", 139_800, 4_720, 1_000, 0.0, "nobody has answered for 4.1 s"),
@@ -208,7 +208,7 @@ PARTITION = replace(
     quorum=QuorumView(VOTERS, ("pi3", "pi4", "nas"), 3),
     events=(
         *HISTORY,
-        event("12:03:32.9", "pi2 reaches no majority of the voters", Severity.BAD),
+        event("12:03:32.9", "pi2 cannot reach a majority of the voters", Severity.BAD),
         event("12:03:33.1", "dns → pi3 after 171 ms: pi2 lost its majority"),
     ),
 )

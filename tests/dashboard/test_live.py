@@ -84,11 +84,11 @@ def test_ages_and_counters_are_not_worth_a_new_plain_rendering() -> None:
 
 def test_it_draws_listens_resizes_and_quits() -> None:
     with job(LIVE) as running:
-        running.shows("Any one Pi may die")
+        running.shows("Any one Pi can fail")
         running.type(b"3")
         running.shows("No Pi may hold an address")
         running.type(b"?")
-        running.shows("reaches no majority: it may hold nothing")
+        running.shows("cannot reach a majority, so holds no address")
         running.type(b"\x1b")
         running.shows("addresses")
         running.resize(200, 50)
@@ -116,7 +116,7 @@ def test_an_ascii_terminal_gets_ascii() -> None:
 
 def test_a_dumb_terminal_gets_plain_lines() -> None:
     with job(LIVE, {"TERM": "dumb"}) as running:
-        running.shows("Any one Pi may die")
+        running.shows("Any one Pi can fail")
         running.shows("pi1 is back after 91 s")
         assert "\x1b" not in running.output
         running.type(b"\x03")

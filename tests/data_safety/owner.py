@@ -82,7 +82,7 @@ class Owner:
                 self.oracle.give_up(app_of(service.name))
             if re.search(rf"\b{app_of(service.name)}x*\b.*(no|without a) trial", line):
                 self.oracle.tried[app_of(service.name)].add(tag_of(service))
-            if line.startswith(f"Take {service.name} (image) back") or f"starts as {service.name}. Its other image" in line:
+            if line.startswith(f"Take {service.name} (image) back") or f"starts as {service.name}. Its new image" in line:
                 self.oracle.taken_back[app_of(service.name)].add(tag_of(service))
 
     # ── edits ───────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -389,7 +389,7 @@ def test_an_even_number_of_voters_is_a_step_on_the_way_once_there_was_another_ep
     unnamed = crowd(4).replace('"crowd"', '"crowd"\nepoch = 2')
     assert "every node votes" in str(mistakes_of(unnamed))
     eight = '[quorum]\nvoters = ["pi0", "pi1", "pi2", "pi3", "pi4", "pi5", "pi6", "pi7"]\n'
-    assert "too many" in str(mistakes_of(crowd(8, eight).replace('"crowd"', '"crowd"\nepoch = 2')))
+    assert "more than allowed" in str(mistakes_of(crowd(8, eight).replace('"crowd"', '"crowd"\nepoch = 2')))
 
 
 def test_a_hundred_nodes_are_not_too_many() -> None:

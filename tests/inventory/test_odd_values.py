@@ -148,7 +148,7 @@ def test_no_recipe_ends_in_a_traceback(file):
 
 def test_a_proposal_without_quotes_is_explained():
     text = 'title = ""\nthen = ""\ninventory = ""\n[questions]\nport = { words = "Port", kind = "word", proposal = 8000 }'
-    with pytest.raises(PiclusterError, match="proposal of the question port is not a text"):
+    with pytest.raises(PiclusterError, match="proposal of the question port is not a string"):
         parse_service_recipe(text, "notes.toml")
 
 

@@ -106,7 +106,7 @@ def test_what_the_page_shows_loads() -> None:
         ('{ kind = "fence", agent = "fence_rack", options = { Passwd = "x" } }', "options", "must not contain"),
         ('{ kind = "fence", agent = "fence_rack", options = { PASSWORD = "x" } }', "options", "must not contain"),
         ('{ kind = "fence", agent = "fence_rack", options = { "a b" = "x" } }', "options", "not an option name"),
-        ('{ kind = "fence", agent = "fence_rack", options = { plug = "3\\naction=on" } }', "options", "line end"),
+        ('{ kind = "fence", agent = "fence_rack", options = { plug = "3\\naction=on" } }', "options", "newline"),
         ('{ kind = "command", off = ["a"], on = ["b"] }', "status", "missing"),
         ('{ kind = "command", off = "a", on = ["b"], status = ["c"] }', "off", "a list"),
         ('{ kind = "command", off = [], on = ["b"], status = ["c"] }', "off", "the list is empty"),

@@ -43,5 +43,5 @@ def test_its_subnet_is_not_proposed_and_the_way_out_is_named():
 
 def test_chmod_is_not_advised_on_a_drive_of_windows(monkeypatch):
     monkeypatch.setenv("WSL_INTEROP", "/run/WSL/1_interop")
-    assert "drives of Windows have no modes" in suggest_make_private_command(Path("/mnt/c/Users/me/home.secrets"))
+    assert "Windows drives have no file modes" in suggest_make_private_command(Path("/mnt/c/Users/me/home.secrets"))
     assert suggest_make_private_command(Path("/home/me/cluster.key")) == "chmod 600 /home/me/cluster.key"

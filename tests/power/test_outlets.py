@@ -221,7 +221,7 @@ def test_who_insists_on_interrupting_is_told_what_to_do() -> None:
     outlet.refuses = {True}
     with pytest.raises(KeyboardInterrupt):
         broken_off(outlet, clock, KeyboardInterrupt)
-    assert "since giving it back was interrupted. Switch it on: picluster power pi1 on" in clock.told[-1]
+    assert "since restoring it was interrupted. Switch it on: picluster power pi1 on" in clock.told[-1]
 
 
 def test_one_device_is_asked_one_thing_at_a_time_and_others_beside_it() -> None:

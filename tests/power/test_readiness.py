@@ -102,7 +102,7 @@ def test_status_names_the_nodes_with_security_updates():
     well = cluster()
     nodes = [replace(node, vitals=Vitals(security_updates=n)) for node, n in zip(well.nodes, (3, 0, None), strict=True)]
     assert describe_waiting_updates(well) == ""
-    assert describe_waiting_updates(replace(well, nodes=nodes)).startswith("security updates wait: 3 on pi1. ")
+    assert describe_waiting_updates(replace(well, nodes=nodes)).startswith("security updates are pending: 3 on pi1. ")
 
 
 def test_older_agents_get_vitals_of_the_length_that_they_know():

@@ -26,7 +26,7 @@ def test_the_second_is_told_who_and_since_when(tmp_path: Path) -> None:
     with hold_cluster_lock(path, "anna@laptop", "up"):
         with pytest.raises(ProvisionError) as caught, hold_cluster_lock(path, "bob@desk", "reset"):
             pass
-        assert re.match(r"anna@laptop \(picluster up\) has been at work here since \d\d:\d\d:\d\d; wait", str(caught.value))
+        assert re.match(r"anna@laptop \(picluster up\) has been running here since \d\d:\d\d:\d\d; wait", str(caught.value))
     with hold_cluster_lock(path, "bob@desk", "reset"):
         pass
 
@@ -45,7 +45,7 @@ def test_who_has_not_said_who_they_are_is_somebody(tmp_path: Path) -> None:
     with hold_cluster_lock(path, "anna@laptop", "up"):
         path.write_text("half a wo")
         with (
-            pytest.raises(ProvisionError, match="another controller has been at work"),
+            pytest.raises(ProvisionError, match="another controller has been running"),
             hold_cluster_lock(path, "bob@desk", "up"),
         ):
             pass

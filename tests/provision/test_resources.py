@@ -169,8 +169,8 @@ def test_a_clock_that_is_synchronised_knows_better() -> None:
         ("pi1", "pi1\n", "127.0.0.1 localhost\n127.0.1.1\tpi1.home pi1 # mine\n", ""),
         ("raspberrypi", "pi1\n", "127.0.1.1 pi1\n", "is raspberrypi"),
         ("pi1", "raspberrypi\n", "127.0.1.1 pi1\n", "changes at the next boot"),
-        ("pi1", "pi1\n", "127.0.1.1 raspberrypi\n", "is not in /etc/hosts, so every sudo asks a name server"),
-        ("pi1", "pi1\n", "127.0.1.1\n", "is not in /etc/hosts, so every sudo asks a name server"),
+        ("pi1", "pi1\n", "127.0.1.1 raspberrypi\n", "is not in /etc/hosts, so every sudo does a DNS lookup"),
+        ("pi1", "pi1\n", "127.0.1.1\n", "is not in /etc/hosts, so every sudo does a DNS lookup"),
     ],
 )
 def test_the_host_name_in_all_three_places(name: str, file: str, hosts: str, why: str) -> None:

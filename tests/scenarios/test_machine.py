@@ -73,7 +73,7 @@ def test_the_address_is_removed_by_hand(stage: Stage) -> None:
 
     for _ in range(3):
         stage.play("the address is removed by hand", remove, moves=False, for_s=0.5)
-    assert stage.said(held, "had been removed"), "it was put back, and not said"
+    assert stage.said(held, "was removed from its interface"), "it was put back, and not said"
 
 
 @scenario()

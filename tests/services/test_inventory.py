@@ -83,7 +83,7 @@ check = { dns = "router.lan", every_s = 2 }
         ("[services.x]\nunit = 'x'\n", "services.x.address", None, "everywhere"),
         ("[services.x]\nunit = 'x'\naddress = 'dsn'\n", "services.x.address", 12, '"dns"'),
         ("[services.x]\nunit = 'x'\naddress = 'dns'\nafter = ['y']\n", "services.x.after", 13, '"x"'),
-        ("[services.x]\nunit = 'x'\naddress = 'dns'\nafter = ['x']\n", "services.x.after", 13, "circle"),
+        ("[services.x]\nunit = 'x'\naddress = 'dns'\nafter = ['x']\n", "services.x.after", 13, "loop"),
         ("[services.x]\nunit = 'x'\naddress = 'dns'\nfiles = { '/a' = '../b' }\n", "services.x.files", 13, "folder"),
         ("[services.x]\nunit = 'x'\naddress = 'dns'\nfiles = { 'a' = 'b' }\n", "services.x.files", 13, "such as"),
         ("[services.x]\nunit = 'x'\naddress = 'dns'\ndevices = ['/tmp/x']\n", "services.x.devices", 13, "/dev"),

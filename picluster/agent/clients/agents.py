@@ -270,4 +270,4 @@ def bring_address(agents: Agents, address: str, node: str) -> None:
     if holder not in (node, None):
         agents.ask(holder, Move(address, node, force=True))
     if holder is None or not agents.wait_until_held(address, node):
-        raise PiclusterError(f"the address {address} does not come to {node}. See picluster status")
+        raise PiclusterError(f"the address {address} did not move to {node}. See picluster status")

@@ -84,7 +84,7 @@ class ClusterFiles:
         if compute_files_digest(self._inventory, self._key) not in ("", self._digest):  # an editor may be replacing one
             inventory, keyring = self.read()
             if inventory.cluster != observer.messenger.inventory.cluster:
-                raise PiclusterError(f"{self._inventory} is about another cluster now; run the command again")
+                raise PiclusterError(f"{self._inventory} now describes another cluster; run the command again")
             observer.use_inventory(inventory, keyring)
 
 

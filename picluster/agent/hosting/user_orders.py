@@ -76,7 +76,7 @@ class UserOrders:
         """
         for mark in marks:
             if not MARK_LINE.fullmatch(mark.line):
-                raise ValueError(f"{mark.line!r} is no mark of an app")
+                raise ValueError(f"{mark.line!r} is not a valid app mark")
         self.apply_orders(self._kept_orders.learn_marks(marks))
 
     def set_maintenance(self, now_ns: int, nodes: Collection[str], *, on: bool) -> None:

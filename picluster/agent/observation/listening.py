@@ -25,7 +25,7 @@ class Gap(enum.Enum):
     NO_NETWORK = "This computer has no network."
     OTHER_NETWORK = "This computer has left the network of the Pis."
     HAS_SLEPT = "This computer has slept. Waiting for heartbeats."
-    HAS_RETURNED = "This computer is back in the network. Waiting for heartbeats."
+    HAS_RETURNED = "This computer is back on the network. Waiting for heartbeats."
 
 
 class Listening:

@@ -19,7 +19,7 @@ from picluster.core.texts.services import describe_stop
 _STATE_MESSAGES = {
     NodeState.STANDBY: (Severity.INFO, "is on standby"),
     NodeState.DEGRADED: (Severity.WARNING, "is unfit: {note}"),
-    NodeState.NO_QUORUM: (Severity.BAD, "reaches no majority of the voters"),
+    NodeState.NO_QUORUM: (Severity.BAD, "cannot reach a majority of the voters"),
     NodeState.LEFT: (Severity.INFO, "was stopped"),
     NodeState.SILENT: (Severity.BAD, "fell silent: no power, no network, or hung"),
 }

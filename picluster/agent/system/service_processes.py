@@ -48,13 +48,13 @@ class ServiceProcesses:
     def set_frozen(self, service: str, *, frozen: bool) -> None:
         """Freeze or thaw the service's slice. No thaw of a group within a frozen slice lets a process run. Raises OSError.
 
-        A true `frozen` freezes it. The error is FileNotFoundError if the service has no control group of version 2.
+        A true `frozen` freezes it. The error is FileNotFoundError if the service has no cgroup v2.
         """
         for group in self._list_groups(service):
             if (switch := group / "cgroup.freeze").exists():
                 switch.write_text(str(int(frozen)), encoding="ascii")
                 return
-        raise FileNotFoundError(f"{service} has no control group of version 2")
+        raise FileNotFoundError(f"{service} has no cgroup v2")
 
     def is_frozen(self, service: str) -> bool:
         """Return whether the service's slice is set to be frozen."""

@@ -70,7 +70,7 @@ def add_app(
         )
         return 0
     show_lines(
-        f"{path}  has the app {name} now (as it was before: {backup_file.name})" if backup_file else f"{path}  would get",
+        f"{path}  has the app {name} now (previous version: {backup_file.name})" if backup_file else f"{path}  would get",
         *(f"    {line}" for line in planned.sections.splitlines()),
         *describe_conversion_notes(
             replace(planned.imported, left=find_new_warnings(planned.text, document.text, str(path)))
@@ -127,5 +127,5 @@ def _describe_next_steps(path: Path, planned: PlannedApp) -> Iterator[str]:
     if has_volume and data_bytes == 0:
         yield f"If it has data on another machine: picluster services copy {name} --from USER@HOST:FOLDER"
     elif has_volume:
-        amount = f"its {format_size(data_bytes)} of data" if data_bytes else "its data, whose size only root can see"
+        amount = f"its {format_size(data_bytes)} of data" if data_bytes else "its data (only root can see the size)"
         yield f"To bring {amount}: picluster services copy {name}"

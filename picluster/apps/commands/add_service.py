@@ -139,7 +139,7 @@ def add_recipe(
             )
         )
         return 0
-    print(f"{path}  has the service {recipe.key} now (as it was before: {backup_file.name})")
+    print(f"{path}  has the service {recipe.key} now (previous version: {backup_file.name})")
     for file in files:
         print(f"{file}  its settings")
     for question in recipe.questions:

@@ -421,7 +421,7 @@ def _refuse_existing_app(inventory: Inventory, name: str, project: ComposeProjec
         fix = (
             "After an edit of its Compose file, run picluster up"
             if app.folder == str(project.folder)
-            else "Say --set name=…"
+            else "Add --set name=…"
         )
         raise PiclusterError(f"{path} has the app {name} already. {fix}")
 

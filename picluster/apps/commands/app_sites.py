@@ -67,7 +67,7 @@ class AppSites:
         for part, service in zip(self.imported.names, self.imported.services, strict=True):
             for (inside, protocol), number in service.published.items():
                 for key in self.plan.find_sites_to(number) if protocol == "tcp" else ():
-                    advice = f'Replace its key to by service = "{self.app}/{part}" and port = {inside}'
+                    advice = f'Replace its `to` key with service = "{self.app}/{part}" and port = {inside}'
                     self.plan.decisions = [decision for decision in self.plan.decisions if decision.route.key != key]
                     self.plan.decisions.append(
                         RouteDecision(Route(*split_site_key(key)), RouteOutcome.STRANDED, advice=advice)

@@ -32,7 +32,7 @@ def warn_of_much_data(data_bytes: int) -> list[str]:
     if data_bytes < LARGE_BYTES:
         return []
     fix = "If they do not, name the large folders in shares, or give them a disk: picluster docs compose"
-    return [f"! Its {format_size(data_bytes)} of data have to fit on each of its Pis. {fix}"]
+    return [f"! Its {format_size(data_bytes)} of data must fit on each of its Pis. {fix}"]
 
 
 def compute_reserved_bytes(inventory: Inventory, node: str) -> dict[str, int]:

@@ -91,7 +91,7 @@ def run(options: CopyOptions) -> int:
     if options.dry_run:
         return 0
     if not confirm(
-        f"Replace these folders of {app.name}? It stops for this, and its current data is kept.", yes=options.yes
+        f"Replace these folders of {app.name}? It is stopped meanwhile, and its current data is kept.", yes=options.yes
     ):
         show_message("nothing was done")
         return 0

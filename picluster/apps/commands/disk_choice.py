@@ -56,7 +56,7 @@ class DiskChoice:
         too_large = self._list_too_large(storage)
         if storage.disks:
             room = "" if self._room_bytes is None else f" The Pis have room for {format_size(self._room_bytes)}."
-            show_message(f"A copy fails over with its app and is backed up. What you leave gets neither.{room}")
+            show_message(f"A copy fails over with its app and is backed up. What you leave does neither.{room}")
         for disk in storage.disks:
             self._is_left |= dict.fromkeys(disk.folders, _ask_to_leave(disk, "leave" if disk in too_large else "copy"))
         return any(self._is_left[disk.folders[0]] != (disk in too_large) for disk in storage.disks)

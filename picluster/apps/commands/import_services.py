@@ -92,7 +92,7 @@ def run(options: ImportOptions) -> int:
         print(json.dumps({**report, "answers": dict(answers), **build_conversion_report(imported)}, indent=2))
         return 0
     show_lines(
-        f"{path}  has {', '.join(names)} now, at {answers['address']} (as it was before: {backup_file.name})",
+        f"{path}  has {', '.join(names)} now, at {answers['address']} (previous version: {backup_file.name})",
         *(["  They replace the sections of the last import, with your changes in these"] if replaced else []),
         *(f"{file}  a file that the Compose file mounts" for file in files),
         *(f"{file}  {describe_secret_file(text)}" for file, text in secret_files.items()),
@@ -175,7 +175,7 @@ def _list_volume_notes(
     """Yield notes that the import reuses existing volumes, and that its new volumes are on one node only."""
     if reused_volumes := [volume.name for volume in imported.volumes if volume.name in existing_volumes]:
         problem = f"the inventory has {', '.join(reused_volumes)} already, and that data is used"
-        yield Mistake(str(project.path), None, "", problem, "For a second app with its own data, say --set name=…")
+        yield Mistake(str(project.path), None, "", problem, "For a second app with its own data, add --set name=…")
     if len(reused_volumes) < len(imported.volumes):
         fix = "picluster services add keeps it on two Pis, and follows later edits of the file"
         yield Mistake(str(project.path), None, "", f"the data is on {node} only", fix)
@@ -222,11 +222,11 @@ def resolve_floating_address(inventory: Inventory, answers: Mapping[str, str], s
             if "node" in answers and nodes and answers["node"] not in nodes:
                 problem = f"the services of {floating.name} have their data on {', '.join(sorted(nodes))}"
                 raise PiclusterError(
-                    f"{problem}, and new ones at this address need theirs there too. Say --set node={min(nodes)}"
+                    f"{problem}, and new ones at this address need theirs there too. Add --set node={min(nodes)}"
                 )
             return floating.name, False
         if floating.name == answers["name"]:
-            raise PiclusterError(f"{source} has {floating.name} already: say --set name=…, or remove its sections first")
+            raise PiclusterError(f"{source} has {floating.name} already: add --set name=…, or remove its sections first")
     return answers["name"], True
 
 

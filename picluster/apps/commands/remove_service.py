@@ -92,7 +92,7 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
             f"The next picluster up stops {', '.join(stopping_services)}{backup_note}."
             if stopping_services
             else f"The next picluster up closes {name}.",
-            *(f"{key} stays closed, so that the site around it does not get its requests." for key in closed_paths),
+            *(f"{key} stays closed, so that its parent site does not get its requests." for key in closed_paths),
             *(f"No site needs {file} any more. You can delete it after picluster up." for file in unused_user_files),
             *(
                 map(_describe_remaining_data, unused_volumes)
@@ -110,7 +110,9 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
             steps += [
                 f"To delete its data too: picluster services remove {volume.name} --delete-data" for volume in unused_volumes
             ]
-            show_lines(f"✓ {name} is out of the inventory (as it was before: {backup_file.name})", *format_next_steps(steps))
+            show_lines(
+                f"✓ {name} was removed from the inventory (previous version: {backup_file.name})", *format_next_steps(steps)
+            )
     if as_json:
         remaining_data = [{"volume": volume.name, "nodes": list(volume.nodes)} for volume in unused_volumes]
         print(

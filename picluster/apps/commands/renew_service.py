@@ -103,7 +103,7 @@ def _renew_service(
             create_file(folder / name, text, ORDINARY_FILE_MODE)
     if renewal.inventory != document.text:
         backup_file = replace_file(path, document.encode(renewal.inventory))
-        show_lines(f"  the inventory as it was before: {backup_file.name}")
+        show_lines(f"  the previous inventory: {backup_file.name}")
     return is_due
 
 

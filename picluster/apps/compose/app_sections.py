@@ -186,7 +186,7 @@ def _read_app(
     except InventoryError as error:
         table.findings.include(error.mistakes)
     except ProjectFileError as error:
-        table.add("compose", error.problem, f"{error.fix}. To take the app out, run picluster services remove {name}")
+        table.add("compose", error.problem, f"{error.fix}. To remove the app, run picluster services remove {name}")
     else:
         if target.main and target.main not in imported.names:
             wrong = f"the Compose file has no service {quote_value(target.main)}"

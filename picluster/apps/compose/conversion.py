@@ -236,12 +236,12 @@ def _can_convert_service(name: str, section: Section, stack: Stack) -> bool:
     if not has_image and "build" in section:
         fix = f"Build it for the Pis' architecture, push it to a registry, and write image: REGISTRY/{name}:1 here"
         if stack.target.is_app:
-            fix += ". Or take the one that Docker has built: picluster services add --from USER@HOST"
+            fix += ". Or use the one that Docker built: picluster services add --from USER@HOST"
         notes.add_unsupported(
             section.path_of("build"), f"{name} is left out: picluster builds no images", fix, Weight.DOES_NOT_WORK
         )
     elif not has_image:
-        notes.add_mistake(section.path, "it has no image", "Write image: and the name of one")
+        notes.add_mistake(section.path, "it has no image", "Add image: with the name of an image")
     elif (profiles := section.read_texts("profiles")) and not {"*", *profiles} & active_profiles:
         problem = f"{name} is left out: Compose starts it only with --profile"
         notes.add_unsupported(

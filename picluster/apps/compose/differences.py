@@ -23,14 +23,14 @@ class Difference(Enum):
     )
     EARLY_CHECKS = (
         "a health check runs each second until it first passes, so that a takeover does not wait for its interval",
-        "Let the check of a database use TCP, which its temporary first server lacks",
+        "Check a database over TCP, which its temporary setup server does not open",
     )
     NEW_FOLDERS = (
         "an empty folder gets the files and the owner that the image has there, as a named volume does",
         "Put a file into it if it should not",
     )
     FREE_SPACE = (
-        "a container sees the free space of its volume: that of the card less 1 GB, or what a written size leaves",
+        "a container sees the free space of its volume: that of the card less 1 GB, or what is left of a configured size",
         "Delete the size of the app, if it has one",
     )
     READ_ONLY_FILES = (

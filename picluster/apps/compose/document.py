@@ -26,7 +26,7 @@ IMPLICIT_TAGS = ("tag:yaml.org,2002:null", "tag:yaml.org,2002:merge")
 REPLACEMENT_TAGS = ("!reset", "!override")
 END_OF_LINE = re.compile(r"[ \t]*[#\r\n\0]")
 ANCHOR_NAME = re.compile(r"[^\s\0,:\[\]{}]+")
-SYNTAX_ADVICE = "Look at this line and the one above: spaces before the keys, never tabs, and a blank after each colon"
+SYNTAX_ADVICE = "Check this line and the one above: indent with spaces, not tabs, and put a space after each colon"
 
 
 class _Loader(yaml.SafeLoader):
@@ -194,8 +194,8 @@ def parse_document(text: str, source: str, *, is_part: bool = False) -> Document
 
 def _make_no_services_error(source: str, content: Mapping[object, object]) -> InventoryError:
     if any(isinstance(value, dict) and ("image" in value or "build" in value) for value in content.values()):
-        fix = 'Write a line "services:" above them, and two more spaces before each of theirs'
-        return _make_error(source, None, "its services stand at the top, as in the first compose files", fix)
+        fix = 'Write a line "services:" above them, and indent each of their lines by two spaces'
+        return _make_error(source, None, "its services are at the top level, as in Compose format 1", fix)
     if "services" in content and not content["services"]:
         return _make_error(source, None, "it has no services", "Add one below services:")
     first_keys = ", ".join(str(key)[:20] for key in [*content][:5])

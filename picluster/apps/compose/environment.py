@@ -1,4 +1,4 @@
-"""The variables of a service. Passwords go into a file in the directory of secrets, and never into the inventory.
+"""The variables of a service. Passwords go into a file in the secrets folder, and never into the inventory.
 
 Podman reads that file on the node, as root, before it starts the container (`--env-file`). So it works with each image, also
 with those that know no `PASSWORD_FILE`, and no password is in a command line.
@@ -31,7 +31,7 @@ LOGIN = re.compile(
 )
 """A password in a URL, or in the connection string of a database; or the address of a webhook."""
 SYSTEMD_VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-UNREADABLE_FILE_ADVICE = "Save it as text in UTF-8, of at most 64 kB, that you may read"
+UNREADABLE_FILE_ADVICE = "Save it as a readable UTF-8 text file of at most 64 kB"
 UNSET_VARIABLE_PROBLEM = "uses a variable that has no value, which Compose replaces with nothing"
 UNSET_VARIABLE_ADVICE = "If a $ is part of a password, put the password in single quotes"
 """The advice does not name the variable, since that name may be a part of a password."""
@@ -154,7 +154,7 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
             secrets[name] = value.removesuffix("\n")
             if secrets[name] != value:
                 stack.notes.add_difference(
-                    path, "this secret loses the line end after it", "Write >- for a value without one"
+                    path, "this secret loses its trailing newline", "Write >- for a value without one"
                 )
         elif stack.target.is_app and SYSTEMD_VARIABLE.fullmatch(name):
             long_secrets[name] = replace_fixed_addresses(value, stack.new_addresses)

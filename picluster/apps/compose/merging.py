@@ -137,7 +137,7 @@ class _Merger:
         if not isinstance(service, dict) or service.get("extends") is None:
             return service
         if depth > DEEPEST:
-            raise _make_error(document, place, "the services extend each other in a circle", "Remove one extends")
+            raise _make_error(document, place, "the services extend each other in a loop", "Remove one extends")
         reference = self._interpolate(service["extends"], document, variables)
         reference = reference if isinstance(reference, dict) else {"service": reference}
         base_name = str(reference.get("service"))
@@ -166,7 +166,7 @@ class _Merger:
             entry = written_entry if isinstance(written_entry, dict) else {"path": written_entry}
             paths = [posixpath.join(folder, str(path)) for path in _convert_to_list(entry.get("path"))]
             if not paths or depth > DEEPEST:
-                problem = "the files include each other in a circle" if paths else "an entry has no path"
+                problem = "the files include each other in a loop" if paths else "an entry has no path"
                 raise _make_error(document, ("include",), problem, "Correct it")
             project_folder = (
                 posixpath.join(folder, str(entry.get("project_directory"))) if entry.get("project_directory") else ""
@@ -220,7 +220,7 @@ class _Merger:
             """Copy one value recursively, changing its strings and counting it towards the size limit."""
             self._value_count += 1
             if self._value_count > MOST_VALUES or depth > DEEPEST:
-                raise _make_error(document, (), "written out, the file is too large", "Split it into several apps")
+                raise _make_error(document, (), "when expanded, the file is too large", "Split it into several apps")
             if isinstance(node, Replacement):
                 return Replacement(map_node(node.value, depth)) if keeps_tags else map_node(node.value, depth)
             if isinstance(node, dict):

@@ -123,7 +123,7 @@ def _note_network_options(network: Section) -> None:
     for option in network.peek().read_pairs("driver_opts"):
         if option not in ("parent", PORT_ADDRESS_OPTION) and not option.endswith(".bridge.name"):
             place = (*network.path_of("driver_opts"), option)
-            network.notes.add_difference(place, "all containers of a Pi are in one bridge", "This option has no effect")
+            network.notes.add_difference(place, "all containers on a Pi share one bridge", "This option has no effect")
 
 
 def _peek_networks(document: Document, variables: Mapping[str, str]) -> dict[str, Section]:
@@ -266,7 +266,7 @@ def note_docker_addresses(section: Section, draft: ServiceDraft) -> None:
     """Record a note for each setting with an address of Docker's networks, 172.16.0.0/12, which the Pis do not use."""
     for place, text in _list_address_settings(draft).items():
         if match := DOCKER_ADDRESS.search(text):
-            problem = f"{match[0]} looks like an address in a network of Docker"
+            problem = f"{match[0]} looks like an address in a Docker network"
             section.notes.add_difference((*section.path, *place), problem, NEW_NETWORK)
 
 

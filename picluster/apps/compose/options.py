@@ -90,7 +90,7 @@ def _note_differences(section: Section, container: Container, stack: Stack) -> N
     owners = {flag for tmpfs in container.tmpfs for flag in tmpfs.flags if flag.startswith(("uid=", "gid="))}
     if owners and not stack.target.is_app:
         stack.notes.add_difference(
-            section.path_of("tmpfs"), "Podman 4.3 knows no uid and gid for a tmpfs", "Write U instead in its options"
+            section.path_of("tmpfs"), "Podman 4.3 does not support uid and gid for a tmpfs", "Write U instead in its options"
         )
     elif owners - {"uid=0", "gid=0"}:
         stack.notes.add_documented_difference(section.path_of("tmpfs"), Difference.TMPFS_OWNER)
@@ -171,7 +171,7 @@ def _read_security_options(section: Section) -> Iterator[str]:
             yield "unmask=ALL"
         elif name == "seccomp" and value != "unconfined":
             fix = f"Copy it to the node, and add --security-opt={name}=FILE"
-            section.notes.add_unsupported(section.path_of("security_opt"), "the profile is a file of another machine", fix)
+            section.notes.add_unsupported(section.path_of("security_opt"), "the profile is a file on another machine", fix)
         else:
             yield f"{name}={value}"
 

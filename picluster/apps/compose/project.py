@@ -178,7 +178,7 @@ class ComposeProject:
                 content = stream.read(4 * LONGEST_DOCUMENT)
         except (OSError, ValueError) as error:
             problem = f"{file} cannot be read: {getattr(error, 'strerror', error)}"
-            raise ProjectFileError(problem, "Name a compose file, at its present path") from error
+            raise ProjectFileError(problem, "Give the current path of a Compose file") from error
         self.files.record_used_file(path, content)
         return parse_document(decode(content, str(file)).text, str(file), is_part=not is_first)
 

@@ -119,7 +119,7 @@ class ConversionNotes:
         self._value_count += values
         self._character_count += characters
         if self._value_count > MOST_VALUES or self._character_count > MOST_CHARACTERS:
-            problem = f"written out, the file has more than {MOST_VALUES:_} values or {MOST_CHARACTERS:_} characters"
+            problem = f"when expanded, the file has more than {MOST_VALUES:_} values or {MOST_CHARACTERS:_} characters"
             raise InventoryError([self._make_note(path, problem, "Split it into several files")])
 
     def _advise_on_unset_variable(self, name: str) -> str:
@@ -229,9 +229,7 @@ class Section:
         an empty section too, and is recorded as a mistake."""
         value = self._read_raw_value(key)
         if value is not None and not isinstance(value, dict):
-            self.notes.add_mistake(
-                self.path_of(key), "expected keys with values", "Write them below it, further to the right"
-            )
+            self.notes.add_mistake(self.path_of(key), "expected keys with values", "Write them below it, indented")
         return self._add_subsection(value if isinstance(value, dict) else {}, self.path_of(key))
 
     def peek(self) -> Section:
@@ -288,8 +286,8 @@ class Section:
         Compose refuses such a file. Here it is no mistake, since inventories of earlier releases have to keep loading.
         """
         if self._content.get(key) and not self.is_section(key):
-            fix = "Write each name below it, further to the right and followed by a colon"
-            self.notes.add_unsupported(self.path_of(key), "this value is of the wrong kind, so it is ignored", fix)
+            fix = "Write each name below it, indented and followed by a colon"
+            self.notes.add_unsupported(self.path_of(key), "this value has the wrong type, so it is ignored", fix)
 
     def _add_subsection(self, content: Mapping[object, object], path: KeyPath) -> Section:
         """Return a new section for a nested mapping, and remember it so that its unread keys are reported."""

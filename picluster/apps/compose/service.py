@@ -274,7 +274,7 @@ def _split_command_with_notes(section: Section, key: str, text: str) -> list[str
         section.notes.add_mistake(section.path_of(key), str(error), "Correct it, or write the command as a list")
         return []
     if operator:
-        problem = f"all from {operator} on is dropped, as Compose drops it"
+        problem = f"everything from {operator} on is dropped, as in Compose"
         section.notes.add_difference(section.path_of(key), problem, 'If a shell should read it, write [sh, -c, "…"]')
     return arguments
 
@@ -315,7 +315,7 @@ def _register_config(stack: Stack, name: str, declaration: DeclaredFile, mode: i
 
 
 def _register_secret(section: Section, stack: Stack, name: str, declaration: DeclaredFile) -> str:
-    """Plan the file for a secret, and return its name in the directory of secrets. Missing content is noted."""
+    """Plan the file for a secret, and return its name in the secrets folder. Missing content is noted."""
     file_name = join_name_parts(stack.target.name, name)
     text = _read_secret_file(declaration.file, stack) if declaration.file else declaration.content
     if text:
@@ -324,7 +324,7 @@ def _register_secret(section: Section, stack: Stack, name: str, declaration: Dec
     if not declaration.file or stack.files.is_file(declaration.file) is None:
         problem = f"there is no {declaration.file or name}"
     elif (content := stack.files.read_bytes(declaration.file)) is None:
-        problem = f"{declaration.file} is not a file of at most 64 kB that you may read"
+        problem = f"{declaration.file} is not a readable file of at most 64 kB"
     else:
         problem = f"{declaration.file} is {'not text' if content else 'empty'}"
     section.notes.add_unsupported(

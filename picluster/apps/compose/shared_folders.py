@@ -109,6 +109,6 @@ def _find_enclosing_inventory_volume(volume: Volume, stack: Stack) -> MountSpec 
         volume.path, {other.path: other.name for other in outer_volumes if target.node in other.nodes}
     )
     if outer_volumes and not mount:
-        problem = f"{volume.path} on {target.node} is another folder than that of the volume {outer_volumes[0].name}"
-        stack.notes.add_difference(("services",), problem, f"To share it, say --set node={outer_volumes[0].nodes[0]}")
+        problem = f"{volume.path} on {target.node} is not the folder of the volume {outer_volumes[0].name}"
+        stack.notes.add_difference(("services",), problem, f"To share it, add --set node={outer_volumes[0].nodes[0]}")
     return mount

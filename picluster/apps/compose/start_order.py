@@ -82,11 +82,11 @@ def read_lifecycle(name: str, section: Section, draft: ServiceDraft, stack: Stac
         _read_restart_policy(name, section, draft, stack)
     elif restart is not None and re.match(r"no$|on-failure|false", restart):
         section.notes.add_difference(
-            section.path_of("restart"), "picluster starts a service again whenever it ends", ONESHOT_ADVICE
+            section.path_of("restart"), "picluster restarts a service whenever it exits", ONESHOT_ADVICE
         )
     elif restart is None and _is_likely_to_exit(name, section, stack):
         section.notes.add_difference(
-            section.path, "it has no restart, but picluster starts it again whenever it ends", ONESHOT_ADVICE
+            section.path, "it has no restart policy, but picluster restarts it whenever it exits", ONESHOT_ADVICE
         )
     else:
         section.mark_unneeded("restart")

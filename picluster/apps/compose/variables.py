@@ -43,7 +43,7 @@ def interpolate_variables(text: str, values: Mapping[str, str], missing: list[st
     counts the expressions around this text, and more than `DEEPEST` is such an error.
     """
     if depth > DEEPEST:
-        raise ValueError("there are too many variables within each other")
+        raise ValueError("variables are nested too deeply")
     parts = []
     position = 0
     length = 0
@@ -84,7 +84,7 @@ def _evaluate_expression(expression: str, values: Mapping[str, str], missing: li
     name = NAME.match(expression)
     operator = OPERATOR.match(expression, name.end()) if name else None
     if name is None or (operator is None and name.end() < len(expression)):
-        raise ValueError("a variable has no name that Compose knows")
+        raise ValueError("a variable has an invalid name")
     if operator is None:
         return _look_up_variable(name[0], values, missing)
     operand = expression[operator.end() :]
@@ -145,7 +145,7 @@ def parse_raw_file(text: str) -> dict[str, str | None]:
         if name.startswith("#") or not (name or equals):
             continue
         if not name or set(name) & set(" \t"):
-            raise ValueError(f"line {number}: expected NAME=value, without blanks in the name")
+            raise ValueError(f"line {number}: expected NAME=value, without spaces in the name")
         variables[name] = value if equals else None
     return variables
 
@@ -187,7 +187,7 @@ def _match_assignment(text: str, position: int) -> re.Match[str]:
     """Return the match of the `NAME=value` at this position. Raises ValueError if there is none."""
     if assignment := ASSIGNMENT.match(text, position):
         return assignment
-    raise ValueError("expected NAME=value, and an end for each quote")
+    raise ValueError("expected NAME=value, with every quote closed")
 
 
 def _evaluate_assignment(assignment: re.Match[str], values: Mapping[str, str], missing: list[str]) -> str | None:

@@ -59,7 +59,7 @@ def read_link_keys(table: Table) -> LinkKeys:
         table.add("old_address", f"{quote_value(old_address)} is not an IPv4 address", 'Write one such as "192.168.1.20"')
     old_ports = table.read_names("old_ports", '["8123"]') or ()
     if not all(re.fullmatch(r"[1-9][0-9]{0,4}", port) and int(port) < 65_536 for port in old_ports):
-        table.add("old_ports", "these have to be numbers of ports", 'Write ["8123"], or delete the line')
+        table.add("old_ports", "these must be port numbers", 'Write ["8123"], or delete the line')
         old_ports = ()
     if old_ports and not old_address:
         table.warn("old_ports", "they have no effect without old_address", "Delete the line")

@@ -113,7 +113,7 @@ def _find_sites_address(inventory: Inventory) -> str:
 def _warn_of_unknown_links(machine: OldMachine, containers: Sequence[PlacedContainer]) -> Iterator[str]:
     """Yield warnings about what the search for links could not find out, and about files that trust a network of Docker."""
     if machine.unsearched:
-        yield f"! Not searched completely for links, for lack of time or rights: {join_first_few(machine.unsearched)}"
+        yield f"! Not searched completely for links, for lack of time or permissions: {join_first_few(machine.unsearched)}"
     if not machine.address and any(container.ports for container in containers):
         yield f"! {machine.name} has no address in the network of the Pis. If apps call it, add old_address to them"
     for container in (container for container in containers if container.service):

@@ -134,7 +134,7 @@ def describe_tasks_after_export(
                 apps_by_address.setdefault(address, {})[app] = None
     if not apps_by_address or not machine_address:
         return
-    yield f"! If you have entered these addresses in devices or in your router, replace them by {machine_address}:"
+    yield f"! If you have entered these addresses in devices or in your router, replace them with {machine_address}:"
     for address, names in apps_by_address.items():
         places = [
             f"{file.path}{' on the Docker machine' * (file.app in apps)}" for file in files if address in file.addresses

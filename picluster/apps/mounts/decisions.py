@@ -76,7 +76,7 @@ def warn_of_staying_folder(app: str, path: str, machine: str, node: str) -> tupl
         )
     return (
         f"Before picluster up, share it from {machine} by NFS or SMB, and mount it at {path} on each Pi of {app}.",
-        f"{app} then survives a dead Pi, but needs {machine} to stay on. This folder gets no copy and no backup.",
+        f"{app} then survives a Pi failure, but needs {machine} to stay on. This folder gets no copy and no backup.",
         f"If you plug its disk into a Pi instead, name only that Pi in nodes; then {app} has no failover.",
         "To have it copied instead, add the app alone with --set shares=",
     )

@@ -67,7 +67,7 @@ def read_folders(
     writable_folders = [places[mount.volume] for mount in mounts if mount.volume in places and not mount.read_only]
     folders = AppFolders(table, address, nodes, places, used_shares, writable_folders)
     if folders.node_folders and len(nodes) != 1:
-        problem = f"each node would have other files in {folders.node_folders[0]}"
+        problem = f"each node would have different files in {folders.node_folders[0]}"
         table.add("volumes", problem, "Name only the node that has them in nodes. If all mount it, add it to shares")
     return folders
 
@@ -117,7 +117,7 @@ def _check_no_overlap(table: Table, separate: Sequence[DataFolder], places: Sequ
         if inner is not outer and _is_inside(inner, outer):
             problem = f"two mounts of the Compose file would share the folder {quote_value(f'{outer.volume}/{outer.path}')}"
             example = quote_value(inner.origin or outer.origin)
-            table.add("folders", problem, f'Give the new one another, as in folders = {{ {example} = "other" }}')
+            table.add("folders", problem, f'Give the new one a different name, as in folders = {{ {example} = "other" }}')
             return
 
 

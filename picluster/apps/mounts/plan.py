@@ -151,7 +151,7 @@ class _Planner:
             )
         warnings = warn_of_staying_folder(self._app.name, path, machine, node) + lost_files
         if source in around_projects and not lost_files:
-            warnings += ("Of migrated apps, it keeps only the old files.",)
+            warnings += ("For migrated apps, it keeps only the old files.",)
         explanation = f"stays on {machine}, since {reason}"
         return MountDecision(self._app.name, path, MountOutcome.LEFT, explanation, size_bytes, warnings)
 
@@ -232,10 +232,10 @@ class _Planner:
         if earlier_folders and (obstacle := self._try_sharing_folder(volume, source, earlier_folders)):
             if old_folders.machine and not self._app.address:
                 raise PiclusterError(
-                    f"it cannot share {source} with {other_apps}: {obstacle}. For a copy of its own, say --set address=…"
+                    f"it cannot share {source} with {other_apps}: {obstacle}. For a copy of its own, add --set address=…"
                 )
             decision = replace(
-                decision, warnings=(*warnings, f"It has other files there than {other_apps}, since {obstacle}.")
+                decision, warnings=(*warnings, f"Its files there differ from those of {other_apps}, since {obstacle}.")
             )
         elif other_apps:
             decision = replace(
@@ -269,10 +269,10 @@ class _Planner:
 
     def _warn_of_private_copy(self, source: str) -> str:
         if machine := self._old_folders.machine:
-            return f"Files that you add on {machine} no longer arrive. To leave it there, say --set shares={source}"
+            return f"Files that you add on {machine} no longer arrive. To leave it there, add --set shares={source}"
         return (
             "It becomes a private copy, which the app cannot write and no Pi fills. "
-            f"If each Pi mounts it from a NAS, say --set shares={source}"
+            f"If each Pi mounts it from a NAS, add --set shares={source}"
         )
 
     def _place_in_own_volume(self, volume: Volume, source: str) -> None:
@@ -329,7 +329,7 @@ class _Planner:
             )
             is_alike = all(placed.place == place + placed.source.removeprefix(source) for placed in affected)
             if not (is_alike and nearest.place.endswith(suffix) and "/" in place):
-                return "the parts of it are at different places on the Pis"
+                return "its parts are in different places on the Pis"
         if obstacle := self._try_sharing_address(nearest.app):
             return obstacle
         self._plan.volumes[self._choose_key(volume)] = place
@@ -426,7 +426,7 @@ class _Planner:
                 elif old_mount.source in DOCKER_SOCKETS:
                     yield MountDecision(name, old_mount.source, MountOutcome.LEFT, "is not mounted on the Pis")
                 elif not (mount and mount.volume):
-                    yield MountDecision(name, old_mount.source, MountOutcome.LEFT, "is that of whichever Pi runs the app")
+                    yield MountDecision(name, old_mount.source, MountOutcome.LEFT, "belongs to whichever Pi runs the app")
 
     def _choose_key(self, volume: Volume) -> str:
         """Return the name of the volume in the keys `volumes` and `folders`: its folder if that is unique, or else its

@@ -192,7 +192,7 @@ def _convert_line(line: CronLine, projects: Sequence[OldProject]) -> tuple[OldCo
         raise ValueError("it passes on a variable of the crontab")
     variables = dict(pair.split("=", 1) for pair in options["--env"])
     if _contains_secret(command, container) or any(is_secret(*pair) for pair in variables.items()):
-        raise ValueError("it has a password, which does not belong into the inventory")
+        raise ValueError("it has a password, which does not belong in the inventory")
     keys: dict[str, object] = {"schedule": line.schedule, "service": container.part, "command": command}
     keys |= {key: options[f"--{key}"][-1] for key in ("user", "workdir") if options[f"--{key}"]}
     return container, command, keys | ({"environment": variables} if variables else {})
@@ -216,7 +216,7 @@ def _split_command(line: CronLine) -> tuple[str, list[str]]:
     Raises ValueError if the line needs a shell for more than a leading `cd` and a redirection into a log.
     """
     if re.search(r"(?<!\\)%", line.command):
-        raise ValueError("cron passes all after a % as input")
+        raise ValueError("cron passes everything after a % as input")
     tokens: list[re.Match[str]] = []
     for token in TOKEN.finditer(line.command.replace("\\%", "%")):
         if token[0].startswith("#"):
@@ -241,7 +241,7 @@ def _unquote(word: str, home: str) -> str:
     if home:
         word = re.sub(r"^(?:~|\$HOME|\$\{HOME\})(?=/|$)", lambda _: shlex.quote(home), word)
     if re.search(r"""[$`*?"'\\]|^~""", QUOTED.sub("_", word)):
-        raise ValueError("the shell of that machine fills in a part of it")
+        raise ValueError("that machine's shell expands a part of it")
 
     def unquote_piece(piece: re.Match[str]) -> str:
         """Return the literal text of one quoted string or backslash escape."""

@@ -64,7 +64,7 @@ def find_reason_to_keep_proxy(
         objection = read_traefik(proxy, partial(read_files, proxy.id), machine_address).objection
     else:
         objection = _find_caddy_objection([proxy]) and _find_nginx_objection([proxy])
-    return "not all that it serves is known" if objection else ""
+    return "some of its routes are unknown" if objection else ""
 
 
 def choose_machine_address(addresses: Sequence[str], inventory: Inventory) -> str:

@@ -63,5 +63,5 @@ def _parse_stop_note(note: str, parts_by_id: Mapping[str, str]) -> tuple[dict[st
                 policies[part] = policy
             case _:
                 fix = "Delete .picluster-stopped-* in root's home there, and run docker compose up -d --force-recreate"
-                raise PiclusterError(f"the note of an earlier move is damaged. {fix}")
+                raise PiclusterError(f"the record of an earlier move is damaged. {fix}")
     return policies, running

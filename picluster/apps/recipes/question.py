@@ -73,7 +73,7 @@ class RecipeQuestion:
         if not (answer if self.kind == PASSWORD else entries):
             return "an answer is needed"
         if self.kind == PASSWORD:
-            return "" if answer.isprintable() else "a password is one line without control characters"
+            return "" if answer.isprintable() else "a password must be one line without control characters"
         if self.kind in (NODE, NODES):
             if self.kind == NODE and len(entries) > 1:
                 return "one node is needed"

@@ -123,12 +123,12 @@ def parse_service_recipe(text: str, source: str, read_program: Callable[[str], s
         raise _make_recipe_error(source, f"this is not a recipe for a service: {error}") from None
     if not all(isinstance(value, str) for value in (*texts, *files.values(), *programs.values(), *secrets.values())):
         raise _make_recipe_error(
-            source, "this is not a recipe for a service: title, inventory, then, files and secrets are texts"
+            source, "this is not a recipe for a service: title, inventory, then, files and secrets must be strings"
         )
     for question in questions:
         if invalid_names := [name for name, value in asdict(question).items() if not isinstance(value, str)]:
             raise _make_recipe_error(
-                source, f"{invalid_names[0]} of the question {question.name} is not a text. Put it in quotes"
+                source, f"{invalid_names[0]} of the question {question.name} is not a string. Put it in quotes"
             )
     if unknown := [name for name in table if name not in KEYS]:
         raise InventoryError(
@@ -164,7 +164,7 @@ def _find_recipe_problem(recipe: ServiceRecipe) -> str:
         return f"{min(exposed_secrets)} is a secret, which only [secrets] may have"
     password_files = [question.secret for question in recipe.questions if question.kind == PASSWORD]
     if invalid_names := [name for name in (*recipe.secrets, *password_files) if not SECRET.fullmatch(name)]:
-        return f"{invalid_names[0]!r} is not a name of a file in the cluster's secrets"
+        return f"{invalid_names[0]!r} is not the name of a file in the cluster's secrets"
     if invalid_names := [name for name in (*recipe.files, *recipe.programs) if not FILE.fullmatch(name)]:
         return f"{invalid_names[0]!r} is not a file in the inventory's folder"
     return ""

@@ -48,7 +48,7 @@ class Middlewares:
         access = Access()
         for name in (qualify_name(name, provider) for name in split_list(names)):
             if name not in self._results:
-                self._results[name] = Access(objection=f"the middleware {name} is a chain to itself")
+                self._results[name] = Access(objection=f"the middleware {name} is a chain that includes itself")
                 self._results[name] = self._read_middleware(name)
             access = access.combine(self._results[name])
         return access

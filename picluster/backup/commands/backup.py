@@ -382,7 +382,7 @@ def describe_backup_list(services: Iterable[Mapping[str, Any]]) -> Iterator[str]
             if service["failure"]:
                 yield f"    the last attempt, {format_duration(now_s - service['failed_s'])} ago: {service['failure']}"
             if service["also_failure"]:
-                yield f"    the last attempt at the second place: {service['also_failure']}"
+                yield f"    the last attempt at the second destination: {service['also_failure']}"
             if service["rehearsal"]:
                 yield f"    {service['rehearsal']}"
         for version in reversed(versions):

@@ -95,7 +95,7 @@ def select_version(
         raise BackupError(f"there is no backup of {name} yet, only of {' and '.join(other_names)}. {fix}")
     version = find_version(service_versions, name, choice.at_s, choice.id)
     if replaces and choice.at_s is None and not choice.id and version.doubts:
-        fix = f"To restore it all the same, add --id {version.short_id}"
+        fix = f"To restore it anyway, add --id {version.short_id}"
         if unmarked_versions := [other for other in service_versions if not other.marks]:
             unmarked = unmarked_versions[-1]
             fix = f"For the last unmarked one, of {describe_version(unmarked)}, add --id {unmarked.short_id}. {fix}"

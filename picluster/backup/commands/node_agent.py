@@ -43,10 +43,12 @@ def ask_agent_for_address(name: str) -> str:
     try:
         nodes = LocalAgent().fetch_snapshot().nodes
     except ControlError as error:
-        raise BackupError(f"the agent does not tell where {name} is: {error}") from error
+        raise BackupError(f"the agent does not report where {name} is: {error}") from error
     endpoint = next((node.endpoint for node in nodes if node.name == name and node.endpoint), "")
     if not endpoint:
-        raise BackupError(f"{name}, which keeps the backups, is silent. Check that it is on, then run picluster backup")
+        raise BackupError(
+            f"{name}, which stores the backups, is not responding. Check that it is on, then run picluster backup"
+        )
     return endpoint.rpartition(":")[0].strip("[]")
 
 

@@ -282,7 +282,7 @@ def extract_version(node: NodeBackups, version: Version, target: str) -> str:
     text = f"✓ {version.service} of {describe_version(version)} is in {target} on {node.name}: {file_count} file"
     text += "s" if file_count > 1 else ""
     if node.data.identify_file_system(target) == "tmpfs":
-        text += ". That is in memory: delete it soon, and take /var/tmp for what has to outlast a reboot"
+        text += ". That is in memory: delete it soon, and use /var/tmp for what must survive a reboot"
     return text
 
 

@@ -100,4 +100,4 @@ def require_backup_disk(path: str, system: str = "/") -> None:
     except OSError as error:
         raise BackupError(f"{path}, where the backups belong, is not there: {error.strerror}. {fix}") from error
     if device == Path(system).stat().st_dev:
-        raise BackupError(f"{path} is on the disk of the system itself: no other disk is mounted there. {fix}")
+        raise BackupError(f"{path} is on the system disk: no other disk is mounted there. {fix}")

@@ -128,7 +128,7 @@ class Restic:
     def measure(self, version: str, path: str) -> tuple[int, list[str]]:
         """Read a directory of a version. Return the bytes that it takes on a disk, and the files that need holes for
         that."""
-        self._emit(f"reading {path} from the backup, to see what room it needs …")
+        self._emit(f"reading {path} from the backup, to see how much space it needs …")
         with self._start_process(("dump", version, path)) as output:
             return sparse_files.measure_archive(output)
 

@@ -86,7 +86,7 @@ class ServiceData:
             self.check_place(volume, mounts)
             if volume.is_copied and not path.is_mount():
                 problem = f"{path} is not mounted, since {service.name} does not run"
-                raise BackupError(f"{problem}. Start it, then back it up; picluster services tells what it lacks")
+                raise BackupError(f"{problem}. Start it, then back it up; picluster services shows what it needs")
             if not path.exists():
                 raise BackupError(f"{path} is not there. Run picluster up")
             if self.has_unfinished_restore(volume):

@@ -166,7 +166,7 @@ class BlockDevice:
     def require_same_card(self) -> None:
         """Raise ImageError if another card was inserted since the disk was opened."""
         if self._read_disk_sequence() != self._sequence:
-            raise ImageError(f"the card in {self.path} was exchanged while it was written")
+            raise ImageError(f"the card in {self.path} was swapped while it was being written")
 
     def finish(self) -> None:
         """Have the kernel read the new partition table. If that fails, the card must be inserted again."""

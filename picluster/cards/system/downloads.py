@@ -244,7 +244,7 @@ class Web:
                         yield response
                         return
                 current_url = target
-        raise ImageError(f"{url} has more than {MOST_REDIRECTIONS} redirections. Try again later")
+        raise ImageError(f"{url} has more than {MOST_REDIRECTIONS} redirects. Try again later")
 
     def _read_body(self, response: http.client.HTTPResponse, most_bytes: int) -> bytes:
         """Return the body of a response, but stop reading as soon as it is longer than `most_bytes`."""

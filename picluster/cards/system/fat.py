@@ -110,7 +110,7 @@ class _Volume:
         fields = BOOT_SECTOR.unpack(self._read_at(start, BOOT_SECTOR.size))
         sector, per_cluster, reserved, tables, root_slots, total_16, table_16, total_32, table_32, root, info = fields
         if sector not in (512, 1024, 2048, 4096) or not (per_cluster and tables):
-            raise ValueError("its first sector is not that of FAT")
+            raise ValueError("its first sector is not a FAT boot sector")
         self._is_32 = not table_16
         table_bytes = (table_16 or table_32) * sector
         self._table_offsets = [start + reserved * sector + number * table_bytes for number in range(tables)]

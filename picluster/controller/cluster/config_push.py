@@ -364,7 +364,7 @@ def _reload_if_outdated(digest: str, shell: Shell) -> str:
         send(shell, AskAgent(Reload()))
     except ControlError as error:
         return f"its agent keeps its old files: {error}"
-    return "its agent runs with different files than these"
+    return "its agent runs with different files"
 
 
 def _read_electorate(agent: AgentFact) -> Electorate | None:

@@ -132,7 +132,7 @@ class Membership:
         missing_voters = sorted(frozenset().union(*electorates) - self._up_to_date - self._silenced)
         reason_by_node = {name: self.missed.get(name, "no agent was set up there") for name in missing_voters}
         reasons = "\n".join(f"  {line}" for line in describe_failures_by_reason(reason_by_node))
-        raise ProvisionError(f"a majority of the voters, before and after the step, has to run with it:\n{reasons}\n{fix}")
+        raise ProvisionError(f"a majority of the voters, before and after the step, must run with it:\n{reasons}\n{fix}")
 
     def wait_for_lease_expiry(self, lease_ms: int) -> None:
         """The margin counts twice: for the grant, and for this machine's clock."""

@@ -39,5 +39,5 @@ def connect_to_holder(
         holder = cluster.fetch_health().holders[name]
         if holder is None:
             silent = "".join(f"\n  {line}" for line in describe_failures_by_reason(cluster.silent_nodes))
-            raise PiclusterError(f"{name} is held by nobody, as the reached agents report{silent}")
+            raise PiclusterError(f"{name} has no holder, according to the reachable agents{silent}")
         yield partial(ask_agent_in_session, session, holder)

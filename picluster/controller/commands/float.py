@@ -99,11 +99,11 @@ def _change_floating(
     handover: Handover, inventory: Inventory, floating: FloatingAddress, options: FloatOptions
 ) -> Report | None:
     if not options.undo:
-        plan = f"{floating.address} floats already. Its ports are brought up to date."
+        plan = f"{floating.address} floats already. Its ports will be updated."
         return handover.finish(floating) if _agrees(handover, options, plan) else None
     plan = f"The Pis no longer answer at {floating.address}."
     if inventory.node(floating.was):
-        plan = f"{floating.was} gets {floating.address} back, and passes its ports on only while it runs."
+        plan = f"{floating.was} gets {floating.address} back, and forwards its ports only while it runs."
     return handover.give_back(floating) if _agrees(handover, options, plan) else None
 
 

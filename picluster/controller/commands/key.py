@@ -113,7 +113,7 @@ def run_rotate(options: RotateOptions) -> int:
         for failure in up_run.renew_daemons(inventory.node_names) if inventory.backup else ():
             show_below_progress(f"! {failure}")
     [key_id] = read_keyring(file).ids
-    print(f"{file}: key {key_id.hex()} seals, and no other is accepted")
+    print(f"{file}: key {key_id.hex()} is in use, and no other is accepted")
     return 0
 
 

@@ -128,7 +128,7 @@ class MembershipEditor:
             ]
             if hearing_nodes:
                 heard = f"{node.name} cannot be reached, but {' and '.join(hearing_nodes)} still receive its heartbeats"
-                raise ProvisionError(f"{heard}. Two nodes of one name would vote twice: switch it off first")
+                raise ProvisionError(f"{heard}. Two nodes with the same name would vote twice: switch it off first")
             self.members.count_as_silent(node.name)
         self.members.wait_for_lease_expiry(LONGEST_LEASE_MS)
 

@@ -54,7 +54,9 @@ def run(options: MoveOptions) -> int:
 
         return run_balance(options.inventory, dry_run=options.dry_run, as_json=options.json)
     if not (options.address and options.to):
-        raise PiclusterError("name what moves where, as in picluster move web --to pi3, or run picluster move --balance")
+        raise PiclusterError(
+            "name an address and a node, as in picluster move web --to pi3, or run picluster move --balance"
+        )
     if options.dry_run or options.json:
         raise PiclusterError("--dry-run and --json work only with --balance, so nothing was moved")
     if uses_local_agent(options.inventory, options.run_dir):

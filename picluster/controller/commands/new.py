@@ -245,7 +245,7 @@ def scan_network() -> NetworkScan:
         hosts = merge_into_hosts([], neighbours())
     scan = NetworkScan(hosts, find_uplink())
     if is_hidden_by_wsl(scan.hosts, is_behind_wsl):
-        show_message(f"{BEHIND_WSL}.\nNo network is proposed, since this one is not your home's")
+        show_message(f"{BEHIND_WSL}.\nNo network is proposed, since this is not your home network")
         return NetworkScan((), None)
     count = len(select_fresh_pis(scan.hosts))
     show_message(
@@ -282,7 +282,7 @@ def propose_floating_address(draft: Draft, scan: NetworkScan) -> Draft:
     free = next((address for address in candidates if address not in in_use), None)
     method = "asked by ARP" if by_arp else f"by this machine's neighbour table{'; root can ask by ARP' if LINUX else ''}"
     show_message(f"{free} is free ({method})" if free else "found no free address at the end of the subnet")
-    return replace_floating_address(draft, free, "nobody had it when this was written") if free else draft
+    return replace_floating_address(draft, free, "it was free when this file was written") if free else draft
 
 
 # ── answers ─────────────────────────────────────────────────────────────────────────────────────────────────────────

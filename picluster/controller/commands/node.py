@@ -241,7 +241,7 @@ def retire_board(path: Path, name: str, *, with_edits: bool, force: bool, yes: b
         node = editor.members.require_node(name)
         editor.session.watcher.clear_display()
         show_lines(*describe_node_replacement(editor.members.installed.merge_into(*read_for_nodes(path))[0], name))
-        if not confirm(f"Replace {name}? The present node of this name is stopped.", yes=yes):
+        if not confirm(f"Replace {name}? The current node with this name is stopped.", yes=yes):
             show_message(NOTHING_DONE)
             return None
         if not force:

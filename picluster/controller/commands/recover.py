@@ -1,7 +1,7 @@
 """Recover the cluster after losing Pis, cards or this computer.
 
     picluster recover                                find what is left, ask, and recover from it
-    picluster recover --dry-run                      only say what was found, and what would be lost
+    picluster recover --dry-run                      only show what was found, and what would be lost
     picluster recover --use wiki=3fa9c1d2            choose which data a service uses, when asked to
     picluster recover --from sftp:me@nas:/backup     on a new computer: get inventory and secrets from the backup first
     picluster recover --from 192.168.1.23            get inventory and secrets from the Pi that keeps the backups
@@ -44,7 +44,7 @@ class RecoverOptions(InventoryWord, YesOption):
     source: str | None = option(
         "--from",
         metavar="PLACE",
-        help="get inventory and secrets into this folder first: from a repository, a disk, or the Pi with the backups",
+        help="first fetch the inventory and secrets into this folder: from a repository, a disk, or the Pi with the backups",
     )
     use: tuple[tuple[str, str], ...] = repeated(
         "--use",
@@ -55,7 +55,7 @@ class RecoverOptions(InventoryWord, YesOption):
     with_edits: bool = flag(
         "--with-edits", help="install the services of this inventory (default: those that the Pis run now)"
     )
-    dry_run: bool = flag("--dry-run", help="only say what was found; change no node")
+    dry_run: bool = flag("--dry-run", help="only show what was found; change no node")
     wheels: Path | None = option(
         "--wheels",
         parse=Path,
@@ -71,7 +71,7 @@ def run(options: RecoverOptions) -> int:
     an inventory is named as well.
     """
     if options.source and options.inventory:
-        raise PiclusterError("--from brings the inventory from the backup. Leave out the inventory's name")
+        raise PiclusterError("--from restores the inventory from the backup. Leave out the inventory's name")
     settings = RecoverySettings(
         dict(options.use), options.wheels, with_edits=options.with_edits, dry_run=options.dry_run, yes=options.yes
     )

@@ -26,7 +26,7 @@ def run(options: PasswordOptions) -> int:
     services, and the password stays stored if that fails. Raises PiclusterError with neither a terminal nor `--yes`.
     """
     if not (options.yes or has_keyboard()):
-        raise PiclusterError("there is no terminal to type a password in. With --yes one is generated")
+        raise PiclusterError("there is no terminal to read a password from. With --yes one is generated")
     path = find_inventory(options.inventory)
     if "@" in options.service:
         file = store_site_password(path, options.service, asks=not options.yes)

@@ -235,10 +235,10 @@ def apply_recommended_timers(cluster: TunedCluster, advice: Advice, *, dry: bool
         print("\n" + "\n".join(diff), file=sys.stderr)
         return
     backup_path = replace_file(path, document.encode(new_text))
-    print(f"\n{path} is written; the one before is {backup_path}", file=sys.stderr)
+    print(f"\n{path} was saved; the previous version is {backup_path}", file=sys.stderr)
     settings = cluster.agent
     if settings is None:
-        print(f"to bring it to the nodes, run: picluster up {cluster.path}", file=sys.stderr)
+        print(f"to apply it to the nodes, run: picluster up {cluster.path}", file=sys.stderr)
         return
     from picluster.agent.system.control import ask  # noqa: PLC0415  only nodes have an agent
 

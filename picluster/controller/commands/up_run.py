@@ -92,7 +92,7 @@ def offer_passwordless_sudo(path: Path, inventory: Inventory, asking: Collection
         return False
     user = nodes[0].access.user
     show_message(
-        f"sudo on {', '.join(node.name for node in nodes)} wants a password, so each command that changes something asks. "
+        f"sudo on {', '.join(node.name for node in nodes)} needs a password, so each command that changes something asks. "
         f"picluster can turn that off, as on the cards that it writes. Then whoever logs in as {user}, or has "
         f"{path.with_suffix('.secrets')}, is root on the Pis without a password. `picluster reset` undoes it."
     )
@@ -432,7 +432,7 @@ class UpRun:
         names = list_manual_dns_entries(self._inventory) if are_sites_ready and not are_names_known else []
         steps = [task.removeprefix("! ") for task in join_paragraphs(report.tasks)]
         if names:
-            advice = "Enter these names in your router, or let the Pis answer them: picluster services add dns"
+            advice = "Enter these names in your router, or let the Pis resolve them: picluster services add dns"
             steps.append("\n  ".join([advice, *names]))
         path = None if is_found_without_name(self._session.path) else self._session.path
         return format_next_steps([*steps, *suggest_next_commands(report, path, self._settings.limit, self.verb)])

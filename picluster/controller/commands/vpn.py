@@ -131,10 +131,14 @@ def run_add(options: AddOptions) -> int:
         configuration_entry = {"file": str(options.to)} if options.to else {"configuration": text}
         print(json.dumps({"name": device.name, "address": device.address, **configuration_entry}, indent=2))
     elif options.to:
-        show_lines(f"Import {options.to} into WireGuard on {device.name}, and then delete it: it is a key to your home.")
+        show_lines(
+            f"Import {options.to} into WireGuard on {device.name}, and then delete it: it gives access to your network."
+        )
     else:
         show_qr_code(text)
-        show_lines(f"Scan this with the WireGuard app on {device.name}. Show it to nobody else: it is a key to your home.")
+        show_lines(
+            f"Scan this with the WireGuard app on {device.name}. Show it to nobody else: it gives access to your network."
+        )
     if not read_wireguard_setting(text, "DNS"):
         show_message(f"{device.name} keeps its own DNS server, which may not know your sites. See picluster docs vpn")
     if code:

@@ -26,10 +26,10 @@ def judge_services(situation: EditSituation, successors: Mapping[Service, Servic
                 len(images) > 1 or any(old.name in holdings.undone for holdings in situation.seen.values())
             )
             has_untried_image = has_untried_image and not (old.app and old.app == new.app)  # the app's next version is tried
-            image_warning = ". Its other image has no trial, and must not be an earlier version" if has_untried_image else ""
+            image_warning = ". Its new image has no trial, and must not be an earlier version" if has_untried_image else ""
             yield Notice(f"{old.name} stops, and starts as {new.name}{image_warning}")
             if old.volumes and situation.asked.backup:
-                yield Notice(f"the backups so far keep the name {old.name}: picluster backup --list")
+                yield Notice(f"existing backups keep the name {old.name}: picluster backup --list")
         if new is None or new.name != old.name:
             local_path = f"{LOCAL_DATA}/{old.name}"
             if nodes_with_data := [node for node, holdings in situation.seen.items() if holdings.has_data(local_path)]:
@@ -124,13 +124,13 @@ def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -
         place = next((f"{volume.path}{new_folder}" for volume in old.volumes if volume.name == new_volume), "")
         is_empty = volume == new_volume and not any(holdings.has_data(place) for holdings in situation.seen.values())
         if volume and is_empty and (new_volume, new_folder) in new_beginnings:
-            yield Notice(f"{new.name} begins with an empty {mount.target}. Its files so far stay in {mount.source}")
+            yield Notice(f"{new.name} starts with an empty {mount.target}. Its existing files stay in {mount.source}")
         elif volume and is_empty:
             reason = f"{new.name} would find an empty folder at {mount.target}, while its data is in {mount.source}"
             advice = f"Keep the folder, or first copy it on the Pi that runs {old.name}: sudo cp -a {mount.source} {place}"
             if new.app:
                 advice = f'Write folders = {{ "{new_folder[1:]}" = "{folder[1:]}" }} in [apps.{new.app}]'
-                advice += f'. To begin empty, write {{ "{new_folder[1:]}" = "" }} instead'
+                advice += f'. To start empty, write {{ "{new_folder[1:]}" = "" }} instead'
             yield Refusal(RefusalCode.FOLDER_CHANGED, new.name, reason, advice)
         elif not mount.read_only:
             yield Notice(f"{new.name} no longer has {mount.source} at {mount.target}. The files stay where they are")
@@ -186,7 +186,7 @@ def _judge_legacy_node_folders(
                 RefusalCode.DATA_ELSEWHERE,
                 new.name,
                 reason,
-                f"Start it, to show which count: picluster services start {new.app}",
+                f"Start it to see which ones it uses: picluster services start {new.app}",
             )
         elif sources and sources[0] not in eligible:
             reason = f"{old.name} has its files of {target} on {sources[0]}, and they would stay behind"
@@ -258,11 +258,11 @@ def judge_backups(situation: EditSituation) -> Iterator[Notice]:
     for old in (inventory.backup for _, inventory in situation.list_inventories() if inventory.backup):
         if new is None or new.to != old.to:
             change = "backups end" if new is None else f"backups start over in {new.to}"
-            yield Notice(f"{change}. The versions so far stay in {old.to}, and restore needs that in [backup] to find them")
+            yield Notice(f"{change}. Existing versions stay in {old.to}, and restore needs that in [backup] to find them")
         if new is None:
             continue
         if old.also and new.also != old.also:
-            yield Notice(f"{old.also} gets no more backups. The versions so far stay there")
+            yield Notice(f"{old.also} gets no more backups. Existing versions stay there")
         if omitted := [name for name in new.without if name not in old.without]:
             yield Notice(f"backups of {join_unique_names(omitted)} end")
         if fewer := [key for key in ("days", "weeks", "months") if getattr(new, key) < getattr(old, key)]:

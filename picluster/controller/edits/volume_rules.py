@@ -42,7 +42,7 @@ from picluster.volumes.install.volume_sizes import explain_resize_refusal
 from picluster.volumes.install.volume_space import COPIES
 
 START_EMPTY_ADVICE = (
-    "To give that data up, remove the service, run picluster up, and add it again with a volume of another name"
+    "To discard that data, remove the service, run picluster up, and add it again with a volume of another name"
 )
 
 
@@ -224,7 +224,7 @@ def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: 
         nodes = (*situation.asked.configuration.voters, *old.nodes, *volume.nodes[: 2 if volume.mirrored else 1])
         yield RequiredNodes(volume.name, f"the first copy of {volume.name}", nodes)
         for node in (node for node in keepers if node in situation.seen):
-            yield Notice(f"{volume.name} begins with a copy of {old.path} on {node}, and hides the files that stay there")
+            yield Notice(f"{volume.name} starts with a copy of {old.path} on {node}, and hides the files that stay there")
             yield from refuse_oversized_data(situation, volume, node, situation.seen[node].filled[old.path])
     # The first service that restarts would take the copy, while the others still write to the directory.
     if old.path != volume.path or (
@@ -280,7 +280,7 @@ def _judge_copied_volume_edit(
     else:
         yield from _judge_in_place_edit(situation, home, volume)
         if resize_obstacle:
-            advice = f"Write size_mb = {present_mb} and run picluster up; the next change of its size is carried out"
+            advice = f"Write size_mb = {present_mb} and run picluster up; the next size change is then applied"
             yield Notice(f"{volume.name} keeps its {format_size(present_mb * MEGABYTE)}, since {resize_obstacle}. {advice}")
 
 

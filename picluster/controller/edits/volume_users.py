@@ -38,6 +38,6 @@ def refuse_unfit_first_node(situation: EditSituation, volume: Volume) -> Iterato
             if is_runner
             else "it is not among the nodes of the service"
         ):
-            reason = f"{volume.name} would begin on {first}, which cannot run {service.name}: {why}"
+            reason = f"{volume.name} would start on {first}, which cannot run {service.name}: {why}"
             advice = f"Let {first} run the service for this picluster up, and change that afterwards"
             yield Refusal(RefusalCode.NO_NODE, volume.name, reason, advice)

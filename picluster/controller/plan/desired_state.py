@@ -151,7 +151,7 @@ def _list_sshd_resources(context: NodeContext) -> Iterator[Resource]:
     # With socket activation, sshd reads its files for each connection, and needs no reload.
     reload = (ChangeUnit("ssh.service", state="reloaded"),) if context.is_unit_active("ssh.service") else ()
     check = Run("/usr/sbin/sshd", "-t")
-    yield Effect("ssh", "sshd", "has not read the changed files", "ssh.service", (include, drop_in), (check, *reload))
+    yield Effect("ssh", "sshd", "has not reloaded the changed files", "ssh.service", (include, drop_in), (check, *reload))
 
 
 def _list_system_packages(context: NodeContext, firewall: Firewall) -> tuple[str, ...]:

@@ -117,7 +117,7 @@ def list_node_notes(context: NodeContext) -> Iterator[str]:
     elif facts.cloud_init == "error":
         yield "cloud-init failed there, and does not try again: cloud-init status --long shows why"
     if facts.reboot_required:
-        yield "its system needs a reboot, independent of these changes"
+        yield "its system needs a reboot, unrelated to these changes"
     if facts.agent is not None and _has_another_key(context):
         yield "its cluster key differs. Check for a newer copy of the secrets; to change the key, run: picluster key rotate"
     if missing := volume_space.compute_unreserved_bytes(context.inventory, context.node.name, facts):

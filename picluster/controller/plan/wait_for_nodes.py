@@ -73,7 +73,7 @@ class NodeWaiter:
 
         `secret` is ignored.
         """
-        raise NobodyAskedError(f"its login needs an answer, not asked for yet: {question.splitlines()[0].strip()}")
+        raise NobodyAskedError(f"its login needs an answer that was not requested yet: {question.splitlines()[0].strip()}")
 
     def tick(self) -> None:
         """Let the visible progress display redraw itself."""

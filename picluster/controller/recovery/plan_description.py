@@ -31,7 +31,7 @@ def describe_recovery_plan(state: SurvivingState, decision: RecoveryDecision) ->
     if decision.voters and state.silent_nodes:
         yield f"{join_with_and(state.silent_nodes)} will be given up, and {join_with_and(decision.voters)} will vote alone."
     if state.outdated_nodes:
-        yield f"{join_with_and(state.outdated_nodes)} missed a recovery, and will get the present inventory."
+        yield f"{join_with_and(state.outdated_nodes)} missed a recovery, and will get the current inventory."
     yield from state.installed.notices
     if decision.voters and state.installed.text:
         yield f"If {join_with_and(state.nodes)} missed edits, run picluster up afterwards, and then picluster recover again."
@@ -81,8 +81,8 @@ def _describe_interrupted_edit(state: SurvivingState) -> Iterator[str]:
         if state.silent_nodes or state.fresh_nodes
         else ""
     )
-    yield f"An edit{stopped and ' of '}{stopped} was interrupted. It is ended{without}, as far as the Pis have got it."
-    yield "What else has to be done is shown then."
+    yield f"An edit{stopped and ' of '}{stopped} was interrupted. It will be ended{without}, as far as it reached the Pis."
+    yield "The remaining steps are shown after that."
 
 
 def _describe_rescue(state: SurvivingState, rescue: Rescue) -> str:
@@ -106,7 +106,7 @@ def _describe_rescue(state: SurvivingState, rescue: Rescue) -> str:
             return f"it continues with {_describe_copy(state, rescue, node, 'older copy')}. Later changes are lost."
         case DataOrigin.BACKUP if rescue.version:
             unrestored = "".join(
-                f" {volume.path} {'begins empty' if volume in rescue.emptied else 'stays'}." for volume in rescue.kept
+                f" {volume.path} {'starts empty' if volume in rescue.emptied else 'stays'}." for volume in rescue.kept
             )
             backup = _describe_backup(state, rescue.version)
             return f"it is restored on {node} from {backup}. Later changes are lost.{unrestored}"
@@ -114,7 +114,7 @@ def _describe_rescue(state: SurvivingState, rescue: Rescue) -> str:
             return f"it waits until {node} is set up and can list the backups. You are asked again then."
         case DataOrigin.EMPTY:
             return (
-                f"it begins on {node} with nothing in {join_with_and(volume.path for volume in rescue.emptied or volumes)}"
+                f"it starts on {node} with nothing in {join_with_and(volume.path for volume in rescue.emptied or volumes)}"
             )
         case DataOrigin.UNDECIDED:
             unseen = f"{'; '.join(rescue.unseen)}. Fix that, and run this again"
@@ -155,7 +155,7 @@ def _describe_choice(state: SurvivingState, rescue: Rescue, choice: str) -> str:
     ]
     nodes = [source for source in sources if source in state.nodes]
     phrases += [f"what is newer on {node}" if phrases else _describe_copy(state, rescue, node) for node in nodes]
-    return f"with {', and '.join([*phrases, *['nothing in the place of what is missing'] * (EMPTY in sources)])}:"
+    return f"with {', and '.join([*phrases, *['nothing to replace what is missing'] * (EMPTY in sources)])}:"
 
 
 def _describe_copy(state: SurvivingState, rescue: Rescue, node: str, noun: str = "copy") -> str:
@@ -210,7 +210,7 @@ def describe_node_replacement(inventory: Inventory, node: str) -> Iterator[str]:
                 "until picluster recover has restored its backup" if is_backed_up else "for you, since it has no backup"
             )
             outlook = f"Unless that is on a disk that you mount again, it waits {outlook}"
-            outlook = "It begins empty there" if service.run is RunMode.EVERYWHERE and not is_backed_up else outlook
+            outlook = "It starts empty there" if service.run is RunMode.EVERYWHERE and not is_backed_up else outlook
             text_by_app[service.app_name] = f"has data that only {node} has. {outlook}"
         elif volumes:
             source = f"the disk of {node}" if only_here else "the other Pis"
@@ -223,7 +223,7 @@ def advise_on_silent_cluster(names: tuple[str, ...]) -> Iterator[str]:
     yield "No Pi answers. If they are gone for good, write new cards, switch the Pis on, and recover again:"
     yield from (f"    picluster image flash {name}" for name in names)
     yield "    picluster recover"
-    yield "If they have only got other addresses, such as from a new router, see: picluster docs lost"
+    yield "If only their addresses have changed, such as from a new router, see: picluster docs lost"
 
 
 def describe_steps_after_recovery(state: SurvivingState, voters: tuple[str, ...], wanted_voters: int = 3) -> Iterator[str]:

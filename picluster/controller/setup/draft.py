@@ -110,7 +110,7 @@ def render_inventory(draft: Draft) -> str:
 def _render_header(draft: Draft) -> Iterator[str]:
     """Yield the lines of the opening comment and of [cluster]."""
     yield "# Written by `picluster new`, and yours from now on: commands that change it keep your comments and their order."
-    yield "# All keys: `picluster docs inventory`. What this means: `picluster check`. To make it so: `picluster up`"
+    yield "# All keys: `picluster docs inventory`. What this means: `picluster check`. To apply it: `picluster up`"
     yield ""
     yield "[cluster]"
     yield _render_setting("name", draft.cluster, "tells your clusters apart; lower-case letters, digits and hyphens")

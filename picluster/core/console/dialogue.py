@@ -66,7 +66,7 @@ def ask_for_consent(question: str) -> str:
     try:
         return ask_at_terminal(f"{question} [y/N] ", secret=False).lower()
     except AccessError as error:
-        raise PiclusterError(f"there is no terminal to confirm in: {question} Confirm with --yes") from error
+        raise PiclusterError(f"there is no terminal for confirmation: {question} Confirm with --yes") from error
 
 
 def show_lines(*lines: str, verbatim: bool = False) -> None:

@@ -102,7 +102,7 @@ def parse_count_or_all(word: str) -> int | str:
     try:
         return word if word == "all" else count(word)
     except ValueError:
-        raise InvalidValueError(f'cannot read the count "{word}"; write a whole number from 0 on, or all') from None
+        raise InvalidValueError(f'cannot read the count "{word}"; write a whole number of 0 or more, or all') from None
 
 
 class LogOptions(Options):

@@ -50,5 +50,5 @@ def read_status(answer: object) -> AgentStatus:
         )
     except (LookupError, TypeError, ValueError) as error:
         raise ControlError(
-            "cannot read the agent's status: the agent has another version than this program. Restart both after an upgrade"
+            "cannot read the agent's status: the agent's version differs from this program's. Restart both after an upgrade"
         ) from error

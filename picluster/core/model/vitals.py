@@ -24,7 +24,7 @@ class Vitals:
     throttled, 0x8 soft temperature limit; the same shifted left by 16 for what has happened since the board started."""
     clock_mhz: int | None = None
     clock_limit_mhz: int | None = None
-    """The highest clock speed that the processor may take."""
+    """The CPU's maximum frequency."""
     load_percent: int | None = None
     """Load average of the last minute, divided by the number of cores: 100 where all were just fully used."""
     memory_percent: int | None = None

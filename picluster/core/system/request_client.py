@@ -99,7 +99,7 @@ class RequestClient:
         except ValueError:
             answer = None
         if not isinstance(answer, dict) or (needs_ok and not ("ok" in answer or "error" in answer)):
-            raise self._error(f"the program at {self._path} is no {self._name}; to see which one listens, run: ss -xlp")
+            raise self._error(f"the program at {self._path} is not the {self._name}; to see which one listens, run: ss -xlp")
         if not answer.pop("ok", "error" not in answer):
             raise self._error(str(answer.get("error")))
         return answer

@@ -59,15 +59,15 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
     if changing := [f"{workload.name} is {workload.state}" for workload in enabled_workloads if not workload.is_running]:
         return Outlook(Severity.WARNING, "WAIT", f"{join_with_and(changing)}.")
     if not enabled_workloads:
-        return Outlook(Severity.INFO, "SAFE", "Any one Pi may die. Nothing is set to run.")
+        return Outlook(Severity.INFO, "SAFE", "Any one Pi can fail. Nothing is set to run.")
     if untried := [
         workload.name
         for workload in enabled_workloads
         if (verdict := workload.succession.verdict) and verdict.proof is not Proof.TRIED
     ]:
         names = join_with_and([*untried[:3], f"{len(untried) - 3} more"] if len(untried) > 4 else untried)
-        return Outlook(Severity.INFO, "READY", f"Any one Pi may die, but the takeover of {names} was not tried.")
-    return Outlook(Severity.INFO, "SAFE", "Any one Pi may die: the others take over everything.")
+        return Outlook(Severity.INFO, "READY", f"Any one Pi can fail, but the takeover of {names} was not tried.")
+    return Outlook(Severity.INFO, "SAFE", "Any one Pi can fail: the others take over everything.")
 
 
 def list_workloads_lost_with(snapshot: ClusterSnapshot, dead: str) -> list[str]:

@@ -16,7 +16,7 @@ SENTENCES = {
     "volume": "The volume {name} takes {size}. Delete files in its app. "
     "If the inventory gives it a size, lower or delete that: picluster up",
     "removed-volume": "The removed volume {name} still takes {size}: picluster services remove {name} --delete-data",
-    "images": "Images take {size}. Those of an app go with it: picluster services remove NAME",
+    "images": "Images take {size}. To delete an app's images: picluster services remove NAME",
     "kept": "Data that was set aside takes {size}. List it, and add --delete ID: picluster services kept",
     "backups": "Backups take {size}. To keep fewer from tonight on, lower [backup] days, weeks or months: picluster up",
     "backup-cache": f"The cache of backups takes {{size}}: {AS_ROOT} "

@@ -54,7 +54,7 @@ TEMPERATURE = Scale(
     "{:.1f} °C",
     Level(80, "a Pi throttles at 80 °C and above"),
     Level(85, "85 °C is the limit of every Pi"),
-    "cool it: a fan, a heat sink, a case that is open, a place away from the others",
+    "cool it: add a fan or heat sink, open its case, or move it away from the others",
 )
 LOAD = Scale(
     "load",
@@ -95,7 +95,7 @@ MEMORY_PRESSURE = Scale(
     "{} % of the time a program waits",
     Level(10, "programs wait until the kernel frees memory"),
     Level(60, "the kernel spends most of the time freeing memory"),
-    "end something there, or move it to a board with more memory",
+    "stop something there, or move it to a board with more memory",
 )
 DISK_PRESSURE = Scale(
     "disk pressure",

@@ -36,7 +36,7 @@ EXIT_CODES = {Health.HEALTHY: 0, Health.DEGRADED: 1, Health.DOWN: 2}
 class StatusOptions(ObserverOptions, RunDirOption, VerboseOption):
     inventory: Path | None = inventory_option(
         "the cluster's inventory",
-        "on a node its agent is asked; elsewhere the only one, here or in inventory/",
+        "on a node, that of its agent; elsewhere the only one, here or in inventory/",
         also_word=True,
     )
     json: bool = flag("--json", help="print the cluster's whole state as JSON instead of tables")
@@ -85,7 +85,7 @@ def describe_waiting_updates(snapshot: ClusterSnapshot) -> str:
     """
     counts = {node.name: node.vitals.security_updates for node in snapshot.nodes if node.vitals}
     waiting = ", ".join(f"{count} on {name}" for name, count in counts.items() if count)
-    return f"security updates wait: {waiting}. To install them: picluster system-update" if waiting else ""
+    return f"security updates are pending: {waiting}. To install them: picluster system-update" if waiting else ""
 
 
 def render_status(snapshot: ClusterSnapshot, *, verbose: bool = False) -> str:

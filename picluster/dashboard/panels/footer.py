@@ -34,7 +34,7 @@ NAVIGATION_KEYS = (
     Key("/", "filter", "show only those with these words: a name, a state, a role"),
 )
 COLUMN_MEANINGS = (
-    ("successor", "the node that takes the service over if its own one dies"),
+    ("successor", "the node that takes over the service if its current node fails"),
     ("copy", "the age of the data that the successor has"),
     ("volume", "how full its fullest volume is"),
     ("backup", "the age of its last backup"),

@@ -116,11 +116,11 @@ def draw_links_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> lis
 def _list_legend_entries(frame: Frame) -> Iterable[tuple[str, Style, str]]:
     """Yield (symbol, style, meaning) for each kind of link in the matrix."""
     glyphs = frame.glyphs.ways
-    yield glyphs[PathState.GOOD], PLAIN, "the node of the line receives from the node of the column"
-    yield "3", WARNING, "it receives, and loses three tenths"
+    yield glyphs[PathState.GOOD], PLAIN, "the row's node receives from the column's node"
+    yield "3", WARNING, "it receives, with 30 % loss"
     yield glyphs[PathState.BROKEN], BAD, "neither receives from the other, though both run"
     yield glyphs[PathState.ONE_WAY], ALARM, "it receives nothing, but the other does: a one-way fault"
-    yield glyphs[PathState.AWAY], QUIET, "the node of the column is away"
+    yield glyphs[PathState.AWAY], QUIET, "the column's node is down"
 
 
 def _measure_name_width(nodes: Sequence[NodeView]) -> int:

@@ -29,7 +29,7 @@ def draw_node_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list
     """Return the selected node's page in at most `height` lines: its state, readings, links and events."""
     node = _find_selected_node(snapshot, frame)
     if node is None:
-        return [frame.draw_row(("no node is chosen: choose one with the arrows", QUIET))][:height]
+        return [frame.draw_row(("no node is selected: select one with the arrow keys", QUIET))][:height]
     entry = build_node_rows(snapshot)[snapshot.nodes.index(node)]
     sections = (
         _draw_summary(entry, frame),

@@ -142,7 +142,7 @@ def save_offered_settings(path: Path, offers_to_save: Sequence[Offer], *, is_agr
     if not offers_to_save:
         return
     if not (is_agreed or (has_keyboard() and sys.stdout.isatty() and not in_json)):
-        show_message(f"to have this written: picluster discover {path} --write")
+        show_message(f"to save this: picluster discover {path} --write")
         return
     document = read_document(path)
     text = document.text

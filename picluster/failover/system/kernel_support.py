@@ -125,7 +125,7 @@ def _examine_clock() -> Finding:
 def _examine_capabilities() -> Finding:
     """Return the finding on whether this process has the Linux capabilities for holding addresses."""
     part = " and ".join(CAPABILITIES)
-    covers = "the agent has permission for the rest"
+    covers = "the agent has the permissions that it needs"
     try:
         missing = missing_capabilities()
     except (OSError, ValueError):

@@ -125,7 +125,9 @@ class Measurement:
     def __post_init__(self) -> None:
         """Raise ValueError unless the measurement's length and gap are above 0."""
         if self.seconds <= 0 or self.gap_us <= 0:
-            raise ValueError(f"a measurement needs a length and a gap above 0, not {self.seconds:g} s and {self.gap_us} µs")
+            raise ValueError(
+                f"a measurement needs a duration and an interval above 0, not {self.seconds:g} s and {self.gap_us} µs"
+            )
 
     @property
     def lost_share(self) -> float:

@@ -68,7 +68,7 @@ def _describe_measurement(measurement: Measurement) -> Iterator[str]:
     yield from format_table(rows, right=range(1, len(rows[0])))
     for path in measurement.paths:
         if path.lost_percent > LOSS_WARNING_PERCENT:
-            yield f"  {path.voter} hardly answers, so this report does not count on its vote: fix that and measure again"
+            yield f"  {path.voter} rarely answers, so this report does not count on its vote: fix that and measure again"
 
 
 def _format_percentiles(durations: Distribution) -> list[str]:

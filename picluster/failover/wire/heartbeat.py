@@ -95,7 +95,7 @@ def _write_held(held: Held, previous_number: int) -> bytes:
 def _write_hearing(hearing: Hearing) -> bytes:
     """Encode how well one peer is heard: its latest sequence number, the age of that, the round trip and the loss."""
     if hearing.loss_percent > 100:
-        raise ValueError(f"a loss of {hearing.loss_percent} % is more than everything")
+        raise ValueError(f"a loss of {hearing.loss_percent} % is more than 100 %")
     age_us = min(hearing.age_us, _MOST_U32)
     round_trip_us = min(hearing.round_trip_us, _MOST_U32)
     return _HEARING.pack(hearing.sequence, age_us, round_trip_us, hearing.loss_percent) + write_name(hearing.node)

@@ -49,7 +49,7 @@ class Keyring:
         if not 1 <= len(self.keys) <= MOST_KEYS or any(len(key) != KEY_BYTES for key in self.keys):
             raise ValueError(f"a keyring is one or {MOST_KEYS} keys of {KEY_BYTES} bytes")
         if len(set(self.ids)) != len(self.keys):
-            raise ValueError("the two keys are one and the same")
+            raise ValueError("the two keys are identical")
 
     def __repr__(self) -> str:
         """Show the ids of the keys, and never the keys themselves."""
@@ -69,7 +69,7 @@ class Keyring:
         key_lines = [(number, line) for number, line in numbered_lines if line and not line.startswith("#")]
         mistakes = [
             Mistake(
-                source, number, "", "this is not a key", f"A key is {2 * KEY_BYTES} hexadecimal digits, alone in its line"
+                source, number, "", "this is not a key", f"A key is {2 * KEY_BYTES} hexadecimal digits, on a line of its own"
             )
             for number, line in key_lines
             if not _HEX_DIGITS.fullmatch(line)
@@ -82,7 +82,11 @@ class Keyring:
         keys = tuple(bytes.fromhex(line) for _, line in key_lines)
         if len(keys) != len({key_id(key) for key in keys}):
             duplicate_mistake = Mistake(
-                source, key_lines[1][0], "", "the second key is the first one again", "Make a fresh key, or remove the line"
+                source,
+                key_lines[1][0],
+                "",
+                "the second key is the same as the first",
+                "Create a new key, or remove the line",
             )
             raise InventoryError([duplicate_mistake])
         return cls(keys)

@@ -78,9 +78,7 @@ def describe_inventory(inventory: Inventory) -> str:
         )
         expected_ms = lease_timing.expected_outage_ms()
         longest_ms = lease_timing.longest_outage_ms()
-        lines.append(
-            f"after a power cut {subject} again in {expected_ms:.0f} ms on average, {longest_ms:.0f} ms at the longest"
-        )
+        lines.append(f"after a power cut {subject} again in {expected_ms:.0f} ms on average, {longest_ms:.0f} ms at most")
     return "\n".join(
         [
             *lines,

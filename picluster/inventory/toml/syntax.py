@@ -82,14 +82,14 @@ def _find_lookalike_character(line: str, column: int) -> tuple[str, str] | None:
     """Return (problem, fix) if the line has a curly quote, or an unusual blank at the column; otherwise None."""
     if quote := TYPOGRAPHIC_QUOTES.search(line):
         return (
-            f'a curly quote, {quote[0]}, stands where TOML needs a straight one, "',
+            f'a curly quote, {quote[0]}, is used where TOML needs a straight one, "',
             "Type the quotes again in a plain text editor",
         )
     character = line[column - 1 : column] if column else ""
     if character and not character.isascii() and (character.isspace() or unicodedata.category(character) == "Cf"):
         name = unicodedata.name(character, "unknown character").lower()
         return (
-            f"column {column} has a {name}, which is not a plain blank",
+            f"column {column} has a {name}, which is not a plain space",
             "Delete it, and type a plain blank",
         )
     return None

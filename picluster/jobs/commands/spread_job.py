@@ -144,7 +144,7 @@ class Job:
     def _format_summary(self, speed_factor: float | None) -> str:
         runs = self._runs
         earlier = f", {runs.earlier} of them before (--again reruns them)" if runs.earlier else ""
-        lost = f"; {runs.lost} began again because their node was lost" if runs.lost else ""
+        lost = f"; {runs.lost} restarted because their node was lost" if runs.lost else ""
         speed = "" if speed_factor is None else f", {speed_factor:.1f} times as fast as one node alone"
         return f"{runs.done} of {self._piece_count} pieces done{earlier} in {format_duration(self.elapsed_s)}{speed}{lost}"
 

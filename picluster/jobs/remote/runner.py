@@ -104,7 +104,7 @@ def receive_message(stream: IO[bytes]) -> tuple[int, bytes, bytes]:
     """
     number, kind, length = HEAD.unpack(_read_exactly(stream, HEAD.size))
     if length > MAX_MESSAGE_BYTES:
-        raise EOFError("a login there prints text, which confuses programs: look at its ~/.bashrc")
+        raise EOFError("a login there prints text, which confuses programs: check its ~/.bashrc")
     return number, kind, _read_exactly(stream, length)
 
 

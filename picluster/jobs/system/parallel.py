@@ -50,7 +50,7 @@ def find_parallel() -> str:
         raise PiclusterError(MISSING_MESSAGE)
     with Path(program).open("rb") as file:
         if b"perl" not in file.readline(80):
-            raise PiclusterError(f"{program} is another program of that name. {MISSING_MESSAGE}")
+            raise PiclusterError(f"{program} is a different program with that name. {MISSING_MESSAGE}")
     return program
 
 

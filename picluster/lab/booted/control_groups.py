@@ -32,9 +32,9 @@ shift; exec "$program" "$@"
 MOUNTS = Path("/proc/self/mountinfo")
 OWN_GROUPS_FILE = Path("/proc/self/cgroup")
 PREFIX = "picluster-lab-"
-NO_MEMORY_CONTROLLER = "this system does not delegate the memory controller of control groups"
-NO_DISK_CONTROLLER = "this system does not delegate the controller for disks (io) of control groups"
-NO_PROCESSOR_CONTROLLER = "this system does not delegate the cpu controller of control groups"
+NO_MEMORY_CONTROLLER = "this system does not delegate the cgroup memory controller"
+NO_DISK_CONTROLLER = "this system does not delegate the cgroup io controller"
+NO_PROCESSOR_CONTROLLER = "this system does not delegate the cgroup cpu controller"
 CPU_QUOTA_FILE = "cpu.cfs_quota_us"
 """The file with the CPU quota in version 1 (Documentation/scheduler/sched-bwc.rst)."""
 DISK_LIMIT_FILES = ("blkio.throttle.read_bps_device", "blkio.throttle.write_bps_device")
@@ -246,7 +246,7 @@ def _find_own_group_directories() -> list[Path]:
             if name in own_groups:
                 directories.setdefault(name, Path(fields.split(" ")[4]) / own_groups[name])
     if "" not in directories:
-        raise OSError(0, "there is no hierarchy of version 2")
+        raise OSError(0, "there is no cgroup v2 hierarchy")
     return [directories.pop(""), *directories.values()]
 
 

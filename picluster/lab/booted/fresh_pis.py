@@ -42,7 +42,7 @@ SSH_PORT = 22
 class FreshWorld(MachineWorld):
     """A lab of booted Pis on which picluster is not installed yet."""
 
-    description = "booted Debians as fresh as a card from Raspberry Pi OS (systemd-nspawn), on one switch"
+    description = "booted Debian systems, like a fresh Raspberry Pi OS card (systemd-nspawn), on one switch"
 
     def __init__(self, stack: Stack, directory: Path, hardware: Hardware, cards: Mapping[str, Card]) -> None:
         """Set up the lab, start its apt repository, and suspend its client.

@@ -69,7 +69,9 @@ def bring_up(
     if obstacle:
         raise LabError(f"this machine cannot boot virtual Pis: {obstacle}")
     if is_up():
-        raise LabError("a lab is up already. Look at it with `picluster lab status`, or end it with `picluster lab down`")
+        raise LabError(
+            "a lab is already running. Inspect it with `picluster lab status`, or end it with `picluster lab down`"
+        )
     hardware.prepare(emit)
     emit(f"booting {size} Pis …")
     RUN_DIR.mkdir(exist_ok=True)

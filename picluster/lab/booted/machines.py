@@ -58,7 +58,7 @@ POLL_INTERVAL_S = 0.01
 class MachineWorld(NamespaceWorld):
     """A lab of Pis that boot Debian in containers, with picluster installed."""
 
-    description = "booted Debians with systemd (systemd-nspawn), on one switch"
+    description = "booted Debian systems with systemd (systemd-nspawn), on one switch"
 
     def __init__(self, stack: Stack, directory: Path, hardware: Hardware, *, network_manager: bool = False) -> None:
         """Set up the network, the controller and the shared disk layer. No Pi has power yet.

@@ -319,7 +319,7 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "plug",
-        "give a virtual Pi its power back, so that it boots from the same disk",
+        "restore a virtual Pi's power, so that it boots from the same disk",
         Command(CableOptions, partial(run_power_action, "plug")),
         "    picluster lab plug pi1    boot pi1 after a power cut",
     ),

@@ -84,14 +84,14 @@ class DemoOperator:
         digits = f"1-{size}" if size < 10 else "1-9 0"
         return (
             KeyMeaning(
-                digits, "power", "pull that Pi's power cable, or put it in again" + (" (0: pi10)" if size == 10 else "")
+                digits, "power", "pull that Pi's power cable, or plug it back in" + (" (0: pi10)" if size == 10 else "")
             ),
-            KeyMeaning("s", "standby", "the holder of web steps aside; again: it takes part again"),
+            KeyMeaning("s", "standby", "put the holder of web on standby; again: end its standby"),
             KeyMeaning("m", "move", "hand web to the next Pi"),
             KeyMeaning("p", "partition", "cut the holder off from the others; again: fix the network"),
-            KeyMeaning("f", "freeze", "let the holder's agent hang; again: resume it"),
+            KeyMeaning("f", "freeze", "freeze the holder's agent; again: resume it"),
             KeyMeaning("l", "loss", f"lose {LOSS_PERCENT} % of the packets between the Pis; again: lose none"),
-            KeyMeaning("h", "heat", "let the holder's board get too hot; again: it cools down"),
+            KeyMeaning("h", "heat", "overheat the holder's board; again: cool it down"),
         )
 
     @property
@@ -167,7 +167,7 @@ class DemoOperator:
             *((not self._has_power(name), f"{digit} to plug {name} in again") for name, digit in digits.items()),
             (world.isolated_pis, "p to fix the network"),
             (world.frozen, "f to resume the frozen agent"),
-            (world.loss_percent, "l to end the loss of packets"),
+            (world.loss_percent, "l to end the packet loss"),
             (world.hot, "h to cool the hot Pi down"),
             (any(node.state is NodeState.STANDBY for node in snapshot.nodes), "s to end the standby"),
             *(
@@ -208,7 +208,7 @@ class DemoOperator:
         standby_nodes = [node.name for node in self._feed.latest().nodes if node.state is NodeState.STANDBY]
         if standby_nodes:
             self._send_to_agent(standby_nodes[0], Activate())
-            return f"{standby_nodes[0]}: takes part again"
+            return f"{standby_nodes[0]}: standby ended"
         holder = self._require_holder()
         self._send_to_agent(holder, Standby())
         return f"{holder}: on standby"

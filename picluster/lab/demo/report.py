@@ -68,7 +68,7 @@ def summarize_results(results: Sequence[SceneResult]) -> str:
     ]
     longest_outage_ms = max((result.outage_ms for result in moves), default=0.0)
     times = {1: "Once", 2: "Twice", 3: "Three times"}.get(len(moves), f"{len(moves)} times")
-    text = f"{times} another Pi took over, within {longest_outage_ms:.0f} ms, and never did two answer at once."
+    text = f"{times} another Pi took over, within {longest_outage_ms:.0f} ms, and two never answered at once."
     service_text = "".join(
         f"\nThe service started on another Pi after {service.outage_ms / 1_000:.1f} s, and never ran twice."
         for service in services

@@ -151,7 +151,7 @@ class Director:
             return self._play_service(scene)
         self.wait(lambda: False, CALM_S)
         if not (holder := self.wait_for_holder()):
-            return SceneResult(scene.name, self.format_title(scene), failure="nobody answers, even before it began")
+            return SceneResult(scene.name, self.format_title(scene), failure="no Pi answered, even before the fault")
         title = self.format_title(scene, holder=holder)
         announce(title)
         began_ns = time.monotonic_ns()
@@ -191,7 +191,7 @@ class Director:
         """
         if not (previous_node := self.wait_for_service_node()):
             return SceneResult(
-                scene.name, self.format_title(scene), failure="the service runs nowhere, even before it began"
+                scene.name, self.format_title(scene), failure="the service was not running, even before the fault"
             )
         title = self.format_title(scene, runner=previous_node)
         began_ns = time.monotonic_ns()
@@ -206,7 +206,7 @@ class Director:
         if runs.overlap_ms():
             failure = f"the service ran twice for {runs.overlap_ms():.0f} ms"
         elif not failure and not is_healthy:
-            failure = f"not all Pis were well again within {START_TIMEOUT_S:.0f} s"
+            failure = f"not all Pis were healthy again within {START_TIMEOUT_S:.0f} s"
         downtime_ms = runs.longest_downtime_ms(began_ns - 1_000_000_000)
         remark = "processes stand in for systemd's units here" if not failure else ""
         return SceneResult(
@@ -288,7 +288,7 @@ def judge_scene(
     elif not outage.after:
         failure = "nobody answers"
     elif not well:
-        failure = f"not all Pis were well again within {START_TIMEOUT_S:.0f} s"
+        failure = f"not all Pis were healthy again within {START_TIMEOUT_S:.0f} s"
     return SceneResult(
         scene.name, title, previous_holder, outage.after, outage.outage_ms, outage.lost, outage.requests, double_ms, failure
     )

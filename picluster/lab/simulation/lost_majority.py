@@ -127,7 +127,7 @@ class LostMajority:
         oracle.apart.discard(node)
         is_old = self._machines[node].on_disk is not self._controller.newest
         if is_old and (activities := oracle.list_activities(now_ns, node)):
-            text = f"{node} has met a survivor, and goes on with {', '.join(activities)}"
+            text = f"{node} has found a survivor, and continues with {', '.join(activities)}"
             oracle.violations.append(Violation(Breach.STAYS_ON, now_ns, text))
 
     def _record_event(self, kind: str, nodes: list[str]) -> None:

@@ -152,7 +152,7 @@ class RecoveryCheck:
                 self._holders[floating.name] = (holder, taken_ns)
             else:
                 self.dark_ns = self.promised_ns
-                text = f"{floating.name} is held by nobody {self.promised_ns / 1e6:.3f} ms after calm began"
+                text = f"{floating.name} has no holder {self.promised_ns / 1e6:.3f} ms after the last fault"
                 self._report_violation(Breach.DARK, text)
         self._maybe_request_move()
 
@@ -167,7 +167,7 @@ class RecoveryCheck:
         address with failback only needs a holder, if it can be held."""
         for floating in self._controller.newest.addresses:
             if floating.failback and self._can_be_held(floating) and not self._holder_of(floating):
-                self._report_violation(Breach.DARK, f"{floating.name} is held by nobody at the end of calm")
+                self._report_violation(Breach.DARK, f"{floating.name} has no holder at the end of the fault-free time")
             if floating.name not in self._holders:
                 continue
             earlier_holding = self._holders[floating.name]

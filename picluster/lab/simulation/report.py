@@ -101,7 +101,9 @@ def format_report(report: Report, **kind: Unpack[SimulationKind]) -> str:
     if longest is not None:
         outage_ms = longest.dark_ns / 1e6
         promised_ms = longest.promised_ns / 1e6
-        lines.append(f"longest dark time after calm: {outage_ms:.1f} of {promised_ms:.1f} ms promised (seed {longest.seed})")
+        lines.append(
+            f"longest outage after the last fault: {outage_ms:.1f} of {promised_ms:.1f} ms promised (seed {longest.seed})"
+        )
     lines.append(f"violations: {len(report.failed) or 'none'}")
     for outcome in report.failed:
         lines += [

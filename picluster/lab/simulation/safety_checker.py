@@ -165,7 +165,7 @@ class Oracle:
         it."""
         self.beginnings.append((service, node, "resumed"))
         if node not in self._undisturbed.get(service, ()):
-            text = f"{service} goes on after a pause on {node}, though another node has held it"
+            text = f"{service} continues after a pause on {node}, though another node has held it"
             self.violations.append(Violation(Breach.OUTDATED, now_ns, text))
         self._record_service_running(now_ns, service, node)
 

@@ -34,4 +34,4 @@ def _send_request(press: Press, watch: AgentClient) -> None:
         else:
             watch.ask(Activate() if node and node.state is NodeState.STANDBY else Standby())
     except ControlError as error:
-        print(f"the press of the button had no effect: {error}", flush=True)
+        print(f"the button press had no effect: {error}", flush=True)

@@ -74,7 +74,7 @@ def write_report(inventory_path: Path, evidence: Evidence, diagnoses: Sequence[D
     show_message("It has no secrets, commands or logs of your services. It does have names and addresses in your network.")
     if confirm(f"Save this as {file}?", yes=yes):
         create_file(file, f"{report}\n", 0o600)
-        show_message(f"✓ {file} is saved, and was sent nowhere. Attach it to your bug report")
+        show_message(f"✓ {file} is saved, and was not sent anywhere. Attach it to your bug report")
 
 
 def build_report_text(

@@ -187,7 +187,11 @@ class EventPrinter(QuietWatcher):
             ]
             if late_starts:
                 yield f"older events are not stored; the first ones: {', '.join(late_starts)}"
-        yield from (f"{name}: {count} events were too many to store" for name, count in self._missed.items() if count)
+        yield from (
+            f"{name}: {count} events could not be stored, as there were too many"
+            for name, count in self._missed.items()
+            if count
+        )
 
     def _print_events(self, events: Iterable[EventRecord]) -> None:
         """Print each event on one line, as text or as JSON."""

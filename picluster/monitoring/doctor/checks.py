@@ -40,7 +40,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "host key",
         "nodes",
-        "another key means another machine, or a card that was flashed again",
+        "a different key means a different machine, or a card that was flashed again",
         cluster_checks.check_host_keys,
     ),
     Check("agent", "nodes", "a node without an agent neither votes nor takes over", cluster_checks.check_agent),
@@ -58,8 +58,8 @@ CHECKS: Sequence[Check] = (
     Check("companion", "boards", "it runs the LEDs, the button, sensors and health checks", check_companion),
     Check("power supply", "boards", "under-voltage crashes Pis and damages cards", make_readings_check("voltage", "supply")),
     Check("heat", "boards", "a hot Pi throttles its CPU", make_readings_check("temperature", "throttling", "fan")),
-    Check("card", "boards", "cards fail, and most report errors before", make_readings_check("file system", "wear")),
-    Check("disk space", "boards", "on a full disk services stop, and logs end", make_readings_check("disk")),
+    Check("card", "boards", "cards fail, and most report errors first", make_readings_check("file system", "wear")),
+    Check("disk space", "boards", "on a full disk, services and logs stop", make_readings_check("disk")),
     Check(
         "memory", "boards", "a Pi that swaps stalls for seconds", make_readings_check("memory", "memory pressure", "swap")
     ),
@@ -127,13 +127,13 @@ CHECKS: Sequence[Check] = (
         "nodes that cannot reach each other cannot vote for each other",
         network_checks.check_client_isolation,
     ),
-    Check("own address", "network", "only mDNS finds a node that has another one", network_checks.check_own_address),
+    Check("own address", "network", "only mDNS finds a node whose address has changed", network_checks.check_own_address),
     Check("losses", "network", "a lease ends if its renewals are lost", network_checks.check_packet_loss),
-    Check("mDNS", "network", "agents find nodes without a fixed address by it", network_checks.check_mdns),
+    Check("mDNS", "network", "agents use it to find nodes without a fixed address", network_checks.check_mdns),
     Check(
-        "firewall", "network", "agents that receive nothing from each other form no majority", network_checks.check_firewall
+        "firewall", "network", "agents that cannot reach each other cannot form a majority", network_checks.check_firewall
     ),
-    Check("clients", "network", "an app's own check passes no firewall", network_checks.check_client_ways),
+    Check("clients", "network", "an app's own check does not go through the firewall", network_checks.check_client_ways),
     Check(
         "NetworkManager", "network", "some of its settings remove floating addresses", system_checks.check_network_manager
     ),
@@ -154,15 +154,13 @@ CHECKS: Sequence[Check] = (
     Check(
         "fixed by hand",
         "floating addresses",
-        "a node with the floating address in its configuration answers beside the holder",
+        "a node with the floating address in its configuration answers as well as the holder",
         system_checks.check_fixed_addresses,
     ),
     # ── the cluster ─────────────────────────────────────────────────────────────────────────────────────────────────────
     Check("epoch", "cluster", "agents of two epochs may count different voters", cluster_checks.check_epochs),
     Check("inventory", "cluster", "all nodes have to run with the same inventory", cluster_checks.check_inventory_copy),
-    Check(
-        "common fate", "cluster", "one failed device must not take the majority away", cluster_checks.check_shared_devices
-    ),
+    Check("common fate", "cluster", "one failed device must not cost the majority", cluster_checks.check_shared_devices),
     Check(
         "secrets closed", "cluster", "with the secrets anybody can control the cluster", secret_checks.check_secrets_private
     ),

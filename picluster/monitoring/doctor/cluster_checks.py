@@ -149,9 +149,7 @@ def check_inventory_copy(examined: ExaminedNode, evidence: Evidence) -> Iterator
         yield warning("its copy of the inventory differs from this one", command=evidence.build_up_command())
     elif examined.facts.agent.configuration != hashlib.sha256("".join(digests).encode()).hexdigest():
         command = evidence.build_root_command("picluster reload")
-        yield warning(
-            "its agent runs with older files than are there now", "Reload them; the command reports mistakes", command
-        )
+        yield warning("its agent runs with outdated files", "Reload them; the command reports mistakes", command)
     else:
         yield good("runs with this inventory")
 
@@ -218,4 +216,4 @@ def check_shared_devices(evidence: Evidence) -> Iterator[Finding]:
         )
         yield warning(observation, f"Connect {node_names[-1]} to another one, or add a voter that is")
     if voters_by_device and not critical_devices:
-        yield good("no single switch or power strip takes the majority away")
+        yield good("no single switch or power strip can cost the majority")

@@ -102,7 +102,7 @@ def check_own_address(examined: ExaminedNode, evidence: Evidence) -> Iterator[Fi
     own = [address for address in examined.addresses if not _is_floating_address(evidence, address)]
     present = [address for address in own if inventory.locate(node, address) == address and not address.startswith("127.")]
     if str(node.address) in own:
-        yield good("it has its address of the inventory")
+        yield good("it has the address in the inventory")
     elif present and (port := _find_unplugged_port(examined, present[0])):
         yield warning(f"it is on Wi-Fi, at {present[0]} instead of {node.address}: {port} has no link", "Check its cable")
     elif present:
@@ -184,7 +184,7 @@ def check_mdns(evidence: Evidence) -> Iterator[Finding]:
         )
         yield warning(observation, fix)
     elif not obstacles:
-        yield good("works, and finds every agent that runs")
+        yield good("works, and finds every running agent")
 
 
 def _report_renamed_nodes(evidence: Evidence) -> Iterator[Finding]:
@@ -245,7 +245,7 @@ def check_packet_loss(examined: ExaminedNode, _evidence: Evidence) -> Iterator[F
         fix = "Use a cable instead of Wi-Fi, or try another cable; picluster tune recommends a lease for this loss"
         yield warning(f"{lost_percent} % of the datagrams from one of the nodes to it are lost", fix)
     else:
-        yield good("hardly any datagram to it is lost")
+        yield good("almost no datagrams to it are lost")
 
 
 def check_firewall(evidence: Evidence) -> Iterator[Finding]:
@@ -262,7 +262,7 @@ def check_firewall(evidence: Evidence) -> Iterator[Finding]:
         examined = next(examined for examined in nodes_with_agent if examined.node == node)
         yield _report_unheard_peers(evidence, examined, others)
     if len(nodes_with_agent) > 1 and not unheard_peers:
-        yield good("all agents that run receive datagrams from each other")
+        yield good("all running agents receive datagrams from each other")
 
 
 def _report_unheard_peers(evidence: Evidence, examined: ExaminedNode, others: list[str]) -> Finding:

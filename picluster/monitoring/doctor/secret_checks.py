@@ -46,9 +46,9 @@ def check_secrets_backup(evidence: Evidence) -> Iterator[Finding]:
     observation = (
         f"{secrets_state.newest} has changed since the last backup"
         if secrets_state.copied_s is not None
-        else "no backup of them was noted"
+        else "no backup of them was recorded"
     )
-    fix = "Save an encrypted copy elsewhere; the command also notes the backup"
+    fix = "Save an encrypted copy elsewhere; the command also records the backup"
     directory = secrets_state.directory
     command = f"tar -cz {directory} | gpg -c >/media/stick/secrets.tgz.gpg && touch {directory}/{BACKUP_MARKER}"
     yield (

@@ -150,7 +150,7 @@ def check_kernel_gate(examined: ExaminedNode, evidence: Evidence) -> Iterator[Fi
             return
         gaps = [*examined.gaps]
     command = evidence.build_root_command("modprobe -a nf_tables nft_fib_inet")
-    yield from (bad(notice, "Load the modules of nftables, or install a kernel that has them", command) for notice in gaps)
+    yield from (bad(notice, "Load the nftables modules, or install a kernel that has them", command) for notice in gaps)
     if not gaps:
         yield good("can enforce a lease without the agent")
 

@@ -32,7 +32,7 @@ class Count:
 
     moves: int = 0
     outage_s: float = 0.0
-    """Seconds in which nobody held it, all moves together."""
+    """Seconds in which nobody held it, over all moves."""
     last: MoveView | None = None
     """The last move that was seen, counted or not; its age is that of the last snapshot."""
 

@@ -24,7 +24,7 @@ MILLI = 1e-3
 NODES: Mapping[str, tuple[str, Callable[[NodeView], float | None]]] = {
     "heartbeat_age_seconds": ("Time since the last datagram from this node.", lambda node: node.heard_s),
     "round_trip_seconds": ("Round trip to this node.", lambda node: _scale(node.round_trip_ms, MILLI)),
-    "jitter_seconds": ("By how much its heartbeats come early or late.", lambda node: _scale(node.jitter_ms, MILLI)),
+    "jitter_seconds": ("The jitter of its heartbeats.", lambda node: _scale(node.jitter_ms, MILLI)),
     "maintenance_seconds": ("How long this node has been in maintenance.", lambda node: node.maintenance_s),
     "agent_uptime_seconds": ("How long this node's agent has been running.", lambda node: node.uptime_s),
 }
@@ -42,7 +42,7 @@ QUORUM: Mapping[str, tuple[str, Callable[[QuorumView], float]]] = {
     "voters": ("How many nodes vote.", lambda quorum: len(quorum.voters)),
     "voters_alive": ("From how many voters datagrams arrive.", lambda quorum: len(quorum.alive)),
     "voters_needed": ("How many votes are a majority.", lambda quorum: quorum.needed),
-    "voters_may_fail": ("How many more voters may fail until no address answers.", lambda quorum: quorum.spare_votes),
+    "voters_may_fail": ("How many more voters can fail without losing the majority.", lambda quorum: quorum.spare_votes),
     "quorum": ("Whether datagrams arrive from a majority of the voters.", lambda quorum: quorum.is_held),
 }
 
@@ -69,7 +69,7 @@ def build_cluster_metrics(snapshot: ClusterSnapshot, counters: MoveCounters) -> 
         for node, row in links_by_node
         if PathState.UNKNOWN not in row
     ]
-    yield _make_gauge("node_unheard", "From how many running nodes this one receives nothing.", unheard)
+    yield _make_gauge("node_unheard", "How many running nodes this one receives nothing from.", unheard)
     yield from build_board_metrics(snapshot.nodes, snapshot.slack_ms, make_labels)
 
 
@@ -78,7 +78,7 @@ def _build_address_metrics(
 ) -> Iterator[Family]:
     addresses = snapshot.addresses
     information = [(make_labels(address=floating.name, ip=floating.address), 1) for floating in addresses]
-    yield _make_gauge("address_info", "Floating addresses: their names, and their IP addresses.", information)
+    yield _make_gauge("address_info", "The names and IP addresses of the floating addresses.", information)
     for suffix, (help_text, read_value) in ADDRESSES.items():
         yield _make_gauge(
             f"address_{suffix}",
@@ -93,7 +93,7 @@ def _build_address_metrics(
     yield _make_gauge("address_holder", "Whether this candidate holds this address.", holders)
     for suffix, help_text, counts in (
         ("moves_total", "How often this address has moved since counting began.", counters.moves),
-        ("outage_seconds_total", "How long this address had no holder, all moves together.", counters.outage_s),
+        ("outage_seconds_total", "How long this address had no holder, over all moves.", counters.outage_s),
     ):
         samples = tuple((make_labels(address=name), float(count)) for name, count in counts.items())
         yield Family(f"picluster_address_{suffix}", Kind.COUNTER, help_text, samples)
@@ -137,7 +137,7 @@ def _build_takeover_metrics(snapshot: ClusterSnapshot, make_labels: Callable[...
         if verdict.proof is Proof.TRIED and verdict.rehearsal
     }
     ages = [(labels, rehearsal.age_s) for labels, rehearsal in rehearsals.items()]
-    yield _make_gauge("takeover_tried_seconds", "How long ago the successor has started this app in a rehearsal.", ages)
+    yield _make_gauge("takeover_tried_seconds", "How long ago the successor started this app in a rehearsal.", ages)
     times = [(labels, _scale(rehearsal.ready_ms, MILLI)) for labels, rehearsal in rehearsals.items()]
     yield _make_gauge("takeover_start_seconds", "How long the app took to answer in that rehearsal.", times)
 

@@ -46,9 +46,9 @@ def create_receiver(kind: Kind, cluster: str, taken_names: Collection[str], opti
     Raises PiclusterError if the options or answers are invalid.
     """
     if options.server and (kind is not Kind.NTFY or options.secret_file):
-        raise PiclusterError("--server is for a new topic of ntfy. Leave it out, or give neither a kind nor --secret-file")
+        raise PiclusterError("--server is for a new ntfy topic. Leave it out, or give neither a kind nor --secret-file")
     if options.name and (options.name in taken_names or not NAME.fullmatch(options.name)):
-        raise PiclusterError(f"the name {options.name!r} is taken or invalid. Choose one of letters a-z, digits and -")
+        raise PiclusterError(f"the name {options.name!r} is taken or invalid. Use only letters a-z, digits and -")
     default_names = (f"{kind.value}-{number}" if number > 1 else kind.value for number in itertools.count(1))
     name = options.name or next(name for name in default_names if name not in taken_names)
     url, token = (

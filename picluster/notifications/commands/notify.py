@@ -199,7 +199,7 @@ def run_add(options: AddOptions) -> int:
     """
     path, inventory = open_inventory(options.inventory)
     if options.kind not in KINDS:
-        raise PiclusterError(f"the kind of a receiver is one of {', '.join(KINDS)}. Its address is asked for afterwards")
+        raise PiclusterError(f"a receiver's kind must be one of {', '.join(KINDS)}. Its address is asked for afterwards")
     with lock_cluster(path, "notify add"):
         settings = load_notify_settings(path) or Settings(os.urandom(32).hex())
         taken_names = [receiver.name for receiver in settings.receivers]

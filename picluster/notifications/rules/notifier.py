@@ -63,7 +63,7 @@ INCIDENTS = {
         Topic.RESTART,
         "{} was restarted",
         Severity.WARNING,
-        "The network or a daemon was away. See which: picluster events",
+        "The network or a daemon was down. See which: picluster events",
     ),
     EventKind.DATA_KEPT: (Topic.DATA, "Data was set aside on {}", Severity.INFO, "See all: picluster events"),
     EventKind.DATA_DAMAGED: (Topic.DAMAGE, "Damaged data on {}", Severity.BAD, ""),

@@ -207,10 +207,10 @@ class Outages:
                     answers_s = min(report.for_s for report in reports)
                     restarted = parts[0].run is RunMode.ONCE
                     outage = format_duration(node.heard_s - answers_s) if restarted else format_milliseconds(move.outage_ms)
-                    yield f"{name} moved to {move.holder} and was away for {outage}"
+                    yield f"{name} moved to {move.holder} and was down for {outage}"
             if not apps_at_address:
                 outage_duration = format_milliseconds(move.outage_ms)
-                yield f"The address {floating.name} moved to {move.holder} and was away for {outage_duration}"
+                yield f"The address {floating.name} moved to {move.holder} and was down for {outage_duration}"
 
     def _describe_remaining_failover(self, node: str) -> str:
         """Return a sentence that says whether failover still works while this node is down."""

@@ -152,7 +152,7 @@ def judge_rehearsals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
             title = f"{join_with_and(condition.nodes)} could not take over {name}"
             yield Alert(key, title, FULL_S, condition.severity, condition.text, condition.cure)
         elif outcomes == {RehearsalOutcome.PASSED}:
-            yield Alert(key, f"The takeover of {name} was tried, and works", FULL_S)
+            yield Alert(key, f"The takeover of {name} was rehearsed, and works", FULL_S)
         elif parts[0].is_rehearsed is False:
             yield Alert(key, f"The takeover of {name} is no longer rehearsed", FULL_S)
 
@@ -187,8 +187,8 @@ def judge_certificate_expiries(expiries: Iterable[Expiry], wall_s: float) -> Ite
                 f"The certificate of {expiry.site} {'ends' if left_s > 0 else 'ended'} on {format_utc_date(expiry.ends_s)}"
             )
             severity = Severity.BAD if left_s < URGENT_S else Severity.WARNING
-            advice = "If it is your own, put a new one among the secrets first. Renew it: picluster up"
-            yield Alert(key, title, CLOCK_S, severity, "Browsers refuse a site whose certificate has ended", advice)
+            advice = "If it is your own, first put a new one in the secrets folder. Renew it: picluster up"
+            yield Alert(key, title, CLOCK_S, severity, "Browsers refuse a site whose certificate has expired", advice)
         else:
             yield Alert(key, f"The certificate of {expiry.site} is valid until {format_utc_date(expiry.ends_s)}", CLOCK_S)
 

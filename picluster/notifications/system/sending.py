@@ -134,4 +134,4 @@ def _send_by_apprise(receiver: Receiver, message: Message) -> str:
         return f"apprise did not end within {APPRISE_S:.0f} s"
     except OSError as error:
         return f"apprise cannot be started ({error.strerror}). Install it: picluster up"
-    return f"apprise ended with {process.code}. Check the URL, and the internet connection" if process.code else ""
+    return f"apprise exited with {process.code}. Check the URL, and the internet connection" if process.code else ""

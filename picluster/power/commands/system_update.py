@@ -196,7 +196,7 @@ def describe_pending_updates(results: Mapping[str, NodeResult]) -> Iterator[str]
         elif updates.packages or updates.interrupted:
             remarks = [
                 describe_package_count(updates) if updates.packages else "",
-                "an earlier update did not end" if updates.interrupted else "",
+                "an earlier update did not finish" if updates.interrupted else "",
             ]
             remarks += [
                 "needs a reboot" if bool(updates.reboot) or any(package.boot for package in updates.packages) else ""

@@ -113,7 +113,7 @@ def _explain_long_outage(move: MoveView | None, longest_ms: float) -> str:
     if move.outage_ms <= longest_ms:
         return (
             f"{move.holder} took it {move.outage_ms:.1f} ms after the last sign of {move.previous}: "
-            "the network switch, or this machine, learned its new place late"
+            "the network switch, or this machine, was slow to learn its new location"
         )
     return (
         f"{move.holder} took it only {move.outage_ms:.1f} ms after the last sign of {move.previous}: "

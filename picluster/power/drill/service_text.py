@@ -70,7 +70,7 @@ class ServiceResult:
             return _wrap_with_command(text, width)
         if outage.away_ms is None:
             return [f"✗ {name} does not answer yet: picluster services logs {name}"]
-        heading = f"{name} was away for {_format_seconds(outage.away_ms)}"
+        heading = f"{name} was down for {_format_seconds(outage.away_ms)}"
         if outage.longest_phase is None:
             return [heading]
         share = outage.parts_ms[outage.longest_phase] / outage.away_ms
@@ -142,18 +142,18 @@ class ServiceResult:
         return {
             OutagePhase.ADDRESS: self._advise_on_address_move(),
             OutagePhase.OTHERS: Advice(
-                f"It waits for {' and '.join(service.after)}. Keep in its key after only what it needs to start."
+                f"It waits for {' and '.join(service.after)}. List only what it needs to start in its `after` key."
             ),
             OutagePhase.VOLUME: Advice("A faster card or an SSD may shorten it", "picluster docs volumes"),
             OutagePhase.UNIT: Advice("Look for a slow ExecStartPre in its unit", f"systemctl cat {service.unit}"),
             OutagePhase.CONTAINER: Advice(
-                "That is Podman's work. A faster Pi or card shortens it; a service from a package needs none."
+                "That time is spent in Podman. A faster Pi or card shortens it; a service from a package needs none."
             ),
             OutagePhase.PROGRAM: Advice(
-                "A faster Pi or disk may shorten it, or less to load at the start. See what it does", logs
+                "A faster Pi or disk may shorten it, as may loading less at the start. See what it does", logs
             ),
             OutagePhase.NETWORK: Advice(
-                "Your switch or this machine was slow to learn the new place of the address. Try from a cable."
+                "Your switch or this machine was slow to learn the address's new location. Try from a cable."
             ),
             OutagePhase.UNKNOWN: Advice(f"Look for what happened meanwhile in picluster events and {logs}"),
         }[phase]

@@ -38,7 +38,7 @@ def store_blob(directory: Path, digest: str, chunks: Iterator[bytes]) -> None:
                 file.flush()
                 os.fsync(file.fileno())
         if hasher.hexdigest() != digest:
-            raise Failure(f"the data sent as {digest[:12]} has another digest; run this again")
+            raise Failure(f"the data sent as {digest[:12]} has the wrong digest; run this again")
         partial_file.replace(directory / digest)
     except OSError as error:
         raise build_write_failure(str(directory), error) from error

@@ -171,7 +171,7 @@ class RouteConnector:
         are taken for a circle, and AccessError is raised.
         """
         if depth == MAX_JUMP_DEPTH:
-            raise AccessError(f"~/.ssh/config: the jump hosts of {route.name} lead in a circle")
+            raise AccessError(f"~/.ssh/config: the jump hosts of {route.name} form a loop")
         hop = self._configuration.find_jump_route(route.jumps[-1])
         if earlier_jumps := route.jumps[:-1]:
             hop = replace(hop, jumps=earlier_jumps, command="")

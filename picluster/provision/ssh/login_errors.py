@@ -38,15 +38,15 @@ def describe_connect_failure(route: Route, error: OSError, timeouts: SshTimeouts
     endpoint = _format_endpoint(route)
     if isinstance(error, TimeoutError):
         return (
-            f"no answer from {endpoint} within {timeouts.connect_s:g} s; check that it is switched on, and in this network"
+            f"no answer from {endpoint} within {timeouts.connect_s:g} s; check that it is switched on, and on this network"
         )
     if isinstance(error, ConnectionRefusedError):
         return f"{endpoint} refused the connection: the machine runs, but no SSH server; enable SSH on it"
     if isinstance(error, socket.gaierror):
-        return f"found no address for {route.host} ({error.strerror}); check that it is switched on, and in this network"
+        return f"found no address for {route.host} ({error.strerror}); check that it is switched on, and on this network"
     hint = f". If it is switched on, {LOCAL_NETWORK}" if system == "macOS" and error.errno == errno.EHOSTUNREACH else ""
     cause = "" if error.errno == errno.EHOSTUNREACH else f": {error.strerror or error}"
-    return f"no route to {endpoint}{cause}; check that it is switched on, and in this network{hint}"
+    return f"no route to {endpoint}{cause}; check that it is switched on, and on this network{hint}"
 
 
 def describe_jump_failure(route: Route, gateway: WatchedTransport, error: Exception, timeouts: SshTimeouts) -> str:
@@ -56,7 +56,7 @@ def describe_jump_failure(route: Route, gateway: WatchedTransport, error: Except
     if isinstance(error, paramiko.ChannelException):
         if error.code == PROHIBITED:
             return f"{jump} does not forward to {endpoint}: see AllowTcpForwarding and PermitOpen in its sshd_config"
-        return f"{jump} finds no SSH server at {endpoint}; check that it is switched on, and in that network"
+        return f"{jump} finds no SSH server at {endpoint}; check that it is switched on, and on that network"
     if gateway.has_ended():
         return f"{jump} closed the connection while it connected to {endpoint}{_quote_server_reason(gateway)}"
     return f"{jump} gets no answer from {endpoint} within {timeouts.silence_s:g} s; check that it is switched on"

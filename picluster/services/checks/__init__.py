@@ -14,7 +14,7 @@ PART = Checks(
             running.check_successors,
         ),
         Check("volume space", "services", "a service cannot write to a full volume", volumes.check_volume_space),
-        Check("card wear", "services", "SD cards wear out by what is written to them", volumes.check_card_wear),
+        Check("card wear", "services", "writes wear out SD cards", volumes.check_card_wear),
         Check(
             "container files",
             "services",
@@ -27,17 +27,19 @@ PART = Checks(
             "the data of a service cannot move to a node without them",
             running.check_kernel_modules,
         ),
-        Check("DNS devices", "services", "devices ask the DNS server that the router names", name_servers.check_dns_clients),
+        Check(
+            "DNS devices", "services", "devices use the DNS server that the router announces", name_servers.check_dns_clients
+        ),
         Check(
             "DNS by IPv6",
             "services",
-            "devices that know another DNS server ask it, and miss the names and filters of yours",
+            "devices that know another DNS server may use it, and bypass your names and filters",
             name_servers.check_ipv6_dns_servers,
         ),
         Check(
             "DNS of the nodes",
             "services",
-            "while your own DNS server is down, a node that asks no other installs nothing and sets no clock",
+            "while your own DNS server is down, a node without a second one cannot install packages or set its clock",
             name_servers.check_fallback_dns,
         ),
         Check(

@@ -86,7 +86,7 @@ def run(options: AcceptOptions) -> int:
         if not nodes:
             return _accept_older_copy(cluster, group.services, options.service, dry_run=options.dry_run, yes=options.yes)
         question = f"Let the version of {name} on {join_with_and(node.name for node in nodes)} start without a trial?"
-        question += " A later version has written that data." * any(report.find_reason(Code.OUTDATED) for report in reports)
+        question += " A later version wrote that data." * any(report.find_reason(Code.OUTDATED) for report in reports)
         if options.dry_run or not confirm(f"{question} It may change the data permanently.", yes=options.yes):
             show_message("nothing was done")
             return 0
@@ -110,7 +110,7 @@ def _accept_without_docker(path: Path, cluster: Cluster, absence: AppMark, optio
     """
     app = absence.app
     if absence.place is AppPlace.AWAITED:
-        data_warning = "The Pis have only what an earlier attempt or a restore has brought, so it may start empty"
+        data_warning = "The Pis have only what an earlier attempt or a restore copied, so it may start empty"
     else:
         data_warning = "The Pis have its data from before the export, without any later change"
     show_message(f"{app} {describe_absence(absence)}. {data_warning}.")

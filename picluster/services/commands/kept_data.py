@@ -107,7 +107,7 @@ def run(options: KeptOptions) -> int:
             )
         if piece.kind == "removed" and options.delete:
             raise PiclusterError(
-                f"all copies of a volume have to go at once: picluster services remove {piece.volume} --delete-data"
+                f"all copies of a volume must be deleted together: picluster services remove {piece.volume} --delete-data"
             )
         with lock_cluster(path, "services kept"):
             ask_owner = partial(_ask_owner, dry_run=options.dry_run, yes=options.yes)
@@ -186,7 +186,7 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
     volumes = (volume for service in session.inventory.services for volume in service.volumes)
     for volume in {volume for volume in volumes if volume.is_copied and not volume.disk_on(piece.node)}:
         if is_within(piece.place, volume.path) or is_within(piece.place, f"{COPIES}/{volume.name}"):
-            effect = "later gives the card what it can spare" if volume.grows else "keeps its written size on the card"
+            effect = "later gives the card what it can spare" if volume.grows else "keeps its configured size on the card"
             show_lines(f"  It was inside the volume {volume.name}, which {effect}")
     return 0
 
@@ -223,7 +223,7 @@ def _restore_piece(
         raise PiclusterError(f"a later version of {name} has written this data. Install that first, or add --any-version")
     paths = " and ".join(volume.path + folder for folder in piece.folders)
     description = _describe_piece(piece, time.time())
-    effect = f"{name} stops for this; its current data is kept."
+    effect = f"{name} is stopped meanwhile; its current data is kept."
     question = f"Replace {paths} on {piece.node} by this data: {description}? {effect}"
     if not ask_owner(question):
         return 0
@@ -251,11 +251,11 @@ def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str]
     affected = [folder for folder in piece.folders if folder in wanted]
     folders = [folder for folder in affected if not any(is_within(folder, outer) for outer in affected if outer != folder)]
     if not folders or "/" in folders:
-        problem = f"it has no files in {directory} that belong into a folder of the volume {volume.name}"
+        problem = f"it has no files in {directory} that belong in a folder of the volume {volume.name}"
         raise PiclusterError(f"{problem}. See {piece.place} on {piece.node}")
     subject = f"Copy the files in {directory} into {service.name}: {_describe_piece(piece, time.time())}?"
     risk = " They replace files of its image too; to restore one directory, add --into /PATH." * (directory == "/")
-    if not ask_owner(f"{subject}{risk} {service.app_name} stops for this; its current data is kept."):
+    if not ask_owner(f"{subject}{risk} {service.app_name} is stopped meanwhile; its current data is kept."):
         return 0
     request = StageKeptLayer(identify_controller(), session.inventory, piece.node, piece.place, volume, folders, directory)
     return swap_data(session, volume, folders, lambda shell: send(shell, request), piece.node)

@@ -39,7 +39,7 @@ from picluster.services.updates.shared_data import list_data_users, list_outside
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, Verdict, admit
 
 MANUAL_ROLLBACK_HINT = (
-    "Write the earlier version into the inventory and run picluster up; picluster restore brings earlier data"
+    "Write the earlier version into the inventory and run picluster up; picluster restore restores earlier data"
 )
 
 
@@ -157,7 +157,9 @@ def describe_unrestored_data(group: ServiceGroup, units: Collection[str], unsave
         if other.unit not in units and (other.volumes or other.container)
     )
     names = " and ".join(dict.fromkeys((*unsaved, *(service.name for service in others))))
-    line = f"the data of {names} is not put back, and the earlier version may not be able to read it. See picluster restore"
+    line = (
+        f"the data of {names} is not rolled back, and the earlier version may not be able to read it. See picluster restore"
+    )
     return [line] if names else []
 
 
@@ -240,7 +242,7 @@ def _move_address(cluster: Cluster, address: str, holder: str, node: str) -> Non
     cluster.wait_until_released(holder, [address], cluster.make_stage_reporter(holder))
     if not cluster.wait_until_held(address, node):
         raise PiclusterError(
-            f"the address {address} does not come to {node}, which has the earlier data. See picluster status"
+            f"the address {address} did not move to {node}, which has the earlier data. See picluster status"
         )
 
 
@@ -279,7 +281,7 @@ def _pin_earlier_images(rollout: Rollout, path: Path, group: ServiceGroup, node:
     ]
     if are_pinned and all(are_pinned) and not previous.has_files:
         return "picluster up stays with the earlier image, until the next picluster services update"
-    return "take the change back in the inventory too, or the next picluster up makes it again"
+    return "undo the change in the inventory too, or the next picluster up reapplies it"
 
 
 COMMAND = Command(RollbackOptions, run, only_looks=True)

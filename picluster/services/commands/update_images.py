@@ -231,7 +231,11 @@ def _describe_finding(finding: ImageUpdates, *, asks: bool) -> Iterator[str]:
     prefix = f"{name}: {finding.image.partition('@')[0]}"
     update_command = f"picluster services update {name} --to"
     if finding.is_held_back:
-        advice = DATABASE_WARNING if is_database(finding.image) else "Take each major version between them first, by its tag"
+        advice = (
+            DATABASE_WARNING
+            if is_database(finding.image)
+            else "First update through each major version in between, by its tag"
+        )
         yield f"! {prefix} has a new version{change}, which is skipped. {advice}. Then: {update_command} {finding.tag}"
     elif finding.has_moved:
         yield f"{prefix} has a new version{change}"
@@ -241,7 +245,7 @@ def _describe_finding(finding: ImageUpdates, *, asks: bool) -> Iterator[str]:
     if newer.same_major:
         yield f"{prefix} → {newer.same_major}" + ("" if asks else f"     {update_command} {newer.same_major}")
     if newer.next_major:
-        advice = DATABASE_WARNING if is_database(finding.image) else "Read the notes of that major version first"
+        advice = DATABASE_WARNING if is_database(finding.image) else "Read that major version's release notes first"
         yield f"{prefix} → {newer.next_major}. {advice}. Then: {update_command} {newer.next_major}"
     if finding.problem:
         yield f"! {name}: newer tags are not known, since {finding.problem}"
@@ -283,7 +287,7 @@ def _write_tag(path: Path, finding: ImageUpdates, images: ContainerImages) -> li
             replace_file_without_backup(file, documents[file].encode(text))
         images_after = _images_by_service(read_inventory(path))
         if images_after[name] != new_image:
-            raise PiclusterError(f"the place of the tag of {name} was not found. Write {new_image} there yourself")
+            raise PiclusterError(f"the line with the tag of {name} was not found. Write {new_image} there yourself")
         changed = {image for service, image in images_after.items() if image != images_before[service] and "@" not in image}
         digests = {image: images.fetch_latest_digest(image) for image in changed}
         undo.pop_all()

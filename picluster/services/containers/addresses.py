@@ -18,6 +18,6 @@ def explain_unusable_address(inventory: Inventory, service: Service) -> tuple[st
         problem = f"containers publish their ports by IPv4 only, so {service.app_name} does not answer at {floating.address}"
         return problem, "Give it an IPv4 address, and for visitors by IPv6 a site. Or use the Pi's own network (host)"
     if floating.address in ip_network(CONTAINERS):
-        problem = f"containers have the network {CONTAINERS}, so their answers would not reach your home"
-        return problem, "Give your home another network, or let the container use the Pi's own network (host)"
+        problem = f"containers have the network {CONTAINERS}, so their answers would not reach your network"
+        return problem, "Give your network a different subnet, or let the container use the Pi's own network (host)"
     return None

@@ -35,7 +35,7 @@ RELEASE_LINE = "# The digest of its tag was "
 """The start of the comment that ends the unit of an app's container, which every user of a node may read."""
 OLD_BOARDS = re.compile(r"Raspberry Pi (Zero(?! 2)|Model|Compute Module Rev)")
 """Pis with an ARMv6 processor, whose distribution is called armhf as well."""
-WRONG_BOARD = "it is not made for this board"
+WRONG_BOARD = "it is not built for this board"
 PAGE_SIZE_CURE = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt, and reboot it"
 
 

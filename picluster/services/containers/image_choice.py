@@ -123,7 +123,7 @@ def parse_image_notes(text: str, source: str) -> Notes:
             raise PiclusterError(f"{source}: {format_problem}. Use the picluster that wrote it, or a newer one")
         return {str(name): str(digest) for name, digest in document.items()}
     except (ValueError, AttributeError):
-        fix = "Correct it, or delete it: then the next run notes the present versions"
+        fix = "Correct it, or delete it: then the next run records the current versions"
         raise PiclusterError(f"{source} is not the list of images that picluster writes. {fix}") from None
 
 
@@ -231,7 +231,7 @@ class ContainerImages:
         for image in self._find_installed_images():
             if self.holders is None or image.number != step.number:
                 continue
-            self.emit(f"its registry does not give {step.reference}, so it is taken from {image.node}")
+            self.emit(f"its registry does not provide {step.reference}, so it is taken from {image.node}")
             try:
                 manifest = self.registry.document(Reference.read(step.reference), self.holders.download(image))
             except ImageError as error:

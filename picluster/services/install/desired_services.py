@@ -252,7 +252,7 @@ def list_services_left_behind(context: NodeContext) -> Iterator[Change]:
         else:
             is_left = service in services.expected and service.address in held_addresses
         if is_left:
-            unmet[service.app_name] = f"{service.app_name} is not as the inventory says, since {lack}"
+            unmet[service.app_name] = f"{service.app_name} differs from the inventory, since {lack}"
     return (Change(PART, name, "cannot be installed", (), unmet=text) for name, text in unmet.items())
 
 
@@ -300,7 +300,7 @@ def _list_container_notes(service: Service, container: Container, image: NodeIma
     if container.ready == IMAGE_CHECK and not image.health and image is not UNKNOWN:
         yield f"the image of {service.name} has no HEALTHCHECK, so nothing waits for it. Write a command as its key ready"
     if container.limits.memory_mb and not context.has_memory_accounting:
-        yield f"the memory limit of {service.name} has no effect until the kernel counts memory. See picluster doctor"
+        yield f"the memory limit of {service.name} has no effect until memory accounting is on. See picluster doctor"
 
 
 def _is_started_by_systemd(service: Service) -> bool:

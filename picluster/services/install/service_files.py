@@ -113,7 +113,7 @@ def _pack_seeds(inventory: Inventory, folder: Path, warn: Callable[[str], None])
             yield name, SourceFile(pack_seed_archive(folder / seed.source, read_only=seed.read_only), 0o600)
         except PiclusterError as error:
             if seed.read_only or (folder / seed.source).is_file():  # otherwise it is a folder of data
-                warn(f"! {seed.source} is not brought to the Pis, since {error}. Use picluster services copy for it")
+                warn(f"! {seed.source} is not copied to the Pis, since {error}. Use picluster services copy for it")
 
 
 def seed_name(seed: Seed) -> str:

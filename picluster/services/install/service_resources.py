@@ -261,7 +261,9 @@ class OnceUnit(Service):
     def _describe_change(self, facts: Facts) -> str:
         if self.is_new:
             return "starts with its address"
-        return "has not read the changed files" if _is_running(self.name, facts) else "has changed, but is not running here"
+        return (
+            "has not reloaded the changed files" if _is_running(self.name, facts) else "has changed, but is not running here"
+        )
 
 
 @frozen_dataclass

@@ -91,7 +91,7 @@ def _read_senders(findings: Findings, path: KeyPath, senders: object) -> tuple[s
     if senders == [EVERYONE]:
         return None
     if not senders:
-        fix = f'Write who may, such as ["192.168.1.0/24"] or ["{EVERYONE}"]. To keep the port closed, delete the line'
+        fix = f'List the senders, such as ["192.168.1.0/24"] or ["{EVERYONE}"]. To keep the port closed, delete the line'
         findings.warn(path, f"no device can use this port at {path[1]}", fix)
     networks = []
     for sender in senders:

@@ -32,7 +32,7 @@ def get_service_view(snapshot: ClusterSnapshot, service: str) -> ServiceView:
     if view is None:
         known_names = ", ".join(service.name for service in snapshot.services) or "none"
         raise ControlError(
-            f"the agents know no service {service}, only: {known_names}. For a new one, run picluster up first"
+            f"the agents have no service {service}, only: {known_names}. For a new one, run picluster up first"
         )
     return view
 

@@ -193,7 +193,7 @@ def _read_door_ports(section: Table) -> tuple[int, ...]:
     texts = section.read_names("door_ports", '["3000"]') or ()
     if all(re.fullmatch(r"[1-9][0-9]{0,4}", text) for text in texts):
         return tuple(map(int, texts))
-    section.add("door_ports", "these have to be numbers of ports", 'Write ["3000"], or delete the line')
+    section.add("door_ports", "these must be port numbers", 'Write ["3000"], or delete the line')
     return ()
 
 
@@ -225,7 +225,7 @@ def _read_check(section: Table) -> tuple[Check | None, tuple[str, ...]]:
         return None, ()
     kinds = [key for key in (*(kind.value for kind in CheckKind), "inside") if key in table]
     if len(kinds) != 1:
-        problem = "it names no kind of check" if not kinds else f"it has {' and '.join(kinds)}"
+        problem = "it has no check type" if not kinds else f"it has {' and '.join(kinds)}"
         section.add(
             "check", problem, 'Write one of tcp, http, dns and command, such as check = { http = "http://localhost/" }'
         )

@@ -125,7 +125,7 @@ def _check_files(section: Table, spec: ServiceSpec) -> None:
     for path, secret in spec.secrets:
         _check_file_path(section, "secrets", path)
         if not SECRET.fullmatch(secret):
-            problem = f"{quote_value(secret)} is not a name of a file in the cluster's secrets"
+            problem = f"{quote_value(secret)} is not the name of a file in the cluster's secrets"
             section.add("secrets", problem, "Write letters, digits, dots, hyphens and underscores")
     for path in dict(spec.node_files).keys() & dict((*spec.files, *spec.secrets)).keys():
         section.add("node_files", f"{quote_value(path)} is also in files or secrets", "Delete one of the two")
@@ -134,6 +134,4 @@ def _check_files(section: Table, spec: ServiceSpec) -> None:
 def _check_file_path(section: Table, key: str, path: str) -> None:
     """Record a mistake at `key` unless `path` is a plain absolute path of a file."""
     if not path.startswith("/") or ".." in path.split("/") or path.endswith("/") or not path.isprintable():
-        section.add(
-            key, f"{quote_value(path)} is not an absolute path of a file", 'Write one such as "/etc/dnsmasq.d/home.conf"'
-        )
+        section.add(key, f"{quote_value(path)} is not an absolute file path", 'Write one such as "/etc/dnsmasq.d/home.conf"')

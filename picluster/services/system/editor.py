@@ -35,7 +35,7 @@ def edit_in_editor(name: str, content: bytes) -> Iterator[bytes]:
         except (OSError, ValueError, IndexError) as error:
             raise PiclusterError(f"the editor {editor!r} cannot be started ({error}). Check the variable EDITOR") from error
         if code:
-            raise PiclusterError(f"{editor} ended with exit code {code}, so nothing was changed")
+            raise PiclusterError(f"{editor} exited with code {code}, so nothing was changed")
         keeps_file = True
         try:
             yield file.read_bytes()

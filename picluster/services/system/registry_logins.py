@@ -19,7 +19,7 @@ from picluster.core.secret_files import list_significant_lines, unquote_secret_v
 from picluster.errors import ImageError, InventoryError
 
 SECRET = "registries"  # noqa: S105  the name of a file
-"""The file in the directory of secrets that has lines `REGISTRY USER PASSWORD`."""
+"""The file in the secrets folder that has lines `REGISTRY USER PASSWORD`."""
 HUB = ("docker.io", "index.docker.io", "registry-1.docker.io")
 HUB_KEY = "https://index.docker.io/v1/"
 """The name under which Docker stores the login of Docker Hub."""
@@ -60,7 +60,9 @@ class Logins:
         for number, line in list_significant_lines(_read_text(self.path)) if self.path.exists() else ():
             fields = [unquote_secret_value(text) for text in line.split(maxsplit=2)]
             if len(fields) < 3:
-                raise ImageError(f"{self.path}, line {number}: expected a registry, a user and a password, with blanks")
+                raise ImageError(
+                    f"{self.path}, line {number}: expected a registry, a user and a password, separated by spaces"
+                )
             if _normalize_host(fields[0]) == _normalize_host(registry):
                 return Login(fields[1], fields[2], str(self.path))
         return None
@@ -89,7 +91,7 @@ class Logins:
                 entry is not None and settings.get("credsStore")
             )
         except (ValueError, AttributeError, TypeError):
-            raise ImageError(f"{path} is not as `docker login` writes it. Correct it, or delete it") from None
+            raise ImageError(f"{path} is not in the format of `docker login`. Correct it, or delete it") from None
         return self._ask_credential_helper(f"docker-credential-{helper}", registry) if helper else None
 
     def _ask_credential_helper(self, program: str, registry: str) -> Login | None:
@@ -128,4 +130,4 @@ def _read_text(path: Path) -> str:
     try:
         return decode(path.read_bytes(), str(path)).text
     except (OSError, InventoryError):
-        raise ImageError(f"{path} cannot be read. Save it as text in UTF-8 that you may read") from None
+        raise ImageError(f"{path} cannot be read. Save it as a readable UTF-8 text file") from None

@@ -55,7 +55,7 @@ def _warn_of_shell_syntax(section: Table, command: Sequence[str]) -> None:
 def _warn_of_skipped_time(section: Table, schedule: str, zone: str) -> None:
     with suppress(ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):  # these are mistakes of their own keys
         if zone and (moment := parse_schedule(schedule).find_skipped_run(zoneinfo.ZoneInfo(zone))):
-            problem = f"summer time skips {moment:%H:%M} in {zone}, so one run a year is left out"
+            problem = f"daylight saving time skips {moment:%H:%M} in {zone}, so one run a year is left out"
             section.warn("schedule", problem, "Choose another hour")
 
 
@@ -72,7 +72,7 @@ def _read_service(section: Table, parts: Mapping[str, ServiceSpec]) -> str:
         return ""
     container = parts[part].container
     if container and container.oneshot and "service" in section:
-        section.add("service", f"{part} ends after its work, so nothing can run in it", "Name a service that keeps running")
+        section.add("service", f"{part} exits after its work, so nothing can run in it", "Name a service that keeps running")
     return parts[part].name
 
 

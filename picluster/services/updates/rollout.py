@@ -218,7 +218,9 @@ class Rollout:
         self.try_and_conclude(group, staged, outcome, rehearses=False, digests=digests, tried=trial_results)
         outcome.notes += [f"{node}: {failure}" for node, failure in failures.items()]
         if failures and not outcome.failure:
-            problem = f"{outcome.subject} has its new version on {trial_node}, but {' and '.join(failures)} has not got it"
+            problem = (
+                f"{outcome.subject} has its new version on {trial_node}, but {' and '.join(failures)} does not have it yet"
+            )
             outcome.failure = f"{problem}, and cannot take over with it until picluster up succeeds there"
 
     def _stage_update(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
@@ -391,7 +393,7 @@ def describe_failure(
             f". The data of {unrestored} was not put back; if it was changed, see picluster restore" if unrestored else ""
         )
     else:
-        text = f"{names} is back as it was on {node}, since the new version failed: {result.reason}"
+        text = f"{names} was rolled back on {node}, since the new version failed: {result.reason}"
     remarks = [f"{' and '.join(outcome.updated)} kept the new version, which works there"] if outcome.updated else []
     if result.verdict is Verdict.UNDONE and not outcome.reloads and (users := list_data_users(inventory, group)):
         fate = "may have gone back" if result.unsaved or group.outside else "has gone back"

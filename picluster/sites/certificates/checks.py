@@ -44,9 +44,11 @@ def check_certificates(evidence: Evidence) -> Iterator[Finding]:
     yield from (_check_public_certificate(site, served, store.now_s) for site, served in store.served.items())
     for domain, root in store.roots.items():
         if root.ends_s - store.now_s < ROOT_WARNING_S and domain in map(private_domain_of, store.sites):
-            problem = f"the root certificate for .{domain} ends on {format_utc_date(root.ends_s)}"
+            problem = f"the root certificate for .{domain} expires on {format_utc_date(root.ends_s)}"
             yield warning(
-                problem, "Make another, and install it on all devices", f"{store.format_reset_command(domain)}; {up_command}"
+                problem,
+                "Create a new one, and install it on all devices",
+                f"{store.format_reset_command(domain)}; {up_command}",
             )
 
 
@@ -93,5 +95,5 @@ def _check_public_certificate(site: str, served: Certificate | str, now_s: float
 
 
 PART = Checks(
-    (Check("certificates", "services", "browsers warn of a site whose certificate is not valid", check_certificates),)
+    (Check("certificates", "services", "browsers warn about a site whose certificate is not valid", check_certificates),)
 )

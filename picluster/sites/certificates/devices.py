@@ -41,8 +41,8 @@ INSTALLATION_GUIDES = (
         (
             "Download {file}.",
             "Settings → Security & privacy → More security & privacy → Encryption & credentials → Install a certificate → "
-            "CA certificate → Install anyway. Makers name these differently: search the settings for “CA certificate”.",
-            "Choose {file}. Browsers trust it now; other apps only if their makers allow it.",
+            "CA certificate → Install anyway. The names vary by phone: search the settings for “CA certificate”.",
+            "Choose {file}. Browsers trust it now; other apps only if their developers allow it.",
         ),
     ),
     InstallationGuide(

@@ -56,11 +56,11 @@ def _render_page_lines(roots: Mapping[str, RootCertificate]) -> Iterator[str]:
     yield '<!doctype html><html lang="en"><head><meta charset="utf-8">'
     yield '<meta name="viewport" content="width=device-width,initial-scale=1">'
     yield f"<title>Certificates</title><style>{STYLE}</style></head><body>"
-    yield "<h1>Open the sites of this house without a warning</h1>"
+    yield "<h1>Open your home sites without a warning</h1>"
     if not roots:
         yield "<p>There is nothing to install: they have certificates from elsewhere.</p></body></html>"
         return
-    yield "<p>Install this certificate once on each phone and laptop. It can only vouch for names of this house.</p>"
+    yield "<p>Install this certificate once on each phone and laptop. It is only valid for your home's names.</p>"
     for domain, root in roots.items():
         yield f'<p><a class="get" href="{escape(name_root_file(domain))}">Certificate for .{escape(domain)}</a>'
         yield f"<small>{escape(root.name)}, SHA-256 {escape(root.fingerprint)}</small></p>"

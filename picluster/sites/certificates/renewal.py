@@ -168,7 +168,7 @@ def explain_why_not_issuable(site: str, store: CertificateSnapshot) -> str:
     if domain is None:
         return (
             f"it is in none of the private domains {', '.join(PRIVATE_DOMAINS)}. For public ones picluster issues no "
-            "certificates: whoever steals the key could imitate sites of the internet to your devices. Add a section "
+            "certificates: whoever steals the key could impersonate internet sites to your devices. Add a section "
             "[certificates] to get one from Let's Encrypt (picluster docs certificates), rename the site, or "
             f"put a certificate of your own with its key into {store.certificate_path(site)}"
         )
@@ -176,7 +176,7 @@ def explain_why_not_issuable(site: str, store: CertificateSnapshot) -> str:
     if domain in store.roots:
         has_expired = store.roots[domain].ends_s <= store.now_s
         return (
-            f"the authority in {authority_file} has ended. Make another: {store.format_reset_command(domain)}"
+            f"the authority in {authority_file} has expired. Create a new one: {store.format_reset_command(domain)}"
             if has_expired
             else ""
         )

@@ -106,7 +106,7 @@ def describe_site_problem(site: str, store: CertificateSnapshot) -> str:
     return (
         describe_certificate_defect(site, certificate, store.now_s)
         if certificate
-        else explain_why_not_issuable(site, store) or "none yet; picluster up makes it"
+        else explain_why_not_issuable(site, store) or "none yet; picluster up creates it"
     )
 
 
@@ -162,7 +162,7 @@ def write_roots(certificates: SiteCertificates, roots: Mapping[str, RootCertific
     """
     if not roots:
         raise PiclusterError(
-            "there is no root certificate yet; picluster up makes it with the first site (docs/guides/certificates.md)"
+            "there is no root certificate yet; picluster up creates it with the first site (docs/guides/certificates.md)"
         )
     root_files = {}
     for domain in roots:
@@ -172,7 +172,9 @@ def write_roots(certificates: SiteCertificates, roots: Mapping[str, RootCertific
             if not path.exists():
                 create_file(path, text, PUBLIC_FILE_MODE)
             elif path.read_bytes() != text.encode():
-                raise PiclusterError(f"{path} is there already, with another content; remove it, or choose a place by --to")
+                raise PiclusterError(
+                    f"{path} already exists with different content; remove it, or choose a folder with --to"
+                )
         except OSError as error:
             raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
         root_files[domain] = path
@@ -188,7 +190,7 @@ def describe_roots(store: CertificateSnapshot, root_files: Mapping[str, Path]) -
         root = store.roots[domain]
         yield f"✓ {path}: {root.name}, until {format_utc_date(root.ends_s)}"
         yield f"  SHA-256 {root.fingerprint}"
-    yield "Bring it to each phone and laptop that opens your sites, and install it there:"
+    yield "Copy it to each phone and laptop that opens your sites, and install it there:"
     domain, path = next(iter(root_files.items()))
     for system in INSTALLATION_GUIDES:
         yield f"\n{system.name}"

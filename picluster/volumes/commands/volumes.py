@@ -165,7 +165,7 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "discard",
-        "give up a node's data, so that the data of another node can replace it",
+        "discard a node's data, so that the data of another node can replace it",
         "Use this if an outdated copy leaves no room for a new one. The node has no copy until the new one arrives.\n"
         "For a mirror, use it after the other node's older copy was accepted, which then overwrites the newer data.\n\n"
         "    picluster volumes discard pages --node pi1    let the other copy replace pi1's",
@@ -178,7 +178,7 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "start-empty",
-        "begin a volume without data, if no node has a copy and you restore no backup",
+        "create an empty volume, if no node has a copy and you restore no backup",
         "This is refused while any node may still have the data.\n\n"
         "    picluster volumes start-empty pages --node pi1    give pi1 an empty volume",
     ),

@@ -146,7 +146,7 @@ class Replicator:
             with self._owner_locks[name]:
                 node.fit_owners(volume)
         except OSError as error:
-            node.log(f"{name}: files may belong to another user than before: {error}")
+            node.log(f"{name}: files may belong to a different user than before: {error}")
         self._checked_volumes.add(name)
         node.write_note(name, "")
         node.log(f"opened {name}: {data_description}")
@@ -230,7 +230,7 @@ class Replicator:
                 raise VolumeError("its data is not lost, so it is not started empty")
         self._lost_volumes.discard(name)
         self._node.write_note(name, "")
-        self._node.log(f"{name} begins empty, as a user has asked")
+        self._node.log(f"{name} starts empty, as a user requested")
 
     def move(self, name: str) -> None:
         """Move this node's data from the card to the disk that the inventory names. Raises VolumeError."""

@@ -419,7 +419,7 @@ def ask_addresses(place: NodeSettings) -> dict[str, str]:
     try:
         cluster = fetch_local_status(place.run_dir).cluster
     except ControlError as error:
-        raise VolumeError(f"the agent does not tell where the other nodes are: {error}") from error
+        raise VolumeError(f"the agent does not report where the other nodes are: {error}") from error
     return {view.name: view.endpoint.rpartition(":")[0].strip("[]") for view in cluster.nodes if view.endpoint}
 
 
@@ -490,7 +490,7 @@ def remap_volume_owners(container_volumes: set[str], volume: Volume) -> None:
     The volumes of containers are left alone: their users are not those of the node, and have the same IDs everywhere.
     """
     if volume.name not in container_volumes and (changed_count := remap_owners(Path(volume.path), read_local_accounts())):
-        log(f"{volume.name}: {changed_count} files belong to users who have other numbers here")
+        log(f"{volume.name}: {changed_count} files belong to users with different IDs here")
 
 
 def reset_board(reason: str) -> None:

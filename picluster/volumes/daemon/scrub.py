@@ -206,6 +206,6 @@ class DamageChecks:
             return f"The copies of {volume.name} are damaged: {damage[0]}. Test its data, or restore a backup"
         more_files = f" and {len(damage) - 1}{' or more' if len(damage) == MOST_FILES else ''} others" if damage[1:] else ""
         storage = "disk" if volume.disk_on(node) else "card"
-        remedy = "A sound copy replaces it, if there is one" if volume.nodes[1:] else "Restore a backup"
+        remedy = "An intact copy replaces it, if there is one" if volume.nodes[1:] else "Restore a backup"
         problem = f"The {storage} of {node} returned damaged data of {volume.name}, in {damage[0]!a}{more_files}"
         return f"{problem}. {remedy}. Replace that {storage} soon"

@@ -309,7 +309,7 @@ class SnapshotCopies:
         if not failures.allows_attempt(node.now_ns(), self.space(volume).free_bytes, offer.used_bytes):
             advice = "Free space there; see picluster services kept"
             if failures.is_whole_copy and node.files.position(volume):
-                advice += f". Or give its outdated copy up: picluster volumes discard {volume.name} --node {node.name}"
+                advice += f". Or discard its outdated copy: picluster volumes discard {volume.name} --node {node.name}"
             raise VolumeFullError(f"{node.name} has no room for the copy. {advice}")
 
     def _store_snapshot(self, volume: Volume, request: TakeSnapshot, pieces: Iterator[bytes]) -> None:

@@ -148,7 +148,7 @@ class SnapshotRounds:
             for peer, copy in self._turn.copies.items():
                 is_away = bool(copy.problem) and (is_urgent or peer not in self._writer.current)
                 if is_away and not copy.in_transfer and (copy.snapshot or self._bases):
-                    self._node.log(f"{self._volume.name}: space is short, so {peer} will get a whole copy when it is back")
+                    self._node.log(f"{self._volume.name}: space is short, so {peer} will get a full copy when it is back")
                     self._forget_copy(copy)
                     self._bases = ()
             self._wants_room = True

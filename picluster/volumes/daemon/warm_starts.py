@@ -118,7 +118,7 @@ class WarmStarts:
                     self._sent_ns.pop((service, peer), None)
                 self._list_changed.set()
         except OSError as error:
-            self._node.log(f"the files that {service} reads at its start cannot be noted: {error}")
+            self._node.log(f"the files that {service} reads at its start cannot be recorded: {error}")
         finally:
             self._recording[service].release()
 

@@ -43,7 +43,7 @@ def explain_restart(old: Assignment, new: Assignment) -> str:
         return "the subnet, nodes or voters have changed"
     for volume in old.local_volumes:
         if new.volumes.get(volume.name) != volume:
-            return f"the volume {volume.name} has changed or left"
+            return f"the volume {volume.name} has changed or was removed"
         if _list_leases(old, volume).isdisjoint(_list_leases(new, volume)):
             return f"the volume {volume.name} has another lease"
         if volume.mirrored and old.tcp_ports != new.tcp_ports:

@@ -49,10 +49,10 @@ def test_modules_in_the_home_of_the_login_are_not_imported(tmp_path: Path) -> No
         (("ConnectionRefusedError: [Errno 111]",), "its agent does not answer: ConnectionRefusedError"),
         (("[]",), "its agent does not answer: []"),
         ((json.dumps({"ok": False, "error": "not while it stops"}),), "not while it stops"),
-        ((json.dumps({"ok": True}),), "cannot read the agent's status: the agent has another version"),
+        ((json.dumps({"ok": True}),), "cannot read the agent's status: the agent's version differs"),
         (
             (json.dumps({"ok": True, "status": {"cluster": {"nodes": 7}}}),),
-            "cannot read the agent's status: the agent has another version",
+            "cannot read the agent's status: the agent's version differs",
         ),
     ],
 )

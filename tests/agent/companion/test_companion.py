@@ -207,7 +207,7 @@ def test_news_end_the_wait_and_make_the_next_look_a_fresh_one(board: Board) -> N
 def test_an_agent_of_another_version_is_no_view() -> None:
     watch = AgentClient(lambda _: {"node": {"name": 7}, "status": {"cluster": 7}}, lambda _: iter(()))
     assert watch.get_node_view() is None
-    with pytest.raises(ControlError, match="another version"):
+    with pytest.raises(ControlError, match="version differs"):
         watch.get_snapshot()
 
 

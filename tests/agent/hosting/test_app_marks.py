@@ -96,7 +96,7 @@ def test_a_mark_counts_as_stored_only_on_a_majority_of_cards():
     house = House(older=NAMES[2:])
     mark(house, AppPlace.LEAVING)
     house.cards[NAMES[1]].problem = "No space left on device"
-    with pytest.raises(ControlError, match="too few Pis have noted"):
+    with pytest.raises(ControlError, match="too few Pis have recorded"):
         mark(house, AppPlace.UNPROVED_THERE)
 
 
@@ -116,7 +116,7 @@ def test_a_minority_takes_no_mark():
 
 
 def test_a_mark_that_would_spoil_the_file_is_refused():
-    with pytest.raises(ValueError, match="is no mark"):
+    with pytest.raises(ValueError, match="is not a valid app mark"):
         House().order(MarkApps(("home",), "here", "1", "two\nlines"))
 
 

@@ -110,7 +110,7 @@ def test_a_dead_holder_is_not_shown_again_when_its_successor_loses_its_majority(
 @pytest.mark.parametrize(("keyring", "told"), [(KEYRING, False), (STRANGE, True)])
 def test_a_wrong_key_is_told_of_as_long_as_somebody_is_missing(keyring: Keyring, told: bool) -> None:
     table = Table(keyring)
-    assert any("another key" in notice for notice in table.observer.snapshot().notices) == told
+    assert any("a different key" in notice for notice in table.observer.snapshot().notices) == told
 
 
 def test_who_does_not_belong_here_is_told_of_as_long_as_it_is_sighted() -> None:
@@ -124,7 +124,7 @@ def test_who_does_not_belong_here_is_told_of_as_long_as_it_is_sighted() -> None:
     table.beacon.waiting = strangers
     table.say()
     assert table.observer.snapshot().notices == (
-        "pi9 says it belongs to this cluster, and the inventory does not have it",
+        "pi9 claims to belong to this cluster, but is not in the inventory",
         "another cluster, lab, is on this network",
     )
     table.beacon.waiting = [replace(sighting, endpoints=()) for sighting in strangers]

@@ -261,7 +261,7 @@ def test_nothing_happened() -> None:
         (changed("pi2", standby=True), well(), "pi2 is healthy again"),
         (well(), changed("pi2", fit=False, note="eth0 has no link"), "pi2 is unfit: eth0 has no link"),
         (well(), changed("pi2", fit=False), "pi2 is unfit: no reason given"),
-        (well(), changed("pi2", hearings=()), "pi2 reaches no majority of the voters"),
+        (well(), changed("pi2", hearings=()), "pi2 cannot reach a majority of the voters"),
     ],
 )
 def test_a_change_of_state_is_one_sentence(before: Testimonies, after: Testimonies, text: str) -> None:

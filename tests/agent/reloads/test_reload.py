@@ -54,7 +54,7 @@ def test_an_address_whose_guard_stays_is_named() -> None:
     bench = Bench(TWO_ADDRESSES).holding()
     bench.keeper.refuse = {"forget"}
     bench.agent.reconfigure(bench.settings_with(inventory()))
-    assert "dns was removed, but the kernel keeps" in bench.told(EventKind.NOT_COVERED)[-1].text
+    assert "dns was removed, but its kernel rules stay" in bench.told(EventKind.NOT_COVERED)[-1].text
 
 
 def test_a_stuck_address_that_the_reload_took_away_is_still_tried() -> None:

@@ -189,11 +189,11 @@ def answering(path: Path, answer: bytes) -> threading.Thread:
     ("answer", "says"),
     [
         (b"", "the agent closed the connection"),
-        (b"220 mail.example ESMTP\n", "is no agent"),
-        (b"[]\n", "is no agent"),
-        (b"\xff\n", "is no agent"),
+        (b"220 mail.example ESMTP\n", "is not the agent"),
+        (b"[]\n", "is not the agent"),
+        (b"\xff\n", "is not the agent"),
         (b'{"ok": false, "error": "cannot do that"}\n', "cannot do that"),
-        (b"{}\n", "is no agent"),
+        (b"{}\n", "is not the agent"),
     ],
 )
 def test_what_is_no_good_answer_is_a_control_error(run_dir: Path, answer: bytes, says: str) -> None:

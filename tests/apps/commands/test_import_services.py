@@ -65,7 +65,7 @@ def test_a_second_file_gets_other_names_and_addresses(home, capsys):
     assert main(["services", "import", "../blog/compose.yml", "--yes"]) == 0
     (home.parent.parent / "other.yml").write_text("services: {blog: {image: ghost}}")
     assert main(["services", "import", "../other.yml", "--yes"]) == 2
-    assert "home.toml has blog already: say --set name=" in capsys.readouterr().err
+    assert "home.toml has blog already: add --set name=" in capsys.readouterr().err
     words = ["services", "import", "../blog/compose.yml", "--yes", "--set", "name=shop", "--set", "address=192.168.1.253"]
     assert main(words) == 2
     assert "the services of blog have their data on pi1, and new ones" in capsys.readouterr().err
@@ -161,7 +161,7 @@ def test_two_files_share_a_folder_of_the_same_node(home, capsys):
     assert series.volumes == films.volumes
     assert series.container.mounts[0].source == "/mnt/media/series"
     assert import_text(home, "music", "volumes: [/mnt/media:/media]", "--set", "node=pi1").volumes != films.volumes
-    assert "To share it, say --set node=pi2" in capsys.readouterr().out
+    assert "To share it, add --set node=pi2" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("mode", [0o755, 0o700])

@@ -61,7 +61,7 @@ def test_data_that_may_not_fit_on_a_card_is_named(desk, capsys, data_gb, is_warn
     with desk.write({"news/data/films": ""}).folder.joinpath("news/data/films").open("wb") as file:
         file.truncate(data_gb * 10**9)
     assert main(ADD) == 0
-    assert ("GB of data have to fit" in capsys.readouterr().out) == is_warned
+    assert ("GB of data must fit" in capsys.readouterr().out) == is_warned
 
 
 def test_no_recipe_has_a_size_or_a_keep_of_its_own():

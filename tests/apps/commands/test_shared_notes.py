@@ -58,7 +58,7 @@ def test_a_note_is_attributed_only_to_the_apps_that_have_it(add_stacks):
 
 def test_the_cost_of_a_failover_appears_once_and_each_app_keeps_its_verdict(add_stacks):
     output = add_stacks(notes=DATA, sensor="init: true", wiki="volumes: [./data:/data]")
-    assert output.count("a dead Pi costs up to a minute") == 1
+    assert output.count("a Pi failure loses up to a minute") == 1
     assert output.splitlines()[-3:] == [
         "✓ notes can fail over.",
         "✓ sensor can fail over.",

@@ -247,7 +247,7 @@ def test_included_and_extended_files_have_their_own_folders_and_variables(desk):
 
 @pytest.mark.parametrize("text", ["include: [compose.yml]", "services: {a: {extends: b}, b: {extends: a}}"])
 def test_a_circle_is_a_mistake(desk, text):
-    assert "in a circle" in desk.write({"news/compose.yml": text}).mistake()
+    assert "in a loop" in desk.write({"news/compose.yml": text}).mistake()
 
 
 def test_a_client_uses_the_network_of_its_tunnel(desk):

@@ -39,7 +39,7 @@ def test_parts_are_reused_and_each_key_has_its_line():
         ("just words", None, "not a compose file"),
         ("apiVersion: v1\nkind: Pod", None, "but apiVersion, kind"),
         ("services:", None, "it has no services"),
-        ("web:\n  image: a", None, "its services stand at the top"),
+        ("web:\n  image: a", None, "its services are at the top level"),
     ],
 )
 def test_what_is_no_compose_file_is_refused_with_line_cause_and_mend(text, line, says):

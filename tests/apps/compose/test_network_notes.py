@@ -29,7 +29,7 @@ def test_what_is_not_carried_over(service, network, notes):
 @cases("value, is_noted", {"Docker's gateway": ("172.17.0.1", True), "in the home": ("192.168.1.5", False)})
 def test_an_address_of_docker_in_the_environment_is_named(value, is_noted):
     imported = converted(f"services: {{app: {{image: a, environment: {{HOST: 'http://{value}:80'}}}}}}")
-    note = f"1: services.app.environment.HOST: {value} looks like an address in a network of Docker"
+    note = f"1: services.app.environment.HOST: {value} looks like an address in a Docker network"
     assert said(imported.changed) == [note] * is_noted
 
 

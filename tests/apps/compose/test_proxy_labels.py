@@ -47,7 +47,7 @@ def outcome(labels, variables=None):
             RULE | {f"{A}.middlewares": "x", f"{M}.x.chain.middlewares": "to-https,y"},
             GUARDED,
         ),
-        "a chain to itself": (RULE | {f"{A}.middlewares": "x", f"{M}.x.chain.middlewares": "x"}, GUARDED),
+        "a chain that includes itself": (RULE | {f"{A}.middlewares": "x", f"{M}.x.chain.middlewares": "x"}, GUARDED),
         "allowed addresses": (RULE | {f"{A}.middlewares": "x", f"{M}.x.ipallowlist.sourcerange": "10.0.0.1"}, GUARDED),
         "a middleware of its service": (RULE | {"traefik.http.services.s.middlewares": "login"}, GUARDED),
         "an unknown middleware": (RULE | {f"{A}.middlewares": "to-https, secured@file"}, GUARDED),

@@ -24,6 +24,6 @@ def test_a_binary_file_reaches_the_nodes_unchanged(tmp_path, kind, content):
     assert desk.warnings() == ""
 
 
-@pytest.mark.parametrize(("length", "cause"), [(0, "key is empty"), (70_000, "key is not a file of at most 64 kB")])
+@pytest.mark.parametrize(("length", "cause"), [(0, "key is empty"), (70_000, "key is not a readable file of at most 64 kB")])
 def test_a_secret_that_is_left_out_is_named_with_the_cause(tmp_path, length, cause):
     assert cause in write_app(tmp_path, "secrets", b"a" * length).warnings()

@@ -111,7 +111,7 @@ def test_a_health_check_asks_the_same_from_the_node(test, check):
         ("network_mode: mine", "4: services.app.network_mode: picluster has no network mine"),
         ("restrat: always", '4: services.app.restrat: picluster does not know "restrat"'),
         ("environment: [FROM_SHELL]", "4: services.app.environment.FROM_SHELL: Compose takes its value from your shell"),
-        ("security_opt: [seccomp=my.json]", "4: services.app.security_opt: the profile is a file of another machine"),
+        ("security_opt: [seccomp=my.json]", "4: services.app.security_opt: the profile is a file on another machine"),
         (
             "deploy: {resources: {reservations: {devices: [{capabilities: [gpu]}]}}}",
             "4: services.app.deploy.resources.reservations.devices: a Pi has no",
@@ -131,13 +131,13 @@ def test_what_is_not_carried_over_is_named_with_its_line(keys, says):
     [
         ('ports: ["80"]', "Compose would choose any free port"),
         ('ports: ["192.168.1.5:80:80"]', "it was open at 192.168.1.5 only"),
-        ('restart: "no"', "starts a service again whenever it ends"),
+        ('restart: "no"', "restarts a service whenever it exits"),
         ("deploy: {replicas: 3}", "Compose starts 3 of them"),
         ("volumes: ['/etc/timezone:/etc/timezone:ro']", "Debian 13 has no /etc/timezone"),
         ("environment: {MAIL: '${MAIL}'}", "MAIL has no value, so it is empty"),
         ("volumes: [../media:/media]", "../media becomes a volume of these services alone"),
         ("command: [sh, -c, 'serve postgres://me:sesame@db']", "a password appears in the command"),
-        ("command: prepare && serve", "all from & on is dropped"),
+        ("command: prepare && serve", "everything from & on is dropped"),
         ("command: serve --token abc", "a password appears in the command"),
     ],
 )

@@ -61,7 +61,7 @@ def test_an_address_that_floats_leaves_nothing_to_do(home):
 def test_an_export_names_the_files_that_have_the_apps_address(home):
     inventory = read_inventory(home)
     lines = list(describe_tasks_after_export(inventory, ["caddy"], ADDRESS, read_own_files(home, inventory)))
-    assert lines[0].endswith(f"replace them by {ADDRESS}:")
+    assert lines[0].endswith(f"replace them with {ADDRESS}:")
     assert lines[1:] == ["    192.168.1.62 of caddy, which is also in dns/dnsmasq.conf"]
 
 

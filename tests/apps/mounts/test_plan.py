@@ -104,7 +104,7 @@ def test_the_owner_can_say_which_folders_are_left(tmp_path):
     assert home.sources("player") == {"/films": "/srv/player/mnt/usb/films", "/in": "/data/in"}
     assert home.service("player").container.shares == ()  # a node takes no folder of its card for a share
     home.edit('nodes = ["pi1"]', 'nodes = ["pi1", "pi2"]')
-    with pytest.raises(InventoryError, match="each node would have other files in /data/in"):
+    with pytest.raises(InventoryError, match="each node would have different files in /data/in"):
         home.service("player")
 
 

@@ -62,8 +62,8 @@ def test_the_words_are_those_that_the_shell_passes(words):
     [
         ("docker exec cloud-app-1 pg_dump > /backup/dump.sql", "files or programs"),
         ("docker exec cloud-app-1 a && curl https://example.org/sesame", "files or programs"),
-        ('docker exec cloud-app-1 sh -c "a $B"', "fills in"),
-        ("docker exec cloud-app-1 a 'b", "fills in"),
+        ('docker exec cloud-app-1 sh -c "a $B"', "expands"),
+        ("docker exec cloud-app-1 a 'b", "expands"),
         ("docker exec cloud-app-1 date +%F", "as input"),
         ("docker exec -e TZ cloud-app-1 a", "a variable"),
         ("docker exec --privileged cloud-app-1 a", "--privileged"),

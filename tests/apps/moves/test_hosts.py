@@ -96,7 +96,7 @@ def test_docker_and_compose_are_found_or_said_to_be_lacking(tmp_path, monkeypatc
     monkeypatch.setenv("XDG_RUNTIME_DIR", ".")
     monkeypatch.setattr(docker_host, "PROGRAM_FOLDERS", ".")
     host = docker_host.DockerHost("nas", ())
-    with pytest.raises(PiclusterError, match="nas has no program docker"):
+    with pytest.raises(PiclusterError, match="nas has no docker command"):
         host.check_docker()
     write_program(tmp_path / "docker", "")
     host.check_docker()

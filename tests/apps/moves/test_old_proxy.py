@@ -93,7 +93,7 @@ def pi(tmp_path, monkeypatch):
         "one stays": (NAS, ["notes"], (), [], "needed for prom.home"),
         "a route has no site": ("", APPS, (), [], "needed for nas.home"),
         "a site leads to the proxy": (NAS.replace("192.168.1.20", OLD), APPS, (), [], "needed for nas.home"),
-        "routes are unknown": (NAS, APPS, (), ["--providers.consul"], "not all that it serves is known"),
+        "routes are unknown": (NAS, APPS, (), ["--providers.consul"], "some of its routes are unknown"),
     },
 )
 def test_the_proxy_serves_until_its_last_route_has_moved(pi, sites, apps, stopped, arguments, need):

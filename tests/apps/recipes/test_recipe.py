@@ -77,7 +77,7 @@ def test_what_does_not_fit_into_the_inventory_is_refused_with_its_line():
         ("node", "pi1", ""),
         ("node", "pi7", "'pi7' is none of pi1, pi2"),
         ("password", "two, words", ""),
-        ("password", "two\nlines", "a password is one line without control characters"),
+        ("password", "two\nlines", "a password must be one line without control characters"),
         ("domain", "my home", "'my home' is not a domain; write one such as lan"),
     ],
 )

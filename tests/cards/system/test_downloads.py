@@ -292,7 +292,7 @@ def test_redirections_are_followed(server: Server, cache: ImageCache) -> None:
 
 def test_a_loop_of_redirections_ends(server: Server, cache: ImageCache) -> None:
     server.pages |= {"/there": Page(redirect=f"/{NAME}")}
-    with pytest.raises(ImageError, match="redirections"):
+    with pytest.raises(ImageError, match="redirects"):
         fetched(server, cache, Page(redirect="/there"))
 
 

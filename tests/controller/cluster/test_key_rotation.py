@@ -93,7 +93,7 @@ def test_a_change_that_was_cut_goes_on_where_it_was(at: str, cut_before: str) ->
 def test_an_agent_that_does_not_take_the_key_stops_the_others_from_using_it() -> None:
     prompts = Prompts()
     prompts.agents.machines["pi3"].deaf = True
-    with pytest.raises(ProvisionError, match="pi3: its agent runs with different files than these"):
+    with pytest.raises(ProvisionError, match="pi3: its agent runs with different files"):
         prompts.run()
     assert prompts.keys() == {(bytes.fromhex(OLD),), (bytes.fromhex(OLD), bytes.fromhex(NEW))}
     assert read_rotation_stage(prompts.key.decode()) is RotationStage.ADDED

@@ -118,7 +118,7 @@ def test_applying_without_an_agent_writes_and_says_who_was_not_told(house: NodeF
     code, out, err = house.tune("--apply", "--from", house.kept("pi1.json", measured()))
     assert code == 2
     assert "22 ms is the shortest lease" in out
-    assert "is written; the one before is" in err
+    assert "was saved; the previous version is" in err
     assert "no agent answers" in err
     timing = read_inventory(house.inventory).configuration.timing
     assert (timing.lease_ms, timing.renewal_ms, timing.retry_ms, timing.rank_step_ms) == (22, 8, 3, 3)

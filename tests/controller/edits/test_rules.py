@@ -79,7 +79,7 @@ REFUSED = {
         "the writer is no candidate": (Edit(COPIED, candidates=("pi2", "pi3")), "Keep pi1 in nodes, and as a candidate"),
         "the writer is off": (Edit(COPIED, nodes=("pi2", "pi3")).given(off=["pi1"]), "Switch pi1 on"),
         "all nodes are new": (Edit(COPIED, nodes=("pi3",)), "First add the new node"),
-        "all are new, and the writer is off": (Edit(COPIED, nodes=("pi3",)).given(off=["pi1"]), "To give that data up"),
+        "all are new, and the writer is off": (Edit(COPIED, nodes=("pi3",)).given(off=["pi1"]), "To discard that data"),
         "a move from the second node": (Edit(COPIED, volume="files").given(writer="pi2"), "Name pi2 first"),
         "the writer loses its disk": (Edit(ON_DISK, disks=()), "Keep the disk A of pi1, or first move"),
         "the voters have new cards": (
@@ -87,7 +87,7 @@ REFUSED = {
             "newest data of data is on pi2",
         ),
         "a directory on another Pi": (Edit(PLAIN, nodes=("pi2",)), "Name pi1 first in nodes, and set keep"),
-        "a directory whose Pi is off": (Edit(PLAIN, nodes=("pi2",)).given(off=["pi1"]), "To give that data up"),
+        "a directory whose Pi is off": (Edit(PLAIN, nodes=("pi2",)).given(off=["pi1"]), "To discard that data"),
         "copies begin on the wrong Pi": (Edit(PLAIN, keep="10 s", nodes=("pi2", "pi1")), "Name pi1 first"),
         "a removed volume returns elsewhere": (Edit(COPIED, nodes=("pi3",)).given(everywhere=REMOVED), "Keep pi1"),
     },
@@ -113,7 +113,7 @@ REFUSED = {
         ),
         "it is not known to be able": (Edit(PLAIN, memory_mb=99).given(left_out=["pi1"]), "pi1: it is left out"),
         "a new neighbour needs another Pi": (Edit(PLAIN, more=NEIGHBOUR).given(unable=[("pi1", "hub")]), "for hub, no /dev"),
-        "the first node is unable": (Edit(COPIED, volume="files").given(unable=[("pi1", "app")]), "would begin on pi1"),
+        "the first node is unable": (Edit(COPIED, volume="files").given(unable=[("pi1", "app")]), "would start on pi1"),
     },
     RefusalCode.MOUNT_POINT: {
         "at the path": (Edit(PLAIN, keep="10 s", nodes=PAIR).given(pi2={"mounts": ["/srv/data"]}), "the data comes along"),
@@ -197,7 +197,7 @@ def test_an_edit_is_refused(code, edit, told):
     assert [refusal.code for refusal in verdict.refusals[:1]] == [code]
     assert told in f"{verdict.refusals[0].reason}. {verdict.refusals[0].way}"
     if code is RefusalCode.DATA_ELSEWHERE:
-        assert ("give that data up" in verdict.refusals[0].way) is ("give that data up" in told), "only as the last way"
+        assert ("discard that data" in verdict.refusals[0].way) is ("discard that data" in told), "only as the last way"
     assert (verdict.stops, verdict.carries, verdict.removed) == ((), (), ())
 
 
@@ -328,7 +328,7 @@ BACKED_UP = App(more='[backup]\nto = "pi3"\nalso = "/mnt/usb"\ndays = 5')
             Edit(NO_APP, is_removed=False).given(pi1={"filled": {"/srv/data": 1}}),
             ["starts with what pi1 has in /srv/data"],
         ),
-        "keep is added": (Edit(PLAIN, keep="10 s", nodes=PAIR), ["begins with a copy of /srv/data on pi1"]),
+        "keep is added": (Edit(PLAIN, keep="10 s", nodes=PAIR), ["starts with a copy of /srv/data on pi1"]),
         "keep is added again": (Edit(COPIED).given(everywhere=KEEP_DROPPED), ["reverts to the data that it had"]),
         "a volume returns": (Edit(COPIED).given(everywhere=REMOVED), ["the data that it had before, from pi1"]),
         "fewer nodes": (Edit(COPIED, nodes=("pi1",)), [f"The last one stays in {PLACE}/data.btrfs on pi2"]),

@@ -198,7 +198,7 @@ def test_what_an_earlier_version_has_left_in_two_files_is_for_the_owner_to_choos
 
 def test_changes_of_backups_are_announced(house_with):
     house = house_with(App(more='[backup]\nto = "pi3"'))
-    assert "the backups so far keep the name app" in applied(house, service="journal")
+    assert "existing backups keep the name app" in applied(house, service="journal")
     assert "stay in pi3" in applied(house, more='[backup]\nto = "pi2"')
     assert "fewer months" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1')
     assert "backups of journal end" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1\nwithout = ["journal"]')

@@ -177,7 +177,7 @@ def test_the_report_has_the_formula_with_its_values() -> None:
 def test_a_voter_that_hardly_answers_is_named() -> None:
     good = measured()
     silent = VoterPath("pi3", ROUNDS, 0, distribution([]), ((ROUNDS, 1),))
-    assert "pi3 hardly answers" in describe_advice(advise(replace(good, paths=(*good.paths, silent))))
+    assert "pi3 rarely answers" in describe_advice(advise(replace(good, paths=(*good.paths, silent))))
     assert "hardly answers" not in describe_advice(advise(good))
 
 

@@ -32,7 +32,7 @@ def test_a_fresh_key_is_a_key_file_and_never_the_same() -> None:
         (f"\n{KEY[:-1]}g\n", 2, "not a key"),
         (f"{KEY} # mine\n", 1, "not a key"),
         (f"{KEY}\n{OTHER_KEY}\n{KEY[::-1]}\n", None, "3 keys"),
-        (f"{KEY}\n\n{KEY.upper()}\n", 3, "the first one again"),
+        (f"{KEY}\n\n{KEY.upper()}\n", 3, "the same as the first"),
     ],
 )
 def test_a_mistake_in_a_key_file_is_named_and_the_key_is_not(text: str, line: int | None, wrong: str) -> None:

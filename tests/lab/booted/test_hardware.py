@@ -15,7 +15,12 @@ def test_a_release_is_chosen_for_all_pis_and_for_single_ones():
 
 @pytest.mark.parametrize(
     ("choice", "reason"),
-    [("trixie", "not a number"), ("pi2=", "not a number"), ("pi9=12", "there is no 'pi9'"), ("=12", "there is no ''")],
+    [
+        ("trixie", "not a release number"),
+        ("pi2=", "not a release number"),
+        ("pi9=12", "there is no 'pi9'"),
+        ("=12", "there is no ''"),
+    ],
 )
 def test_a_wrong_choice_is_refused_with_its_reason(choice, reason):
     with pytest.raises(LabError, match=reason):

@@ -31,7 +31,7 @@ def test_worlds_add_up() -> None:
     assert text.startswith("3 worlds, 3.00 virtual hours")
     assert "faults: 14" in text
     assert "moves, by cause: 9" in text
-    assert "longest dark time after calm: 40.0 of 100.0 ms promised (seed 5)" in text
+    assert "longest outage after the last fault: 40.0 of 100.0 ms promised (seed 5)" in text
     assert text.endswith("violations: none")
 
 

@@ -120,4 +120,4 @@ class Device(ExitStack):
         added_outage_s = self._measure_added_outage_s(since_s)
         figures = ", ".join(f"{use} {outage_s:.1f} s" for use, outage_s in outages.items())
         print(f"== {event}: longest outages: {figures}; DNS beyond its server's own: {added_outage_s:.1f} s", flush=True)
-        assert added_outage_s <= added_s, f"{event}: DNS was away for {added_outage_s:.1f} s while its server ran"
+        assert added_outage_s <= added_s, f"{event}: DNS was down for {added_outage_s:.1f} s while its server ran"

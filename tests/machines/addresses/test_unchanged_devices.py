@@ -176,7 +176,7 @@ def move_back(stage, device):
     with device.living_through("the export of the rest", added_s=HANDOVER_S):
         report = type_command(stage, f"services export {' '.join(apps)} --to {OLD_PI}")
     assert [app for app in apps if f"✓ {app} runs on {OLD_PI}" not in report] == []
-    assert f"replace them by {OLD_ADDRESS}" in report
+    assert f"replace them with {OLD_ADDRESS}" in report
     assert f"picluster reset {OLD_PI}" in report
     with device.living_through("only the old Pi boots again", added_s=HANDOVER_S):
         for name in stage.names:

@@ -117,7 +117,7 @@ def test_an_app_and_its_schema_go_back_together(stage):
         assert (errors, schema(home, first)) == ([], before)
 
         code, said = update(home, news.BROKEN["hidden-migration"], only=())
-        assert (code, "is back as it was" in said) == (1, True), said
+        assert (code, "was rolled back" in said) == (1, True), said
         with stage.world.controller.enter():
             assert reader.read() == set(confirmed), "it answers when `up` says so"
         assert schema(home, first) == before
@@ -126,7 +126,7 @@ def test_an_app_and_its_schema_go_back_together(stage):
 
         home.must("maintenance", "on")  # then the executor does not start them, in their order
         code, said = update(home, news.BROKEN["hidden-migration"] + " # again", only=())
-        assert (code, "is back as it was" in said, schema(home, first)) == (1, True, before), said
+        assert (code, "was rolled back" in said, schema(home, first)) == (1, True, before), said
         home.must("maintenance", "off")
 
         code, said = update(home, news.version(1))

@@ -95,7 +95,7 @@ def test_all_containers_come_and_go_back_together(stage):
         assert "album stays as it was, since the new version failed in its rehearsal" in owner.asks("up --yes", 1)
         runs_whole(owner, OLD, "spring")
         file.write_text(compose(image="later", first=BROKEN, database="db", mounts="./uploads:/data"))
-        assert "album is back as it was" in owner.asks("up --yes --no-rehearsal", 1)
+        assert "album was rolled back" in owner.asks("up --yes --no-rehearsal", 1)
         runs_whole(owner, OLD, "spring")
 
         file.write_text(compose(image="later", database="db", mounts="./uploads:/data"))

@@ -79,7 +79,7 @@ def test_up_cut_plug_freeze_thaw_reboot_shell_down() -> None:
     marks = marks_of_the_lab()
     held = up["answering"]
     assert sorted(pi["name"] for pi in up["pis"]) == ["pi1", "pi2", "pi3"]
-    assert "a lab is up already" in lab("up").stderr
+    assert "a lab is already running" in lab("up").stderr
     assert lab("shell", held, "cat", "/etc/hostname").stdout == f"{held}\n"
     assert lab("shell", held, "systemctl", "is-active", "picluster").stdout == "active\n"
 
@@ -151,7 +151,7 @@ def test_a_lab_of_fresh_cards_and_the_way_into_its_network(tmp_path: Path) -> No
     answer("flash", "pi1")
     assert host_key_of("10.77.0.11") != key
     assert states() == dict.fromkeys(("pi1", "pi2", "pi3"), "fresh")
-    assert "Name the directory of secrets" in lab("flash", "pi1", "--secrets", str(tmp_path)).stderr
+    assert "Name the secrets folder" in lab("flash", "pi1", "--secrets", str(tmp_path)).stderr
     assert lab("run", "--", "picluster", "--version").returncode == 0
     check_plugs(tmp_path / "home.toml")
     assert answer("cut", "pi2")["lost"] == 0, "an address that nobody has is not watched"

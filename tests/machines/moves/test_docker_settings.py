@@ -196,7 +196,7 @@ def test_a_self_made_image_from_docker_run_is_found_again_and_given_back(machine
     pin_images(path, inventory, app, host, project)
     assert check_settings(path, app, host, project) == []
     assert check_processors(path, inventory, app, host, project, {"pi1": docker.run("dpkg --print-architecture")}) == []
-    with pytest.raises(PiclusterError, match="is not made for armhf"):
+    with pytest.raises(PiclusterError, match="is not built for armhf"):
         check_processors(path, inventory, app, host, project, {"pi1": "armhf"})
     docker.run("docker network connect lan My_Sensor; docker stop My_Sensor")
     with pytest.raises(PiclusterError, match="in networks of My_Sensor"):

@@ -89,7 +89,7 @@ def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
         confirmation = (r"Type \S+ to cut it: ", lambda question: question.split()[1])
         said = type_line(stage, *lines["drill"], answers=[confirmation], codes=(0,) if real_time.is_judged() else (0, 1))
         check_survived(stage.desk, said)
-        assert f"{folder.name}-server was away for" in said
+        assert f"{folder.name}-server was down for" in said
         check_looking(stage, folder.name, inbox.url)
 
 

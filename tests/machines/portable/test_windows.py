@@ -130,7 +130,7 @@ def test_secrets_that_others_may_read_are_refused(pc):
 
 
 def test_one_controller_at_a_time_has_the_lock(pc):
-    assert re.fullmatch(r"first@desk \(picluster up\) has been at work .*\nfree again\n", pc.python("-c", LOCK))
+    assert re.fullmatch(r"first@desk \(picluster up\) has been running .*\nfree again\n", pc.python("-c", LOCK))
 
 
 def test_files_keep_their_bytes_and_their_privacy(pc):

@@ -48,7 +48,7 @@ def test_whoever_has_the_copy_is_controller_too_and_is_told_of_the_other_one_at_
             assert stage.says(first, "pi1: .*unattended-upgr"), "it waits for dpkg's lock, and has the node to itself"
             with stage.elsewhere(second, BEN):
                 said = stage.picluster("up", "--yes", "--limit", "pi1", code=2).text
-        assert re.search(rf"pi1 .*{ANNA}@\S+ has been at work here since \d\d:\d\d:\d\d; wait until it ends", said), said
+        assert re.search(rf"pi1 .*{ANNA}@\S+ has been running here since \d\d:\d\d:\d\d; wait until it ends", said), said
         assert stage.ended(first) == 0
     with stage.elsewhere(second, BEN):
         assert stage.picluster("up", "--yes").text.count("nothing to do") >= 3

@@ -186,10 +186,10 @@ def test_two_controllers_at_once(stage: FreshStage) -> None:
     with stage.package_lock("pi1"), stage.begun("up", "--yes") as first:
         assert stage.says(first, r"pi1: .*has dpkg's lock")
         said = stage.picluster("up", "--yes", code=2).text
-        assert re.search(r"somebody@\S+ \(picluster up\) has been at work here since \d\d:\d\d", said), said
+        assert re.search(r"somebody@\S+ \(picluster up\) has been running here since \d\d:\d\d", said), said
         # Another machine knows nothing of this one's lock: the node itself refuses.
         (stage.desk / "home.secrets/lock").unlink()
         said = stage.picluster("up", "--yes", code=2).text
-        assert "has been at work" in said, said
+        assert "has been running" in said, said
     stage.picluster("up", "--yes")
     is_done(stage)

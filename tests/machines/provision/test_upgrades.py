@@ -149,7 +149,7 @@ def restore_after_a_refusal(stage, places):
     refusal = stage.picluster("restore", "notes", "--yes", code=2, most_s=COMMAND_S).screen
     assert "written by a later version" in refusal
     until_served(stage, "1kept", places)
-    advice = refusal.partition("To restore it all the same: picluster ")[2].splitlines()[0]
+    advice = refusal.partition("To restore it anyway: picluster ")[2].splitlines()[0]
     run(stage, *advice.split(), "--yes")
 
 

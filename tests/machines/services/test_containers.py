@@ -81,7 +81,7 @@ def test_a_container_comes_with_its_data_and_goes(stage):
         [second] = images_on(stage, "pi2") - {first}
 
         # A broken version is undone with the data; the version before the last update is still there.
-        assert "notes is back as it was on pi2" in broken_update(stage, images)
+        assert "notes was rolled back on pi2" in broken_update(stage, images)
         assert (starts(stage), images_on(stage, "pi2")) == (3, {first, second})
         assert "/srv/notes/starts" in stage.picluster("services", "rollback", "notes", "--yes", most_s=120.0).text
         assert starts(stage) == 2, "one start before the update, and one now"

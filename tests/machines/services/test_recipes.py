@@ -162,7 +162,7 @@ def test_real_programs_are_added_survive_a_drill_and_go(stage):
         stage.until(lambda: stage.picluster("status", code=None).code == 0, "all are well", 90.0)
         code, said = finished(stage, "drill", name, "--yes", meanwhile=plugs.tend)
         check_survived(stage.desk, said, code)
-        assert f"{name} was away for" in said
+        assert f"{name} was down for" in said
         assert name != "mosquitto" or re.search(r"^  the volume is opened +\d+\.\d\d s  \S+$", said, re.MULTILINE), said
     check_parts(stage, "mosquitto", {"address", "volume", "unit"})
     assert shared(stage, "10.77.0.74", "get photo -").startswith("from a laptop")

@@ -91,7 +91,7 @@ def test_services_come_stay_under_their_lease_and_go(stage: FreshStage) -> None:
 
     put(stage, "pages/conf", "second\n")
     said = stage.picluster("up", "--yes", "--only", "services", "--verbose").text
-    assert "has not read the changed files" in said
+    assert "has not reloaded the changed files" in said
     stage.until(lambda: all("second" in stage.pi(name).run("cat", "/run/pages") for name in stage.names), "all have read it")
 
     inventory.write_text(without + EVERYWHERE)

@@ -64,7 +64,7 @@ def check_waiting_updates(stage):
     listed = json.loads(stage.picluster("system-update", "--dry-run", "--json").text)["nodes"]["pi3"]
     assert [(package["name"], package["security"]) for package in listed["packages"]] == [("dnsmasq-base", True)]
     assert not listed["installed"]
-    waiting = "security updates wait: 2 on pi1, 2 on pi2, 1 on pi3"
+    waiting = "security updates are pending: 2 on pi1, 2 on pi2, 1 on pi3"
     stage.until(lambda: waiting in stage.picluster("status", code=None).text, "status shows them")
     assert troubles(stage.picluster("doctor", "--json", code=None).text)["security updates"]["seen"] == "one waits"
 

@@ -77,7 +77,7 @@ def test_home_assistant_outlives_versions_that_crash_hang_and_rewrite_its_data(s
             assert f"| {broken_versions.ERROR}" in result.output
             assert "another version, 0 MB" in result.output, "the nodes have its layer"
             if version is broken_versions.rewriting:
-                assert "is back as it was" in result.output
+                assert "was rolled back" in result.output
             else:
                 assert "failed in its rehearsal" in result.output
                 assert not errors

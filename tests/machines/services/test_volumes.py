@@ -161,7 +161,7 @@ def follow(stage, ssd):
     stage.until(lambda: [*beyond.glob("kept/*")], "what it had beyond is kept", 60.0)
     assert any(f"{uncopied:.3f}" in file.read_text() for file in beyond.glob("kept/*/lines"))
     stage.settled("diary")
-    stage.until(lambda: "diary continued elsewhere" in stage.picluster("events", code=None).text, "the events name it")
+    stage.until(lambda: "diary continued on another node" in stage.picluster("events", code=None).text, "the events name it")
 
     # A planned move loses nothing.
     written = lines(stage, "pi2")

@@ -305,7 +305,7 @@ CASES = [
         "pi2",
         "picluster up",
     ),
-    Case("inventory", WARNING, "runs with older files", agent_of(configuration="other"), "pi2", "picluster reload"),
+    Case("inventory", WARNING, "runs with outdated files", agent_of(configuration="other"), "pi2", "picluster reload"),
     Case("common fate", WARNING, "the switch desk", replace(HEALTHY, inventory=ONE_SWITCH)),
     Case("common fate", WARNING, "the power strip desk", replace(HEALTHY, inventory=ONE_STRIP)),
     Case("secrets closed", BAD, "others may read", replace(HEALTHY, keeping=replace(KEEPING, problem="others may read it"))),

@@ -59,9 +59,9 @@ def test_a_node_is_one_of_those_that_answer_for_its_own_address() -> None:
 
 def test_a_kernel_that_hides_its_peers_is_not_taken_for_a_firewall() -> None:
     """Another key looks like silence."""
-    notice = "7 datagrams came that are sealed with another key: compare the key file here with those of the nodes"
+    notice = "7 datagrams came that are signed with a different key: compare the key file here with those of the nodes"
     [found] = findings(spoiled("pi2", lambda one: snapshot(notices=(notice,))(deaf(one))), "firewall")
-    assert "another key" in found.seen
+    assert "a different key" in found.seen
     assert "picluster up" in found.command
 
 

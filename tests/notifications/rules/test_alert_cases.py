@@ -155,9 +155,9 @@ def moved(*services, previous="pi3", ago_s=8.0):
 @pytest.mark.parametrize(
     ("snapshot", "key", "beginning"),
     [
-        (moved(wiki()), "node:pi3", "wiki moved to pi1 and was away for 9 s. No failover left until pi3 is back."),
-        (moved(wiki(run=RunMode.EVERYWHERE)), "node:pi3", "wiki moved to pi1 and was away for 148 ms."),
-        (moved(ago_s=12), "node:pi3", "The address web moved to pi1 and was away for 148 ms."),
+        (moved(wiki()), "node:pi3", "wiki moved to pi1 and was down for 9 s. No failover left until pi3 is back."),
+        (moved(wiki(run=RunMode.EVERYWHERE)), "node:pi3", "wiki moved to pi1 and was down for 148 ms."),
+        (moved(ago_s=12), "node:pi3", "The address web moved to pi1 and was down for 148 ms."),
         (moved(ago_s=13), "node:pi3", "No failover left"),
         (moved(previous="pi2"), "node:pi3", "No failover left"),
         (moved(wiki("starting")), "node:pi3", "wiki starts on pi1"),

@@ -19,7 +19,7 @@ def test_a_night_with_a_dead_pi_gives_two_messages():
     house.run(60)
     assert house.titles == ["pi2 is down", "pi2 is back"]
     assert house.texts == [
-        "assistant moved to pi1 and was away for 9 s. No failover left until pi2 is back. "
+        "assistant moved to pi1 and was down for 9 s. No failover left until pi2 is back. "
         "Check its power supply and its cable.",
         "All services have a successor again. The fault lasted 10 min.",
     ]
@@ -322,7 +322,7 @@ def test_an_app_has_one_message_under_its_name():
     house.run(60)
     assert house.titles == ["album is down", "album runs again on pi2", "pi2 is down"]
     assert house.received[0][2].about == ("service:album",)
-    assert house.texts[-1].startswith("album moved to pi1 and was away for 9 s. No failover")
+    assert house.texts[-1].startswith("album moved to pi1 and was down for 9 s. No failover")
 
 
 def test_a_successor_that_lacks_an_update_is_told_only_when_a_trial_would_be_over():

@@ -105,4 +105,4 @@ def test_apprise_passes_the_text_on_and_its_failure_is_noticed(inbox):
     [request] = inbox.requests
     assert [request.content[field] for field in ("title", "message", "type")] == [f"home: {MESSAGE.title}", ODD, "failure"]
     inbox.status = 500
-    assert send(Kind.APPRISE, url).startswith("apprise ended with 1")
+    assert send(Kind.APPRISE, url).startswith("apprise exited with 1")

@@ -103,7 +103,10 @@ def test_a_slow_network_has_a_longer_promise() -> None:
 @pytest.mark.parametrize(
     ("move", "said"),
     [
-        (moved(151.2), "pi2 took it 151.2 ms after the last sign of pi1: the network switch, or this machine, learned"),
+        (
+            moved(151.2),
+            "pi2 took it 151.2 ms after the last sign of pi1: the network switch, or this machine, was slow to learn",
+        ),
         (moved(420.0), "pi2 took it only 420.0 ms after the last sign of pi1"),
         (None, "picluster events"),
     ],

@@ -117,7 +117,7 @@ def test_one_that_gets_no_power_back_is_told_with_what_to_do() -> None:
     with pytest.raises(KeyboardInterrupt):
         drill.measure(prospect, stack)
     assert stack.told[-1].startswith(
-        "pi1 may have no power, since giving it back was interrupted. Switch it on: picluster power pi1 on"
+        "pi1 may have no power, since restoring it was interrupted. Switch it on: picluster power pi1 on"
     )
     assert not plug.on
 

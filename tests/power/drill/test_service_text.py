@@ -29,7 +29,7 @@ def only(part, length_ms=100.0):
 def test_the_chart():
     lines = result().describe_outage()
     assert lines[:5] == [
-        "home was away for 5.00 s",
+        "home was down for 5.00 s",
         "  the lease ends, the address moves  3.60 s  ████████████████████████··········",
         "  systemd prepares the unit          0.20 s  ························█·····█···",
         "  the volume is opened               0.70 s  ·························█████····",
@@ -67,7 +67,7 @@ def test_the_advice_follows_the_inventory(floating, lease_ms, length_ms, said, n
 
 
 def test_an_outage_without_parts():
-    assert result(ServiceOutage(0.0)).describe_outage() == ["home was away for 0.00 s"]
+    assert result(ServiceOutage(0.0)).describe_outage() == ["home was down for 0.00 s"]
     assert result(ServiceOutage(None)).describe_outage() == ["✗ home does not answer yet: picluster services logs home"]
     said = " ".join(result(ServiceOutage(None, reached=False)).describe_outage())
     assert said.startswith("? home was not timed")

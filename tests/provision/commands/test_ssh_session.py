@@ -270,4 +270,4 @@ def test_two_controllers_exclude_each_other(nowhere: Path) -> None:
         env={**os.environ, **build_lab_environment()},
     )
     assert done.returncode == 2
-    assert "anna@laptop (picluster up) has been at work here since" in done.stderr
+    assert "anna@laptop (picluster up) has been running here since" in done.stderr

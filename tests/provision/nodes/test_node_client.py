@@ -90,7 +90,7 @@ def test_a_node_at_which_somebody_else_is_at_work_says_who(shell: ChildShell, no
     lock = node.put("/run/picluster-provision.lock", json.dumps({"who": "bob@desk", "since": 1_700_000_000}))
     with lock.open("r+") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
-        with pytest.raises(ProvisionError, match=r"bob@desk has been at work here since 2023-11-\d\d"):
+        with pytest.raises(ProvisionError, match=r"bob@desk has been running here since 2023-11-\d\d"):
             apply_steps(shell, "pi1", [file("/etc/one")], (), "me@here", lambda _progress: None)
     assert not node.at("/etc/one").exists()
 

@@ -84,7 +84,7 @@ def test_a_blob_that_is_something_else_is_refused(node: Pretended, session: Sess
     session.outgoing.write(b"wrong")
     session.send({"end": True})
     (told,) = session.answers()
-    assert "another digest" in told["error"]
+    assert "the wrong digest" in told["error"]
     assert "step" not in told
     assert not node.at("/etc/one").exists()
     assert not list(node.at(f"{STATE}/blobs").iterdir())

@@ -185,7 +185,7 @@ def test_what_only_a_controller_does_says_so_on_a_node(installed):
     done = subprocess.run([installed / "bin/picluster", "simulate"], capture_output=True, text=True, check=False, timeout=60)
     assert (done.returncode, done.stderr) == (
         2,
-        "picluster simulate: this node has no software for that; run it on your own machine\n",
+        "picluster simulate: this command is not installed on nodes; run it on your own machine\n",
     )
 
 

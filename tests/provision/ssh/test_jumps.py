@@ -131,7 +131,7 @@ def logins(server: Sshd) -> list[str]:
 def test_jump_hosts_that_lead_in_a_circle(tmp_path: Path, sshd: Sshd) -> None:
     text = "Host pi1\n  ProxyJump one\nHost one\n  ProxyJump two\nHost two\n  ProxyJump one\n"
     controller = Controller(tmp_path, configuration=UserSshConfig(text + ALONE))
-    with pytest.raises(AccessError, match=r"~/.ssh/config: the jump hosts .* in a circle"):
+    with pytest.raises(AccessError, match=r"~/.ssh/config: the jump hosts .* form a loop"):
         within(PATIENCE_S, lambda: controller.connect(sshd.port))
 
 

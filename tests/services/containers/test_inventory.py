@@ -122,7 +122,7 @@ def test_a_service_that_runs_once_has_its_data_on_one_node():
     both = '[volumes.x]\nnodes = ["pi1", "pi2"]\n[services.x]\nimage = "a"\nvolumes = ["x:/data"]\n'
     [(key, words)] = mistakes(f'{both}address = "home"\n')
     assert key == "services.x.volumes"
-    assert "other data on each of pi1, pi2" in words
+    assert "different data on each of pi1, pi2" in words
     (service,) = services(f'{both}run = "everywhere"\n')
     assert not service.describe_missing_data("pi2")
 

@@ -90,7 +90,7 @@ def test_a_cut_archive_a_closed_volume_and_a_link_change_nothing(old, volume, tm
 
 
 def test_a_folder_that_cannot_be_read_is_an_error(old, tmp_path):
-    with pytest.raises(PiclusterError, match="could not be read whole"):
+    with pytest.raises(PiclusterError, match="could not be read completely"):
         list(old.stream_archive("./gone"))
     with pytest.raises(PiclusterError, match="cannot be read"):
         OldMachine("the old machine", (), str(tmp_path / "gone")).measure_paths(["."], ["app"])

@@ -40,8 +40,11 @@ def test_a_mistake_in_a_timer_is_named(tmp_path, text, message):
         (TIMER.replace('.php"', '.php", ">", "log"'), "gets > as an argument"),
         (TIMER.replace('"php", "cron.php"', '"sh", "-c", "php cron.php >log"'), ""),
         (TIMER.replace('"php", "cron.php"', '"find", "-exec", "rm", "{}", ";"'), ""),
-        (TIMER.replace("@daily", "0 2 * * 0") + 'time_zone = "Europe/Berlin"', "summer time skips 02:00"),
-        (TIMER.replace("@daily", "30 2 * * *") + '[system]\ntime_zone = "America/New_York"', "summer time skips 02:30"),
+        (TIMER.replace("@daily", "0 2 * * 0") + 'time_zone = "Europe/Berlin"', "daylight saving time skips 02:00"),
+        (
+            TIMER.replace("@daily", "30 2 * * *") + '[system]\ntime_zone = "America/New_York"',
+            "daylight saving time skips 02:30",
+        ),
         (TIMER.replace("@daily", "0 2 * * 1") + 'time_zone = "Europe/Berlin"', ""),
         (TIMER.replace("@daily", "@hourly") + 'time_zone = "Europe/Berlin"', ""),
     ],

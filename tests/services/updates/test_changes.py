@@ -154,7 +154,7 @@ def test_a_database_at_the_same_address_goes_back_with_its_app():
         "the update of notes also restarts database, so that all their data can be rolled back if it fails"
     ]
     assert describe_unrestored_data(group, [service.unit for service in group.services], ()) == []
-    assert "the data of database is not put back" in describe_unrestored_data(group, ["container-notes.service"], ())[0]
+    assert "the data of database is not rolled back" in describe_unrestored_data(group, ["container-notes.service"], ())[0]
     assert len(groups(NOTES + OWN_DATABASE)) == 2
 
 

@@ -38,7 +38,7 @@ def test_a_database_in_another_app(tmp_path, database, wiki, is_used):
         wiki=f'wiki: {{image: "wiki:1", ports: ["80:80"], {wiki}}}',
     )
     assert ("The data of db was not put back" in undo(inventory, "wiki")) is is_used
-    assert ("as it was" in undo(inventory, "wiki")) is not is_used
+    assert ("was rolled back" in undo(inventory, "wiki")) is not is_used
     assert ("Whatever wiki wrote to it" in undo(inventory, "db")) is is_used
     assert "wiki" not in undo(inventory, "db", Verdict.REFUSED)
 

@@ -78,7 +78,7 @@ def test_without_a_verdict_no_other_node_is_told_anything():
 @pytest.mark.parametrize(
     ("result", "outside", "told"),
     [
-        ({}, (), "home is back as it was"),
+        ({}, (), "home was rolled back"),
         ({}, (replace(ONCE, name="database"),), "The data of database was not put back"),
         ({"unsaved": ("/srv/films",)}, (), "The data of /srv/films was not put back"),
         ({"is_down": True}, (), "installed again, but does not work"),
@@ -89,7 +89,7 @@ def test_back_as_it_was_is_said_only_if_all_is_back(result, outside, told):
         ONCE, {"pi2": {"result": to_plain(TrialResult(Verdict.UNDONE, "it ended", **result))}}, [], outside
     ).failure
     assert told in failure
-    assert ("as it was" in failure) is ("as it was" in told)
+    assert ("was rolled back" in failure) is ("was rolled back" in told)
 
 
 @pytest.mark.parametrize(("agrees", "last"), [(True, "finish new"), (False, "finish old")])
@@ -112,7 +112,7 @@ VERDICTS = {
     Verdict.PROVEN: ("new", False, ""),
     Verdict.IDLE: ("new", False, ""),
     Verdict.REFUSED: ("old", True, "home stays as it was, since the new version failed in its rehearsal on pi2"),
-    Verdict.UNDONE: ("old", True, "home is back as it was on pi2, since the new version failed"),
+    Verdict.UNDONE: ("old", True, "home was rolled back on pi2, since the new version failed"),
     Verdict.UNSAVED: ("old", False, "home stays as it was, since /srv/films on pi2 is too large to copy, and has no backup"),
 }
 

@@ -56,7 +56,7 @@ def test_an_authority_that_is_missing_or_ends():
     [(verdict, seen, _)] = told(replace(FRESH, origin=Origin.FORMER), root=None)
     assert (verdict, "Restore home.secrets/authority/home.pem" in seen) == (Verdict.WARNING, True)
     _, (verdict, seen, _) = told(FRESH, root=replace(ROOT, ends_s=NOW_S + 364 * DAY_S))
-    assert (verdict, "the root certificate for .home ends on" in seen) == (Verdict.WARNING, True)
+    assert (verdict, "the root certificate for .home expires on" in seen) == (Verdict.WARNING, True)
 
 
 def test_nothing_without_sites():

@@ -55,7 +55,7 @@ def test_the_front_door_has_them_also_where_all_certificates_are_from_elsewhere(
 
 def test_the_verb_lists_them_and_writes_the_root(inventory, capsys):
     assert main(["certificates", "root"]) == 2
-    assert "picluster up makes it with the first site" in capsys.readouterr().err
+    assert "picluster up creates it with the first site" in capsys.readouterr().err
     SiteCertificates(inventory.with_suffix(".secrets"), "home").refresh(["photos.home"], lambda _: None)
     capsys.readouterr()
     assert main(["certificates"]) == 0
@@ -68,7 +68,7 @@ def test_the_verb_lists_them_and_writes_the_root(inventory, capsys):
     assert Path("home-root.crt").stat().st_mode & 0o777 == 0o644
     Path("home-root.crt").write_text("something else")
     assert main(["certificates", "root"]) == 2
-    assert "is there already" in capsys.readouterr().err
+    assert "already exists" in capsys.readouterr().err
     assert Path("home-root.crt").read_text() == "something else"
     assert main(["certificates", "root", "--to", "missing"]) == 2
     assert "missing" in capsys.readouterr().err

@@ -15,9 +15,9 @@ EDITS = {
     "a second service": (COPIED, COPIED + READER, ""),
     "one of two services leaves": (COPIED + READER, COPIED, ""),
     "a new volume": (COPIED, COPIED + COPIED.replace("diary", "notes"), ""),
-    "keep": (COPIED, COPIED.replace("10 s", "20 s"), "has changed or left"),
-    "size": (COPIED, COPIED.replace("keep", "size_mb = 900\nkeep"), "has changed or left"),
-    "removal": (COPIED, "", "has changed or left"),
+    "keep": (COPIED, COPIED.replace("10 s", "20 s"), "has changed or was removed"),
+    "size": (COPIED, COPIED.replace("keep", "size_mb = 900\nkeep"), "has changed or was removed"),
+    "removal": (COPIED, "", "has changed or was removed"),
     "its only service is renamed": (COPIED, COPIED.replace("services.diary", "services.book"), "another lease"),
     "a port beside a mirror": (MIRRORED, MIRRORED + "check = { tcp = 8123 }\n", "another port"),
 }

@@ -15,7 +15,7 @@ FIND_MANAGER = "systemctl is-active --quiet NetworkManager.service systemd-netwo
 def offer_floating(proposal: Proposal, host: DockerHost, old: str, *, asks: bool) -> str:
     """Return the inventory's text with the owner's answer. Only a typed yes agrees.
 
-    A node whose ports are passed on gets `old` as its `address` in any case, since the house relies on that.
+    A node whose ports are forwarded gets `old` as its `address` in any case, since the house relies on that.
     """
     inventory = proposal.inventory
     node = inventory.node(host.node)

@@ -106,7 +106,7 @@ class DockerSide:
     def check_stopped(self) -> None:
         """Raise PiclusterError if any of the apps' containers runs under Docker."""
         if running := self.list_running_containers():
-            problem = f"something has started {join_with_and(running)} on {self.host.name}, such as a unit of systemd"
+            problem = f"something has started {join_with_and(running)} on {self.host.name}, such as a systemd unit"
             raise PiclusterError(f"{problem}. Switch that off")
 
     def has_note(self) -> bool:

@@ -173,7 +173,7 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
         show_lines(f"  To give {host.node} its earlier host name and SSH settings back too: picluster reset {host.node}")
     if outdated_nodes := list_nodes_without_marks(snapshot):
         show_lines(
-            f"! the release on {join_with_and(outdated_nodes)} forgets this if all Pis are off. Run picluster upgrade"
+            f"! the release on {join_with_and(outdated_nodes)} loses this if all Pis are switched off. Run picluster upgrade"
         )
     return 0
 
@@ -194,7 +194,7 @@ def _describe_left_timers(inventory: Inventory, apps: Sequence[str]) -> Iterator
 def _warn_of_stopped_name_servers(inventory: Inventory, apps: Sequence[str]) -> Iterator[str]:
     for service in inventory.services:
         if len(apps) > 1 and service.app in apps and "53/udp" in map(str, service.ports):
-            yield f"! {service.app} answers no names until all data is copied. To shorten that, export {service.app} alone"
+            yield f"! {service.app} serves no DNS until all data is copied. To shorten that, export {service.app} alone"
 
 
 def _find_project(projects: Sequence[OldProject], app: AppSource, folder: str) -> OldProject | None:
@@ -208,8 +208,10 @@ def _mark_earlier_export(group: MovingGroup, options: ExportOptions) -> int:
 
     Release 0.5.0 left the apps that it exported with an ordinary stop, and without a mark.
     """
-    show_lines(f"! {group.host.name} runs {group.names} already, so no data is copied. That of the Pis is probably older")
-    if not options.dry_run and confirm(f"Mark {group.names} as given away, so that no Pi starts it?", yes=options.yes):
+    show_lines(
+        f"! {group.host.name} runs {group.names} already, so no data is copied. The data on the Pis is probably older"
+    )
+    if not options.dry_run and confirm(f"Mark {group.names} as exported, so that no Pi starts it?", yes=options.yes):
         group.pis.mark(AppPlace.GIVEN_AWAY)
         show_lines(f"  The Pis keep {group.names} stopped. To undo that: picluster services accept APP")
     return 1
@@ -239,5 +241,5 @@ def _run_export(group: MovingGroup, delivery: DockerDelivery, consent: Consent) 
         *group.proxy.describe_export(),
         *restore_commented_lines(group.host, group.projects),
         f"  What {host} had before ends with .{'before-DATE' if ending is Ending.RESUMED else delivery.suffix}",
-        f"  The Pis keep their copy, and never start it. To take it out: picluster services remove {group.apps[0].name}",
+        f"  The Pis keep their copy, and never start it. To remove it: picluster services remove {group.apps[0].name}",
     )

@@ -122,7 +122,7 @@ def check_processors(
     warnings = []
     for part, image, architecture in sorted(uses):
         if not _is_image_made_for(images, image, architecture):
-            problem = f"the Pis cannot run the image of {part}, since {image} is not made for {architecture}"
+            problem = f"the Pis cannot run the image of {part}, since {image} is not built for {architecture}"
             raise PiclusterError(f"{problem}. {_advise_on_image(app.name, part)}")
         container = project.container_of(part)
         if container and part in find_parts_with_data(inventory, app):

@@ -32,7 +32,7 @@ def describe_proposal(proposal: Proposal, earlier_text: str, *, verbose: bool = 
             rows.append((f"· {candidate.name}", _describe_refusal(candidate, proposal)))
     yield from format_table(rows)
     if proposal.apps and not verbose:
-        yield "Those with a tick can fail over. --dry-run shows each mount, port and route."
+        yield "Apps with a check mark can fail over. --dry-run shows each mount, port and route."
     yield from (line for lines in proposal.warnings.values() for line in lines)
     for paragraph in _list_paragraphs(proposal, verbose=verbose):
         yield from paragraph

@@ -124,7 +124,7 @@ class Transfer:
             growth_bytes += count_stored_bytes(difference.source.values()) - count_stored_bytes(difference.copy.values())
             total_bytes += count_stored_bytes(difference.source[name] for name in difference.to_send)
         if growth_bytes > free_bytes:
-            problem = f"{format_size(growth_bytes)} are to come, and its volume has room for {format_size(free_bytes)}"
+            problem = f"{format_size(growth_bytes)} would be copied, and its volume has room for {format_size(free_bytes)}"
             raise PiclusterError(f"{problem}. {advise_on_room(self._volume)}")
         show_progress(f"copying {'the last ' if is_last else ''}{format_size(total_bytes)} of {self._volume.name}")
         progress = CopyProgress(total_bytes)
@@ -221,7 +221,7 @@ def _refuse_links_above_inner_folders(pair: FolderPair, source: Listing) -> None
         ancestor = inner
         while ancestor := posixpath.dirname(ancestor):
             if (entry := source.get(ancestor.encode(errors="surrogateescape"))) and not entry.is_folder:
-                problem = f"{pair.source}/{inner} is mounted by way of the link {ancestor}"
+                problem = f"{pair.source}/{inner} is mounted through the link {ancestor}"
                 raise PiclusterError(
                     f"{problem}. Name its real path in both Compose files, and run docker compose up -d there"
                 )

@@ -78,7 +78,7 @@ def _describe_loss(path: str, lasting_files: Mapping[str, FileView], before: Mou
     successors = {NUMBERED.sub("0", name) for name in after.files if name not in before.files}
     missing = [name for name in lasting_files if name not in after.files and NUMBERED.sub("0", name) not in successors]
     if len(missing) * 2 > len(lasting_files):
-        return f"misses most of its files in {path}, such as {find_largest_file(missing)}"
+        return f"lacks most of its files in {path}, such as {find_largest_file(missing)}"
     has_shrunk = sum(file.size for file in after.files.values()) * 2 < sum(file.size for file in lasting_files.values())
     # A program with a single file may replace that at each start.
     if (len(lasting_files) > 1 or has_shrunk) and not _has_old_file(before, after):

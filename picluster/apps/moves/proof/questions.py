@@ -102,14 +102,14 @@ class Move:
         return Questions(questions, reachable, without_data, needs_each_scheme=not self.to_docker)
 
     def list_unprovable_routes(self) -> Iterator[Finding]:
-        """Yield a finding for each route that cannot be asked under Docker, and each site that will not answer after an
+        """Yield a finding for each route that cannot be probed under Docker, and each site that will not answer after an
         export."""
         unreachable = (
             entrance for entrance in self._list_route_entrances() if not (entrance.old.host and entrance.new.host)
         )
         for app, name in dict.fromkeys((entrance.app, entrance.name) for entrance in unreachable):
             yield Finding(
-                app, "route", name, f"{name} cannot be asked under Docker, since that machine has no known address"
+                app, "route", name, f"{name} cannot be probed under Docker, since that machine has no known address"
             )
         for moving_part in self.parts.values() if self.to_docker else ():
             for site in self._list_open_sites():

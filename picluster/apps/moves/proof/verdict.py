@@ -52,7 +52,7 @@ class Verdict:
         amounts = join_with_and(f"{counts[kind]} {kind}{'s' * (counts[kind] > 1)}" for kind in KINDS if counts[kind])
         evidence = f"{amounts or 'nothing'} {'are' if counts.total() > 1 else 'is'} as before"
         if not findings:
-            return "with nothing to compare but that it runs"
+            return "checked only by whether it runs"
         outage = f"away for {format_duration(self.outages_s[app])}" if app in self.outages_s else "outage not measured"
         return f"{outage}; {evidence}"
 

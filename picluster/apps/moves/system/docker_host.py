@@ -72,13 +72,13 @@ class DockerHost:
         answer = self.run_script(FIND_DOCKER, as_login=True).split()
         if "missing" in answer:
             raise PiclusterError(
-                f"{self.name} has no program docker. If it is in an unusual folder, link it into /usr/local/bin"
+                f"{self.name} has no docker command. If it is in an unusual folder, link it into /usr/local/bin"
             )
         if "rootless" in answer and not self.run_script(
             "docker --host unix:///var/run/docker.sock ps --quiet 2>/dev/null || :"
         ):
             raise PiclusterError(
-                f"Docker on {self.name} is rootless, so its files have other owners than its containers see. "
+                f"Docker on {self.name} is rootless, so its files' owners differ from those in its containers. "
                 "Add each app by its Compose file, and bring its data by a dump: picluster docs moving-in"
             )
 

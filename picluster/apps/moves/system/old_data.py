@@ -114,7 +114,9 @@ class OldMachine:
             while chunk := process.stdout.read(PIECE_BYTES):
                 yield chunk
         if process.returncode:
-            raise PiclusterError(f"{path} on {self._name} could not be read whole: tar ended with {process.returncode}")
+            raise PiclusterError(
+                f"{path} on {self._name} could not be read completely: tar exited with {process.returncode}"
+            )
 
     def _refuse_if_running(self, projects: Sequence[str]) -> None:
         """Raise PiclusterError if one of these Compose projects runs, and UseUnknownError if Docker does not tell."""
@@ -133,7 +135,7 @@ class OldMachine:
             raise PiclusterError(f"the data on {self._name} cannot be read ({last_attempt.reason}). Check the machine")
         if last_attempt.code:
             raise UseUnknownError(
-                f"Docker on {self._name} does not tell whether the app still runs ({first_attempt.reason})"
+                f"Docker on {self._name} does not report whether the app still runs ({first_attempt.reason})"
             )
 
     def _use_sudo(self) -> None:

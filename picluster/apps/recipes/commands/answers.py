@@ -90,7 +90,7 @@ def collect_answers(
             answers[question.name] = ask_until_valid(question, proposal, list_member_names(inventory))
             continue
         if problem := question.find_answer_problem(proposal, list_member_names(inventory)):
-            raise PiclusterError(f"{question.words}: {problem}. Say --set {question.name}=…")
+            raise PiclusterError(f"{question.words}: {problem}. Add --set {question.name}=…")
         if asks and not settled_answer:
             raise PiclusterError(
                 f"there is no terminal for questions. Add --set {question.name}={proposal!r}; or --yes for all"

@@ -115,14 +115,14 @@ def describe_keep(services: Iterable[Service]) -> list[str]:
     if CARD_KEEP_S in chosen_s:
         return [
             f'New volumes get keep = "{CARD_KEEP_S} s", which spares SD cards: '
-            f"a dead Pi costs up to a minute of {WHAT_KEEP_COVERS}.",
+            f"a Pi failure loses up to a minute of {WHAT_KEEP_COVERS}.",
             "  A change after a quiet time is copied within seconds. "
             f'On SSDs write "{SSD_KEEP_S} s", which writes several times as much.',
         ]
     if SSD_KEEP_S in chosen_s:
         return [
             f'New volumes get keep = "{SSD_KEEP_S} s", which suits SSDs: '
-            f"a dead Pi costs up to {SSD_KEEP_S} s of {WHAT_KEEP_COVERS}.",
+            f"a Pi failure loses up to {SSD_KEEP_S} s of {WHAT_KEEP_COVERS}.",
             f'  It writes several times as much as "{CARD_KEEP_S} s", which is for SD cards.',
         ]
     return []

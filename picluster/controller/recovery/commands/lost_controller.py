@@ -50,7 +50,7 @@ def restore_controller_files(place: str, folder: Path) -> Path:
     """Ask for the backup password, restore the inventory, its files and its secrets from `place` into `folder`, and return
     the inventory's path. Raises PiclusterError.
 
-    `place` is a Pi, a folder or a repository of restic. The nodes are asked for their archives too; if that gives exactly
+    `place` is a Pi, a folder or a restic repository. The nodes are asked for their archives too; if that gives exactly
     one, it is unpacked over the backup's. The cluster is noted as one that has had data.
     """
     parse_backup_host(place)  # before the password is typed
@@ -87,7 +87,7 @@ def asked_line() -> str:
     normalized = re.sub("[\u2010-\u2015\u2212]", "-", entered).lower()
     words = (normalized if all(map(GENERATED_WORD.fullmatch, normalized.split())) else entered).split()
     if len(words) != 2:
-        raise BackupError(f"the password has two words with a blank between them, and this has {len(words)}. Try again")
+        raise BackupError(f"the password has two words with a space between them, and this has {len(words)}. Try again")
     return " ".join(words)
 
 
@@ -98,7 +98,7 @@ def parse_backup_host(place: str) -> tuple[str, int] | None:
         return None
     if match := HOST.fullmatch(place):
         return match["name"] or match["bracketed"] or match["bare"], int(match["port"] or DEFAULT_SSH_PORT)
-    fix = "Name the address of the Pi, a folder that exists, or a repository of restic such as sftp:me@nas:/backup"
+    fix = "Name the address of the Pi, a folder that exists, or a restic repository such as sftp:me@nas:/backup"
     raise BackupError(f"--from {place} is not a backup location. {fix}")
 
 

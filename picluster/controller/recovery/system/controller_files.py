@@ -40,11 +40,11 @@ def archive_in_repository(place: str, password: str) -> bytes:
             with start(["restic", "--no-lock", "--no-cache", *arguments], environment=environment) as restic:
                 output, errors = restic.communicate()
         except FileNotFoundError as error:
-            fix = "Install it, such as with apt, brew or winget, and run this again"
+            fix = "Install it, for example with apt, brew or winget, and run this again"
             raise BackupError(f"this machine has no restic, which reads the repository. {fix}") from error
         if restic.returncode != 0:
             message = "; ".join(errors.decode(errors="replace").split("\n")[:2])
-            fix = "Check the place, the password, and credentials in the environment, such as AWS_ACCESS_KEY_ID"
+            fix = "Check the location, the password, and credentials in the environment, such as AWS_ACCESS_KEY_ID"
             raise BackupError(f"the repository cannot be read ({message}). {fix}")
         return output
 
@@ -54,7 +54,7 @@ def archive_in_repository(place: str, password: str) -> bytes:
         if CLUSTER_FILES in snapshot["paths"]
     ]
     if not versions:
-        raise BackupError("the repository has no backup by picluster. Check the place")
+        raise BackupError("the repository has no backup by picluster. Check the location")
     newest = max(versions, key=lambda snapshot: datetime.fromisoformat(snapshot["time"]))
     return b"".join(
         run_restic("dump", newest["id"], path) for path in sorted(newest["paths"]) if path.startswith(CLUSTER_FILES)

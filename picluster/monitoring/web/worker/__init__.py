@@ -60,7 +60,7 @@ def fetch_counters(host: str, port: int) -> Mapping[str, Plain]:
     try:
         return fetch_json(host, port, COUNTERS, ANSWER_S)
     except (OSError, ValueError) as error:
-        raise PowerError(f"{host} port {port} does not tell its counters: {error}") from error
+        raise PowerError(f"{host} port {port} does not report its counters: {error}") from error
 
 
 PART = Worker(threads)

@@ -37,7 +37,7 @@ class _StrictEntry(tarfile.TarInfo):
         except tarfile.HeaderError as error:
             if type(error).__name__ == "EOFHeaderError":  # the proper end, whose class is not public
                 raise
-            raise tarfile.ReadError(f"the tar file is cut off, damaged or compressed ({error})") from error
+            raise tarfile.ReadError(f"the tar file is truncated, damaged or compressed ({error})") from error
 
 
 def unpack_tree(

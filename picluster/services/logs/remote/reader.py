@@ -249,7 +249,7 @@ def _read_journal(query: Query) -> list[Entry]:
     with _start_journalctl(query, *options) as journalctl:
         output = journalctl.communicate()[0]
     if journalctl.returncode:
-        raise OSError(f"journalctl has ended with exit code {journalctl.returncode}")
+        raise OSError(f"journalctl exited with code {journalctl.returncode}")
     return list(_parse_journal(output, query))
 
 

@@ -101,7 +101,7 @@ def _update_record(record: AddressChange | None, old: str) -> AddressChange:
     own = next((one for one in mains if IPv4Address(old) in IPv4Interface(_format_address(one)).network), None)
     if own is None:
         raise ProvisionError(
-            f"{old} is outside its present network, in which it has {_format_address(mains[0]) if mains else 'no address'}. "
+            f"{old} is outside its current network, in which it has {_format_address(mains[0]) if mains else 'no address'}. "
             f"Delete the section of [addresses] that has {old} from the inventory, and run picluster up"
         )
     return replace(_read_present_settings(own, old, own["local"]), is_edited=True)

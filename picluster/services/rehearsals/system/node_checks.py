@@ -57,7 +57,7 @@ def list_published_ports(service: Service) -> list[Port]:
 
 def describe_taken_port(service: str, port: Port) -> UnmetNeed:
     """Return the unmet need, with its cure, of a service whose port another program has."""
-    cure = f"End that program, which sudo ss -lnp --{port.protocol} sport {port.number} names there, or choose another port"
+    cure = f"Stop that program (sudo ss -lnp --{port.protocol} sport {port.number} shows it there), or choose another port"
     return UnmetNeed(service, f"another program has its port {port} there", cure)
 
 

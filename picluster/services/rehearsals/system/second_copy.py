@@ -340,7 +340,7 @@ class SecondCopy:
             if Path(path).name not in EXCLUDED_DROP_INS
         ]
         if not texts:
-            raise BackupError(f"systemd knows no unit {service.unit}. Run picluster up")
+            raise BackupError(f"systemd has no unit {service.unit}. Run picluster up")
         if any(map(BINDS.search, texts)):
             self._gaps.append(f"{service.name} binds paths of the node")
         return build_unit_copy(texts, service, properties, str(ROOT), self._place)

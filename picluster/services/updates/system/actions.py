@@ -163,7 +163,7 @@ def build_rollback_update(files: UpdateFiles, new_id: str, number: str, *, with_
     the version number, in digits, that the restored version gets.
     """
     if (last := files.find_previous_update()) is None:
-        raise ProvisionError(f"this node knows no earlier version of {files.name}")
+        raise ProvisionError(f"this node has no earlier version of {files.name}")
     volumes = tuple(volume for volume in last.volumes if volume.saved)
     present = files.read_installed_version(last)
     version = last.version_before if last.version_before and last.version_before.digest else Version(digest=new_id)

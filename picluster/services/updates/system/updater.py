@@ -153,7 +153,7 @@ class Updater:
                     update, "was interrupted, so the earlier version is back with its data", is_undone=True
                 )
         if is_mixed and not is_tried:
-            text = "has reached only some of its volumes, so the later version runs on data of two moments. Check its data"
+            text = "reached only some of its volumes, so the later version runs on data of different ages. Check its data"
             self._announce_outcome(update, text, is_undone=True)
         return True
 
@@ -196,7 +196,7 @@ class Updater:
         update = replace(update, excused=_list_excused_side_parts(update, views))
         changed = [service for service in services if service.name in update.changed]
         reloads = update.reloads and all(read_unit_state(service.unit).can_reload for service in changed)
-        notes = tuple(f"{name} did not work before either, so it is not judged" for name in update.excused)
+        notes = tuple(f"{name} did not work before either, so it is not checked" for name in update.excused)
         if options.rehearse and not reloads and services[0].run is RunMode.ONCE:
             rehearsal = self._rehearse(update)
             if rehearsal.verdict is Verdict.REFUSED:
@@ -214,7 +214,7 @@ class Updater:
                 raise ProvisionError("there is no room to set the current data aside. Free space, or add --keep-data")
             if not options.unsaved and (problem := self._back_up(services, unsaved)):
                 return TrialResult(Verdict.UNSAVED, problem, unsaved=unsaved)
-            consequence = "it could not go back with an undo" if options.unsaved else "it was backed up first"
+            consequence = "an undo could not restore it" if options.unsaved else "it was backed up first"
             notes += (f"{' and '.join(unsaved)} is too large to copy, so {consequence}",)
         with self._files.runtime_path("trial").open("w") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
@@ -394,7 +394,7 @@ class Updater:
         with self._files.hold_lock():
             volumes = self._list_volume_data(update) if (update := self._files.read_open_update()) else []
             if update and (update.phase is Phase.PROVEN or any(data.has_new_data() for data in volumes)):
-                raise ProvisionError(f"the new version works, but its update is not concluded: {reason}")
+                raise ProvisionError(f"the new version works, but its update is not finished: {reason}")
             if update:  # already now, since systemd would not even prepare a unit whose new file it cannot read
                 self._files.switch_version(self._files.save_record(replace(update, phase=Phase.UNDONE)), Side.OLD)
         for unit, trial in undo_trials.items():

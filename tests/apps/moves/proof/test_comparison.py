@@ -70,8 +70,8 @@ def test_what_programs_do_at_a_restart_is_no_difference(before, after):
             MountView("file", files={"": EMPTY}),
             "empty",
         ),
-        "the folder above": (folder("a b"), folder("inner/a inner/b"), "misses most"),
-        "one photo of many": (folder("1.jpg 2.jpg 3.jpg"), folder("1.jpg"), "misses most"),
+        "the folder above": (folder("a b"), folder("inner/a inner/b"), "lacks most"),
+        "one photo of many": (folder("1.jpg 2.jpg 3.jpg"), folder("1.jpg"), "lacks most"),
         "a new database with the same names": (folder(written="a b c"), folder(new="a b c"), "has started from scratch"),
         "Prometheus": (
             folder(written="lock queries.active wal/00"),
@@ -232,7 +232,7 @@ def test_the_report_has_only_what_was_observed():
     differences = tuple(finding.difference for finding in findings if finding.difference)
     verdict = Verdict(differences, (), tuple(findings), {"news": find_longest_gap_s([14.0, 1.0, 2.0, 15.0])})
     assert verdict.describe("news") == "away for 12 s; 1 mount, 1 name and 1 link are as before"
-    assert verdict.describe("other") == "with nothing to compare but that it runs"
+    assert verdict.describe("other") == "checked only by whether it runs"
 
 
 def test_traefik_gets_more_time_while_a_container_is_not_healthy_yet():

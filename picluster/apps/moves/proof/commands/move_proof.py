@@ -74,7 +74,7 @@ class Proof:
         observation is kept for `observe_after`, and replaces an earlier one together with its measuring.
         """
         show_progress(
-            f"noting the mounts, ports, links and routes of {join_with_and(app.name for app, _, _ in self._members)}"
+            f"recording the mounts, ports, links and routes of {join_with_and(app.name for app, _, _ in self._members)}"
         )
         move = self._read_move()
         first_look = Observation(self._observe_old(dict.fromkeys(move.parts, Search())))
@@ -168,7 +168,7 @@ class Proof:
             self._shown_s = time.monotonic()
             show_message(
                 f"{most_urgent.difference}. "
-                f"Asking again for up to {format_duration(most_urgent.patience_s)}; Ctrl-C undoes the move"
+                f"Retrying for up to {format_duration(most_urgent.patience_s)}; Ctrl-C undoes the move"
             )
         return findings
 
