@@ -56,9 +56,8 @@ class Comparison:
             self._compose("up", "--detach")
         settings = {"name": self.name, "address": self._address, "nodes": f"{HOLDER},{SUCCESSOR}", "keep": f"{KEEP_S}s"}
         with serving(registry, stage.world.controller):
-            stage.picluster(
-                "services", "add", self.name, "--yes", *(f"--set={key}={text}" for key, text in settings.items())
-            )
+            options = (f"--set={key}={text}" for key, text in settings.items())
+            stage.picluster("services", "add", f"./{self.name}", "--yes", *options)
             stage.picluster("up", "--yes", most_s=PATIENCE_S)
         for app in (self._dockers, self._own):
             self.until(lambda app=app: app.ask(app.ready) is not None)  # type: ignore[misc]
