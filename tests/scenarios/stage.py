@@ -108,6 +108,7 @@ class SceneWorld(NamespaceWorld):
     def __init__(self, stack: Stack) -> None:
         self.changes: dict[str, str] = {}
         """Python that is run in a Pi's agent before it starts."""
+        self._prioritised: set[int] = set()
         super().__init__(stack, mount_memory_directory())
 
     def accompany(self, name: str) -> None:
@@ -124,12 +125,18 @@ class SceneWorld(NamespaceWorld):
             self._powered[name].insert(0, start_program(command, self.log(name)))
 
     def prioritise_agents(self) -> None:
-        """Give them real-time priority, as on a board; only root may. To be called when they have started: while they load
-        their modules, they would keep the agents of other stacks from running."""
-        for name in self.running:
-            for thread in Path(f"/proc/{self._powered[name][-1].pid}/task").glob("*"):
+        """Give them real-time priority, as on a board; only root may. An agent that is still loading its modules is left for
+        a later call, since it would keep the agents of other stacks from running."""
+        for pid in {self._powered[name][-1].pid for name in self.running} - self._prioritised:
+            if not _has_socket(pid):
+                continue
+            self._prioritised.add(pid)
+            for thread in Path(f"/proc/{pid}/task").glob("*"):
                 with suppress(PermissionError, ProcessLookupError):
                     os.sched_setscheduler(int(thread.name), os.SCHED_RR, os.sched_param(AGENT_PRIORITY))
+
+    def signal_agent(self, name: str, number: signal.Signals) -> None:
+        self._powered[name][-1].send_signal(number)
 
     def _start_agent(self, name: str, group: int = 0) -> subprocess.Popen[bytes]:
         if name not in self.changes:
@@ -137,6 +144,14 @@ class SceneWorld(NamespaceWorld):
         words = agent_command(self.directory, name)[3:]
         program = f"import sys\n{self.changes[name]}\nfrom picluster.cli.main import main\nsys.exit(main({words!r}))"
         return start_program([sys.executable, "-c", program], self.log(name), group=group)
+
+
+def _has_socket(pid: int) -> bool:
+    for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
+        with suppress(OSError):
+            if int(descriptor.name) > 2 and descriptor.readlink().name.startswith("socket:"):
+                return True
+    return False
 
 
 class Stage:
@@ -178,16 +193,22 @@ class Stage:
 
     def go_on(self, seconds: float) -> None:
         """Count on."""
-        self.director.wait(lambda: False, seconds)
+        self._wait(lambda: False, seconds)
 
     def until(self, condition: Callable[[], bool], what: str, most_s: float = PATIENCE_S) -> None:
-        assert self.director.wait(condition, most_s), f"{what}: not within {most_s:.0f} s"
+        assert self._wait(condition, most_s), f"{what}: not within {most_s:.0f} s"
+
+    def _wait(self, condition: Callable[[], bool], most_s: float) -> bool:
+        def poll() -> bool:
+            if isinstance(self.world, SceneWorld):
+                self.world.prioritise_agents()
+            return condition()
+
+        return self.director.wait(poll, most_s)
 
     def all_well(self) -> None:
         """Until all agents that run are well in each other's eyes, and the address is answered."""
         self.until(self.director.is_cluster_healthy, "all agents are well")
-        if isinstance(self.world, SceneWorld):
-            self.world.prioritise_agents()
         self.until(lambda: bool(self.holder), "the address is answered")
 
     def request(self, name: str, **request: str) -> None:

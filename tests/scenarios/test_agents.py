@@ -184,13 +184,52 @@ def test_a_cloned_card_runs_a_second_machine_under_the_holders_name(stage: Stage
     stage.play("it goes", lambda: world.cut("pi4"), moves=None)
 
 
+CLOCK_AHEAD = "import time; real = time.time_ns; time.time_ns = lambda: real() + 100_000_000_000_000_000"
+FREEZE_ON_REQUEST = """
+import os, select, signal, time
+asked = []
+signal.signal(signal.SIGUSR2, lambda *_: asked.append(True))
+def freeze_if_asked():
+    return bool(asked) and asked.pop() and not os.kill(os.getpid(), signal.SIGSTOP)
+"""
+FREEZE_BETWEEN_TURNS = f"""{FREEZE_ON_REQUEST}
+wait = select.select
+def wait_late(*arguments):
+    freeze_if_asked()
+    return wait(*arguments)
+select.select = wait_late
+"""
+FREEZE_IN_A_RENEWAL = f"""{FREEZE_ON_REQUEST}
+from picluster.failover.system.gate import Gate
+commit = Gate._commit_renewal
+def commit_late(gate, renewal, now):
+    was_frozen = now is not None and freeze_if_asked()
+    commit(gate, renewal, now)
+    time.sleep(0.05 if was_frozen else 0)  # so that the auditor would see an open gate
+Gate._commit_renewal = commit_late
+"""
+
+
 @scenario(begins=False)
 def test_the_wall_clock_is_years_ahead_of_what_the_agent_believed(stage: Stage) -> None:
     """An agent that reads a wall clock ahead of its kernel's is one whose clock is set back after each of its readings: the
-    gate's absolute end is years away. The timeout shuts it all the same."""
-    ahead = "import time; real = time.time_ns; time.time_ns = lambda: real() + 100_000_000_000_000_000"
-    stage.world.changes.update(dict.fromkeys(stage.world.stack.names, ahead))
+    gate's absolute end is years away. The timeout shuts it all the same, unless the agent is frozen in the middle of a
+    renewal: see `picluster.failover.system.gate`."""
+    stage.world.changes.update(dict.fromkeys(stage.world.stack.names, CLOCK_AHEAD + FREEZE_BETWEEN_TURNS))
     stage.director.start()
+    stage.all_well()
     held = stage.awaited_holder()
-    stage.play("wall clock set back by years, and the agent freezes", lambda: stage.world.freeze(held), moves=True)
+    freeze = partial(stage.world.signal_agent, held, signal.SIGUSR2)
+    stage.play("wall clock set back by years, and the agent freezes", freeze, moves=True)
+    stage.play("it thaws", lambda: stage.world.thaw(held), moves=False)
+
+
+@scenario(Setting(3, also={"db": "10.77.0.101"}), begins=False)
+def test_the_holder_freezes_after_it_has_read_the_clocks_for_a_renewal(stage: Stage) -> None:
+    """When it thaws, it sends a renewal whose timeout starts too late. The absolute end keeps the gate closed."""
+    stage.world.changes.update(dict.fromkeys(stage.world.stack.names, FREEZE_IN_A_RENEWAL))
+    stage.director.start()
+    stage.all_well()
+    held = stage.awaited_holder()
+    stage.play("the holder freezes in a renewal", lambda: stage.world.signal_agent(held, signal.SIGUSR2), moves=True)
     stage.play("it thaws", lambda: stage.world.thaw(held), moves=False)
