@@ -12,7 +12,8 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from picluster.apps.commands.app_plan import AppFacts, PlannedApp, plan_app
+from picluster.apps.commands.app_plan import plan_app
+from picluster.apps.commands.planned_app import AppFacts, PlannedApp
 from picluster.apps.compose.conversion import ConvertedProject
 from picluster.apps.compose.draft import ConversionTarget
 from picluster.apps.compose.project import ComposeProject

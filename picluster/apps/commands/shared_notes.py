@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from picluster.apps.commands.app_plan import PlannedApp
 from picluster.apps.commands.app_sites import has_guards, warn_of_unread_proxy
 from picluster.apps.commands.import_services import DIFFERENT, NOT_CARRIED_OVER, NOT_NEEDED
+from picluster.apps.commands.planned_app import PlannedApp
 from picluster.apps.routes.route import Route
 from picluster.core.texts.layout import join_paragraphs
 from picluster.errors import Mistake

@@ -4,7 +4,8 @@ import tomllib
 
 import pytest
 
-from picluster.apps.commands.app_plan import AppFacts, plan_app
+from picluster.apps.commands.app_plan import plan_app
+from picluster.apps.commands.planned_app import AppFacts
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.recipes.commands.catalogue import load_bundled_recipes
 from picluster.apps.recipes.commands.keep_choice import is_on_ssd

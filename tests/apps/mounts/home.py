@@ -3,8 +3,9 @@
 import json
 import posixpath
 
-from picluster.apps.commands.app_plan import AppFacts, plan_app
+from picluster.apps.commands.app_plan import plan_app
 from picluster.apps.commands.disk_choice import DiskChoice
+from picluster.apps.commands.planned_app import AppFacts
 from picluster.apps.compose.project import ComposeProject
 from picluster.apps.mounts.decisions import describe_mounts
 from picluster.apps.mounts.old_folders import OldFolders

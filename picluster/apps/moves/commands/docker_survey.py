@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from picluster.apps.commands.app_plan import AppFacts
+from picluster.apps.commands.planned_app import AppFacts
 from picluster.apps.compose.draft import join_name_parts
 from picluster.apps.compose.project import OUTSIDE, ComposeProject
 from picluster.apps.links.plan import plan_links

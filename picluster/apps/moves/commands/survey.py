@@ -9,8 +9,9 @@ from functools import cached_property
 from pathlib import Path
 
 from picluster.apps.commands.app_batch import AppBatch
-from picluster.apps.commands.app_plan import AppFacts, PlannedApp, check_answers
+from picluster.apps.commands.app_plan import check_answers
 from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
+from picluster.apps.commands.planned_app import AppFacts, PlannedApp
 from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
 from picluster.apps.compose.project import ComposeProject, find_compose_file, list_stack_folders
