@@ -76,13 +76,15 @@ def find_loss_s(services: Iterable[Service]) -> int:
     return max((volume.copy_s for service in services for volume in service.volumes), default=0)
 
 
-def describe_survival(inventory: Inventory, name: str, services: Sequence[Service], *, with_loss: bool = True) -> str:
+def describe_survival(
+    inventory: Inventory, name: str, services: Sequence[Service], *, with_loss: bool = True, obstacle: str = ""
+) -> str:
     """Return a line that says whether the named app or service survives a dead Pi, and with what loss, or why not.
 
-    Only a rehearsal can promise more of an app.
+    Only a rehearsal can promise more of an app. `obstacle` is a cause of failure that the inventory does not show.
     """
     app = apps_of(inventory).get(name)
-    if objection := _find_worst_problem(inventory, name, services):
+    if objection := _find_worst_problem(inventory, name, services, obstacle):
         return f"! {name} {'. Also, '.join((objection, *find_app_needs(inventory, name).doubts))}."
     lost_s = find_loss_s(services) if with_loss else 0
     loss = f", and loses about the last {lost_s} s of its changes" if lost_s else ""
@@ -133,14 +135,14 @@ def describe_survival_of_all(inventory: Inventory) -> list[str]:
     return [describe_survival(inventory, name, groups[name]) for name in names]
 
 
-def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Service]) -> str:
+def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Service], obstacle: str = "") -> str:
     """Return why an app or service does not work, survive a dead Pi, or get visitors; an empty string if it does.
 
     The text is the rest of a sentence that begins with the name.
     """
     app = apps_of(inventory).get(name)
     weight, note = app.heaviest if app and app.heaviest else (None, "")
-    cause = note if weight is Weight.DOES_NOT_WORK else _find_space_shortage(services)
+    cause = note if weight is Weight.DOES_NOT_WORK else obstacle or _find_space_shortage(services)
     cause = find_app_needs(inventory, name).conflict or cause
     if cause:
         return f"does not work on these Pis: {cause}"

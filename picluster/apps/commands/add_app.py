@@ -10,6 +10,7 @@ from pathlib import Path
 from picluster.apps.commands.app_notes import find_new_warnings
 from picluster.apps.commands.app_plan import check_answers, plan_app
 from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
+from picluster.apps.commands.image_check import ImageCheck
 from picluster.apps.commands.import_services import build_conversion_report, describe_conversion_notes
 from picluster.apps.commands.planned_app import AppFacts, PlannedApp
 from picluster.apps.commands.shared_notes import describe_notes_of_one_app
@@ -44,33 +45,24 @@ def add_app(
     project = ComposeProject(find_compose_file(compose))
     document = read_document(path)
     check_answers(preset_answers)
-    facts = _collect_facts(project, load(document.text, str(path)), path, preset_answers, asks=asks)
+    inventory = load(document.text, str(path))
+    image_check = ImageCheck(inventory, path)
+    facts = _collect_facts(project, inventory, path, preset_answers, asks=asks)
+    facts = replace(facts, list_image_ports=image_check.list_exposed_ports)
     planned = plan_app(project, document.text, path, preset_answers, facts, asks=asks)
     if asks and has_keyboard() and "address" not in preset_answers and (address := _offer_shared_address(planned)):
         planned = plan_app(project, document.text, path, {**preset_answers, "address": address}, facts, asks=asks)
     name = planned.name
     after = planned.after
-    services = services_named(planned.after, planned.name)
+    services = services_named(after, name)
+    images = image_check.judge_apps([planned], {})
     if not dry_run:
         planned.sites.write_secrets()
     backup_file = None if dry_run else replace_file(path, document.encode(planned.text))
     if as_json:
-        data_folders = [
-            {"from": folder.origin, "volume": folder.volume, "folder": folder.path} for folder in apps_of(after)[name].data
-        ]
-        report = {
-            "inventory": str(path),
-            "app": name,
-            "keys": planned.keys,
-            **build_conversion_report(planned.imported),
-            "data": data_folders,
-        }
-        report["mounts"] = [decision.as_json() for decision in planned.folders.decisions]
-        routes = [decision.as_json() for decision in planned.sites.decisions]
-        print(
-            json.dumps({**report, "routes": routes, "survives": can_survive_node_failure(after, name, services)}, indent=2)
-        )
+        print(json.dumps(_build_json_report(path, planned, has_images=not images.obstacles), indent=2))
         return 0
+    verdict = describe_survival(after, name, services, obstacle=images.obstacles.get(name, ""))
     show_lines(
         f"{path}  has the app {name} now (previous version: {backup_file.name})" if backup_file else f"{path}  would get",
         *(f"    {line}" for line in planned.sections.splitlines()),
@@ -89,12 +81,30 @@ def add_app(
             if backup_file
             else []
         ),
-        qualify_verdict(planned.add_doubts(describe_survival(after, name, services)), planned.sites.decisions),
+        *images.describe_unchecked_images(),
+        qualify_verdict(planned.add_doubts(verdict), planned.sites.decisions),
     )
     if backup_file:
         removal = [f"To remove it: picluster services remove {name}"]
         show_next_steps(*(removal if has_only_tools(project) else _describe_next_steps(path, planned)))
     return 0
+
+
+def _build_json_report(path: Path, planned: PlannedApp, *, has_images: bool) -> dict[str, object]:
+    name = planned.name
+    after = planned.after
+    return {
+        "inventory": str(path),
+        "app": name,
+        "keys": planned.keys,
+        **build_conversion_report(planned.imported),
+        "data": [
+            {"from": folder.origin, "volume": folder.volume, "folder": folder.path} for folder in apps_of(after)[name].data
+        ],
+        "mounts": [decision.as_json() for decision in planned.folders.decisions],
+        "routes": [decision.as_json() for decision in planned.sites.decisions],
+        "survives": has_images and can_survive_node_failure(after, name, services_named(after, name)),
+    }
 
 
 def _collect_facts(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -50,12 +49,7 @@ from picluster.inventory import load
 from picluster.inventory.apps import apps_of, part_name, services_named
 from picluster.inventory.survival import find_app_needs, is_reached
 from picluster.inventory.toml.writer import write_section
-from picluster.provision.secrets import locate_secrets
-from picluster.services.containers.image import Reference, read_exposed_ports
-from picluster.services.containers.inventory import expand_image_reference
 from picluster.services.links.calls import describe_links, warn_of_open_links
-from picluster.services.system.image_registry import ImageRegistry, layer_directory
-from picluster.services.system.registry_logins import Logins
 from picluster.volumes.inventory import EVERY_WRITE
 
 SETTINGS = ("address", "nodes", "name", "size", "keep", "shares", "site", "port")
@@ -126,7 +120,7 @@ def plan_app(
     plan = SitePlan(
         path, new_text, routes, facts.machine_address, dict(facts.site_secrets), taken_addresses=facts.taken_addresses
     )
-    fetch_ports = partial(_fetch_exposed_ports, imported, facts, path)
+    fetch_ports = partial(_find_exposed_ports, imported, facts)
     sites = AppSites(name, imported, presets, asks and has_keyboard(), fetch_ports, plan, facts.project)
     without_sites = load_with_usable_address(new_text, path, name)
     sites.add_to_plan(is_reached=is_reached(without_sites, services_named(without_sites, name)))
@@ -176,16 +170,11 @@ def _format_sections(name: str, keys: Mapping[str, object], images: Mapping[str,
     return write_section(("apps", name), keys) + "".join(overrides)
 
 
-def _fetch_exposed_ports(imported: ConvertedProject, facts: AppFacts, inventory_path: Path, part: str) -> Sequence[int]:
-    """Return the ports that the image of the Compose service `part` exposes, as Docker or else the registry tells; none if
-    the registry fails. The inventory's secrets have the registry's login."""
+def _find_exposed_ports(imported: ConvertedProject, facts: AppFacts, part: str) -> Sequence[int]:
+    """Return the ports that the image of the Compose service `part` exposes, as Docker or else the registry tells."""
     if part in facts.exposed:
         return facts.exposed[part]
-    reference = Reference.read(expand_image_reference(imported.services[imported.names.index(part)].image))
-    with suppress(PiclusterError):  # then the owner is asked
-        registry = ImageRegistry(layer_directory(), logins=Logins(locate_secrets(inventory_path)))
-        return read_exposed_ports(registry.fetch_configuration(reference, reference.digest or reference.tag))
-    return ()
+    return facts.list_image_ports(imported.services[imported.names.index(part)].image) if facts.list_image_ports else ()
 
 
 def _rename_clashing_folders(imported: ConvertedProject) -> dict[str, str]:

@@ -32,6 +32,8 @@ class AppFacts:
     """The images that Docker has built, by service of the Compose file."""
     exposed: Mapping[str, Sequence[int]] = field(default_factory=dict)
     """The ports that the containers expose, by service of the Compose file."""
+    list_image_ports: Callable[[str], Sequence[int]] | None = None
+    """A function that returns the ports which an image exposes; none if they are unknown."""
     project: str = ""
     """The name that the routes have for the app."""
     routes: Sequence[Route] | None = None

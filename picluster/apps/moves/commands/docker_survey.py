@@ -10,7 +10,8 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from picluster.apps.commands.planned_app import AppFacts
+from picluster.apps.commands.image_check import ImageFindings
+from picluster.apps.commands.planned_app import AppFacts, PlannedApp
 from picluster.apps.compose.draft import join_name_parts
 from picluster.apps.compose.project import OUTSIDE, ComposeProject
 from picluster.apps.links.plan import plan_links
@@ -22,7 +23,12 @@ from picluster.apps.moves.commands.folder_sizes import survey_folders
 from picluster.apps.moves.commands.leftovers import describe_coming_leftovers
 from picluster.apps.moves.commands.old_proxy import find_machine_address
 from picluster.apps.moves.commands.port_question import list_forwarded_ports
-from picluster.apps.moves.commands.processors import guess_architecture, warn_of_databases, warn_of_images
+from picluster.apps.moves.commands.processors import (
+    guess_architecture,
+    list_parts_with_own_images,
+    warn_of_databases,
+    warn_of_images,
+)
 from picluster.apps.moves.commands.settings_check import digest_settings, locate_settings_record
 from picluster.apps.moves.commands.survey import Proposal, Survey
 from picluster.apps.moves.crontabs import offer_timers
@@ -118,6 +124,10 @@ class DockerSurvey(Survey):
                 shutil.rmtree(folder, ignore_errors=True)
             elif not any((folder / OUTSIDE).iterdir()):
                 (folder / OUTSIDE).rmdir()
+
+    def _check_images(self, apps: Sequence[PlannedApp]) -> ImageFindings:
+        skipped = {app.name: list_parts_with_own_images(self._files[app.name].facts, self._architecture) for app in apps}
+        return self._image_check.judge_apps(apps, skipped, self._architecture)
 
     def _rank_project(self, project: OldProject) -> tuple[bool, int]:
         """Return a sort key that puts reverse proxies first, and then the projects that use the most memory."""

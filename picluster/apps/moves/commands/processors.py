@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from picluster.apps.commands.image_check import USUAL_ARCHITECTURE
 from picluster.apps.moves.folder_matching import find_parts_with_data
 from picluster.apps.moves.projects import OldContainer, OldProject
 from picluster.apps.moves.settings.comparison import DockerFacts
@@ -22,7 +23,6 @@ from picluster.services.containers.image_choice import ContainerImages
 ARCHITECTURES_32_BIT = ("arm", "armhf", "386", "i386")
 ARCHITECTURES_X86 = ("amd64", "386", "i386")
 """Both lists have the names of Docker and of Debian."""
-USUAL_ARCHITECTURE = "arm64"
 
 
 def _is_postgres(container: OldContainer) -> bool:
@@ -72,6 +72,16 @@ def guess_architecture(host: DockerHost) -> str:
     """
     host_architecture = host.run_script("dpkg --print-architecture || :").strip() if host.node else ""
     return host_architecture if host_architecture in ARCHITECTURES else USUAL_ARCHITECTURE
+
+
+def list_parts_with_own_images(facts: DockerFacts, architecture: str) -> list[str]:
+    """Return the Compose services whose images on the Docker host suit this architecture, or come from no registry."""
+    return [
+        container.part
+        for container in facts.project.containers
+        if not (image := facts.images[container.image_id]).get("RepoDigests")
+        or image["Architecture"] == ARCHITECTURES[architecture][0][0]
+    ]
 
 
 def warn_of_images(apps: Mapping[str, DockerFacts], architecture: str) -> list[str]:

@@ -11,6 +11,7 @@ from pathlib import Path
 from picluster.apps.commands.app_batch import AppBatch
 from picluster.apps.commands.app_plan import check_answers
 from picluster.apps.commands.disk_choice import DiskChoice, survey_local_folders
+from picluster.apps.commands.image_check import ImageCheck, ImageFindings
 from picluster.apps.commands.planned_app import AppFacts, PlannedApp
 from picluster.apps.commands.site_plan import SitePlan
 from picluster.apps.compose.draft import ConversionTarget, join_name_parts
@@ -45,6 +46,7 @@ class Proposal:
     sites: SitePlan
     text: str
     """The whole inventory."""
+    images: ImageFindings = field(default_factory=ImageFindings)
     links: LinkPlan = field(default_factory=LinkPlan)
     warnings: dict[str, Sequence[str]] = field(default_factory=dict)
     """The lines that are shown before all others, by app. Those about no single app have an empty key."""
@@ -80,6 +82,7 @@ class Survey:
         """Proxies come first, since other apps may have to share their address."""
         self._answers = answers
         self._ssd_nodes = find_ssd_nodes(self.inventory, path)
+        self._image_check = ImageCheck(self.inventory, path)
         self._routes: Sequence[Route] = ()
         self._machine_address = ""
         self._memory_mb: dict[str, int] = {}
@@ -108,9 +111,12 @@ class Survey:
                 break
             moving_names = [name for name in moving_names if candidates[name].added]
         load(batch.text, str(self.path))
-        plans = [candidate.added.sites for candidate in candidates.values() if candidate.added]
-        sites = self._plan_sites(batch.text, plans)
-        return Proposal(list(candidates.values()), sites, sites.text)
+        apps = [candidate.added for candidate in candidates.values() if candidate.added]
+        sites = self._plan_sites(batch.text, [app.sites for app in apps])
+        return Proposal(list(candidates.values()), sites, sites.text, self._check_images(apps))
+
+    def _check_images(self, apps: Sequence[PlannedApp]) -> ImageFindings:
+        return self._image_check.judge_apps(apps, {})
 
     def ask_about_disks(self, project_names: Sequence[str]) -> bool:
         """Let the owner choose which disks of these projects are copied, and tell whether that changes the proposal."""
@@ -148,6 +154,7 @@ class Survey:
                 known_facts = replace(
                     known_facts,
                     ssd_nodes=self._ssd_nodes,
+                    list_image_ports=self._image_check.list_exposed_ports,
                     project=project_name,
                     routes=self._routes,
                     machine_address=self._machine_address,

@@ -34,6 +34,7 @@ def describe_proposal(proposal: Proposal, earlier_text: str, *, verbose: bool = 
     yield from format_table(rows)
     if proposal.apps and not verbose:
         yield "Apps with a check mark can fail over. --dry-run shows each mount, port and route."
+    yield from proposal.images.describe_unchecked_images()
     yield from (line for lines in proposal.warnings.values() for line in lines)
     for paragraph in _list_paragraphs(proposal, verbose=verbose):
         yield from paragraph
@@ -88,7 +89,7 @@ def _describe_app(app: PlannedApp, proposal: Proposal) -> str:
     nodes = dict.fromkeys(f" on {' and '.join(volume.nodes)}" for part in parts for volume in part.volumes)
     facts = [format_size(app.data_bytes)] if app.data_bytes else []
     facts += [f"{share} stays where it is" for part in parts if part.container for share in part.container.shares]
-    facts += [] if can_survive_node_failure(inventory, app.name, parts) else [describe_survival(inventory, app.name, parts)]
+    facts += [] if _can_survive(app.name, proposal) else [_describe_survival(app.name, proposal)]
     return f"{places}{''.join(nodes)}   {'; '.join(dict.fromkeys(facts))}".rstrip()
 
 
@@ -119,10 +120,19 @@ def _quote_sections(sections: str) -> list[str]:
     return ["", *(f"    {line}" for line in sections.splitlines())] if sections else []
 
 
+def _can_survive(app: str, proposal: Proposal) -> bool:
+    services = services_named(proposal.inventory, app)
+    return app not in proposal.images.obstacles and can_survive_node_failure(proposal.inventory, app, services)
+
+
+def _describe_survival(app: str, proposal: Proposal, *, with_loss: bool = True) -> str:
+    services = services_named(proposal.inventory, app)
+    obstacle = proposal.images.obstacles.get(app, "")
+    return describe_survival(proposal.inventory, app, services, with_loss=with_loss, obstacle=obstacle)
+
+
 def _describe_verdict(app: PlannedApp, proposal: Proposal, *, with_loss: bool) -> str:
-    services = services_named(proposal.inventory, app.name)
-    verdict = describe_survival(proposal.inventory, app.name, services, with_loss=with_loss)
-    verdict = app.add_doubts(verdict)
+    verdict = app.add_doubts(_describe_survival(app.name, proposal, with_loss=with_loss))
     return proposal.links.qualify_verdict(app.name, qualify_verdict(verdict, app.sites.decisions))
 
 
@@ -146,5 +156,5 @@ def build_candidate_json(candidate: Candidate, proposal: Proposal) -> dict[str, 
         "notes": [
             line for lines in (proposal.warnings, proposal.notes) for key in (name, "") for line in lines.get(key, ())
         ],
-        "survives": can_survive_node_failure(proposal.inventory, name, parts),
+        "survives": _can_survive(name, proposal),
     }

@@ -75,6 +75,23 @@ class FreeBytes(CommandRequest[int | None]):
         return int(number) if reply.code == 0 and number.isdecimal() else None
 
 
+class Architecture(CommandRequest[str]):
+    """Ask for the architecture of a node's system, such as `arm64`."""
+
+    timeout_s = ANSWER_S
+
+    def command(self) -> str:
+        return "dpkg --print-architecture"
+
+    def read(self, reply: Reply) -> str:
+        return "".join(reply.lines[-1:]).strip() if reply.code == 0 else ""
+
+
+def find_architectures(inventory: Inventory, path: Path) -> dict[str, str]:
+    """Return the architecture of each node that answers."""
+    return {node: name for node, name in _ask_members(inventory, path, Architecture()).items() if name}
+
+
 def find_ssd_nodes(inventory: Inventory, path: Path) -> frozenset[str]:
     """Return the nodes whose volumes would lie on an SSD. Those that do not answer are taken for cards."""
     return frozenset(name for name, is_ssd in _ask_members(inventory, path, IsOnSsd()).items() if is_ssd)
