@@ -60,7 +60,6 @@ UNNEEDED_KEYS = (
 LOGIN_LABEL = re.compile(r"(?:basic|digest)_?auth|auth\.basic", re.IGNORECASE)
 """Proxies take the hashes of passwords from such labels."""
 NAME = re.compile(r"\w[\w.-]*")
-GIT_URL = re.compile(r"https://[^/]+/([^/]+/[^/#]+?)(?:\.git)?(?:#.*)?")
 COMMAND_TOKEN = re.compile(
     r"""(?P<blank>[ \t\r\n]+) | (?P<operator>[;&|<>]) | '(?P<literal>[^']*+)' | "(?P<quoted>(?:[^"\\]|\\.)*+)"
     | (?P<plain> `(?:[^`\\]|\\.)*+` | \$\((?:[^()\\]|\\.)*+\) | \\. | [^'"`()\\])""",
@@ -144,14 +143,6 @@ def _ignores_pid_mode(section: Section, draft: ServiceDraft) -> bool:
     return bool(re.search(pattern, " ".join((*draft.plain_command, *variables))))
 
 
-def _is_built_from_upstream(section: Section, image: str) -> bool:
-    """Tell whether `build` is the URL of the repository after which the image is named in a registry."""
-    keys = section.peek()
-    context = keys.read_section("build").read_text("context") if keys.is_section("build") else keys.read_text("build")
-    repository = GIT_URL.fullmatch(context or "")
-    return bool(repository and re.fullmatch(rf"\w+\.[\w.]+/{re.escape(repository[1].lower())}(?:[:@].*)?", image))
-
-
 def _note_unread_labels(section: Section, draft: ServiceDraft) -> None:
     """Note each program that the labels address, once for the whole file."""
     for program, advice, weight in list_unread_labels(dict(draft.container.labels)):
@@ -167,7 +158,7 @@ def _note_local_image(name: str, section: Section, draft: ServiceDraft, stack: S
     policy = section.peek().read_text("pull_policy")
     has_owner = "/" in draft.image and not draft.image.startswith("localhost/")
     is_found = name in stack.target.part_images or expand_image_reference(draft.image) in stack.target.images
-    if is_found or (has_owner and policy == "always") or (not policy and _is_built_from_upstream(section, draft.image)):
+    if is_found or (has_owner and policy == "always"):
         section.mark_unneeded("build")
     elif is_built or policy == "never":
         fix = "Build it for the Pis' architecture, and push it"

@@ -42,7 +42,7 @@ def judge(capsys):
         ("image: nicolargo/glances, pid: host, ports: [80]", "", "✓", "only its own processes"),
         ("image: node-exporter, pid: host, command: --collector.processes, ports: [80]", "", "✓", "only its own processes"),
         ("image: ddclient}, web: {image: a", "", "!", "nobody can reach it"),
-        ("image: ghcr.io/me/bot, build: 'https://example.org/you/bot.git', ports: [80]", "", "✓", "If none has it"),
+        ("image: ghcr.io/you/bot, build: 'https://example.org/you/bot.git', ports: [80]", "", "✓", "If none has it"),
         (f"{WEB}, volumes: ['/run/podman/podman.sock:/var/run/docker.sock']", "", "✓", "has /run/podman/podman.sock"),
         (f"{WEB}, volumes: ['/var/run/tailscale/tailscaled.sock:/ts.sock']", "", "✓", "has /var/run/tailscale/"),
         (f"{WEB}, volumes: ['/var/lib/docker/containers:/logs:ro']", "", "✓", "/var/lib/docker"),
@@ -106,8 +106,7 @@ def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, mor
     [
         (f"{WEB}, devices: [/dev/net/tun]", "", "", {}),
         ("image: me/bot, build: ., pull_policy: always, ports: [80]", "", "", {}),
-        ("image: ghcr.io/you/bot:1, build: 'https://example.org/You/bot.git#main', ports: [80]", "", "", {}),
-        ("image: ghcr.io/you/bot, build: {context: 'https://example.org/you/bot'}, ports: [80]", "", "", {}),
+        ("image: ghcr.io/me/bot, build: ., ports: [80]", "", "", {"home.images.json": '{"ghcr.io/me/bot": "sha256:0"}'}),
         ("image: borgmatic}, prepare: {image: busybox", "", "", {}),
         (f"{WEB}, {GATEWAY}}}, agent: {{image: b, network_mode: host", "", "", {}),
         ("image: gitea/act_runner", "", "", {}),
