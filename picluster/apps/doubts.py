@@ -31,8 +31,11 @@ ESSENTIAL_VARIABLE = re.compile(r"(?:\w+_)?(?:ALLOWED_HOSTS|(?:DATABASE|DB|POSTG
 """Variables that templates leave empty, and without which a program may refuse clients or have no database."""
 TUNNEL_VARIABLE = re.compile(r"SUBNET|CIDR|WIREGUARD|^WG|VPN", re.IGNORECASE)
 HOST_VARIABLE = re.compile(r"HOST(?:NAME)?$|SERVER$|ADDR(?:ESS)?$", re.IGNORECASE)
-HOST_VALUE = re.compile(r"([a-z][\w-]*)(?::\d+)?")
-URL_VALUE = re.compile(r"[a-z][\w+:]*://(?:[^/\s]*@)?([a-z][\w-]*)(?::\d+)?(?:[/?].*)?")
+HOST_VALUE = re.compile(r"(?P<host>[a-z][\w-]*)(?P<port>:\d+)?")
+URL_VALUE = re.compile(rf"[a-z][\w+:]*://(?:[^/\s]*@)?{HOST_VALUE.pattern}(?:[/?].*)?")
+STORAGE_SCHEME = re.compile(r"(?:jdbc:)?(?:file|sqlite|unix|s3|gs)")
+"""In such a URL, a path or a bucket stands in the place of the host."""
+BACKEND_ROLES = (ImageRole.DATABASE, ImageRole.STORE)
 NO_HOSTS = ("localhost", "true", "false", "yes", "no", "on", "off", "none", "null", "auto")
 DATABASE_FOLDER = re.compile(r"/(?:var/lib|bitnami|data/db|opt/couchdb/data)(?:/.*)?")
 
@@ -44,6 +47,7 @@ def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
     for service in (service for service in inventory.services if service.app in apps):
         parts[service.app].append(service)
     hosts = {host for app in apps.values() for host in app.hosts}
+    nodes = [node.name for node in inventory.nodes]
     second_servers = _find_second_servers(inventory)
     for name, app in apps.items():
         doubts = [text for weight, text in second_servers.get(name, ()) if weight is Weight.DOUBTFUL]
@@ -51,7 +55,7 @@ def list_app_needs(inventory: Inventory, source: str) -> Iterator[AppNeeds]:
             doubts += _list_lost_jobs(app, service)
             if not app.origin:  # `add --from` has judged these by what Docker runs
                 doubts += _list_lost_addresses(app, service, inventory)
-                doubts += _list_unknown_hosts(app, service, hosts)
+                doubts += _list_unknown_hosts(app, service, hosts, nodes)
                 doubts += () if app.heaviest else _list_empty_variables(app, service)  # an unset one is in `heaviest`
         obstacles = (text for weight, text in second_servers.get(name, ()) if weight is Weight.DOES_NOT_WORK)
         yield AppNeeds(name, next(obstacles, ""), list_missing_files(app, source), tuple(dict.fromkeys(doubts)))
@@ -152,13 +156,31 @@ def _list_node_ports(service: Service) -> list[int]:
     return numbers + [ports.number for ports in get_network(service).unmanaged_ports if not ports.is_loopback]
 
 
-def _list_unknown_hosts(app: AppSource, service: Service, hosts: set[tuple[str, str]]) -> Iterator[str]:
+def _list_unknown_hosts(app: AppSource, service: Service, hosts: set[tuple[str, str]], nodes: list[str]) -> Iterator[str]:
     """Yield a doubt if a variable names a container that no app has. `hosts` has the networks and names of all."""
+    if service.container is None or service.container.uses_host_network:
+        return
     shared_networks = sorted({network for network, _ in app.hosts if not network.startswith(f"{app.project}_")})
-    own_names = {*NO_HOSTS, *(name for _, name in app.hosts), *(host.name for host in get_network(service).hosts)}
-    for variable, value in _read_variables(app, service).items() if shared_networks else ():
-        match = URL_VALUE.fullmatch(value) or (HOST_VARIABLE.search(variable) and HOST_VALUE.fullmatch(value))
-        if not match or match[1] in own_names or OWN_NAME_VARIABLE.search(variable):
+    known_names = {*NO_HOSTS, *nodes, *app.parts, *(name for _, name in app.hosts)}
+    known_names.update(host.name for host in get_network(service).hosts)
+    for variable, value in _read_variables(app, service).items():
+        host = _find_called_host(variable, value)
+        if not host or host in known_names or any((network, host) in hosts for network in shared_networks):
             continue
-        if not any((network, match[1]) in hosts for network in shared_networks):
-            yield f"{variable} names {match[1]}, which no app has in {' or '.join(shared_networks)}. Add that app too"
+        if shared_networks:
+            yield f"{variable} names {host}, which no app has in {' or '.join(shared_networks)}. Add that app too"
+        else:
+            yield f"{variable} names {host}, which is no container of the app. Add it, or write a full name or an address"
+
+
+def _find_called_host(variable: str, value: str) -> str:
+    """Return the host name without a domain that the variable tells a program to connect to, or an empty string."""
+    if OWN_NAME_VARIABLE.search(variable):
+        return ""
+    if url := URL_VALUE.fullmatch(value):
+        return url["host"] if url["port"] or not STORAGE_SCHEME.match(value) else ""
+    if HOST_VARIABLE.search(variable) and (match := HOST_VALUE.fullmatch(value)):
+        words = variable.lower().split("_")
+        is_backend = any(word in ("db", "database") or find_known_image(word).role in BACKEND_ROLES for word in words)
+        return match["host"] if match["port"] or words[-1].endswith("host") or is_backend else ""
+    return ""

@@ -91,6 +91,17 @@ def judge(capsys):
         (f"{WEB}, environment: {{NEXTCLOUD_TRUSTED_DOMAINS: 192.168.1.10}}", "", "✓", "there, write 192.168.1.60"),
         (f"{WEB}, {GATEWAY}, environment: {{UPSTREAM: 'host.docker.internal:81'}}", "", "✓", "whichever Pi runs it"),
         (f"{WEB}, networks: [front], environment: {{DB_HOST: postgres}}", FRONT, "✓", "DB_HOST names postgres"),
+        *(
+            (f"{WEB}, environment: ['{name}={value}']", "", "✓", f"{name} names cache, which is no container")
+            for name, value in (
+                ("REDIS_HOST", "cache"),
+                ("DB_HOSTNAME", "cache"),
+                ("BROKER_ADDR", "cache:1883"),
+                ("QUEUE_URL", "redis://:sesame@cache/0"),
+                ("API", "http://cache"),
+            )
+        ),
+        (f"{WEB}, environment: [REDIS_HOST=cache]}}, cache: {{image: b, profiles: [more]", "", "✓", "names cache"),
         (f"{WEB}, {JOB}", "", "✓", "[apps.news.timers.tidy]"),
         (f"{WEB}, {JOB}, devices: [/dev/ttyUSB0]", "", "!", "[apps.news.timers.tidy]"),
     ],
@@ -112,6 +123,12 @@ def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, mor
         ("image: gitea/act_runner", "", "", {}),
         ("image: me/plex-auto-languages", "", "", {}),
         (f"{WEB}, environment: [SMTP_URL=, DB_URL=sqlite:///a, ALLOWED_HOSTS=*]", "", "", {}),
+        (f"{WEB}, environment: [TS_HOSTNAME=mine, SERVER=gunicorn, A=s3://bucket/a, B=sqlite://data/a.db]", "", "", {}),
+        (f"{WEB}, environment: [MQTT_HOST=pi2, SMTP_HOST=mail.home, DB_HOST=localhost, SELF=http://news]", "", "", {}),
+        ("image: a, network_mode: host, environment: [MQTT_HOST=nas]", "", "", {}),
+        (f"{WEB}, environment: [DB_HOST=db]}}, b: {{image: b, container_name: db", "", "", {}),
+        (f"{WEB}, environment: [DB_HOST=db], links: ['b:db']}}, b: {{image: b", "", "", {}),
+        (f"{WEB}, environment: [DB_HOST=news-b-1]}}, b: {{image: b", "", "", {}),
         ("image: ddclient}, cache: {image: redis", "", "", {}),
         ("image: prom/node-exporter, pid: host, ports: [80]", "", "", {}),
         ("image: nicolargo/glances, pid: host, environment: [GLANCES_OPT=-w --disable-process], ports: [80]", "", "", {}),
