@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import IPv4Address
 
+from picluster.apps.compose.environment import SECRET_NAME
 from picluster.apps.compose.network import DOCKER_ADDRESS
 from picluster.apps.labels import list_scheduled_jobs
 from picluster.apps.missing_files import list_missing_files
@@ -99,8 +100,12 @@ def _read_variables(app: AppSource, service: Service) -> dict[str, str]:
 
 
 def _list_empty_variables(app: AppSource, service: Service) -> Iterator[str]:
+    """A database or a tunnel also needs the secrets that are named after it, such as MYSQL_PASSWORD or TUNNEL_TOKEN."""
+    known = find_known_image(service.container.image if service.container else "")
+    prefixes = (known.role.value, *known.names) if known.role in (ImageRole.DATABASE, ImageRole.TUNNEL) else ()
     for name, value in _read_variables(app, service).items():
-        if not value and ESSENTIAL_VARIABLE.fullmatch(name):
+        is_own_secret = name.lower().partition("_")[0] in prefixes and SECRET_NAME.search(name)
+        if not value and (is_own_secret or ESSENTIAL_VARIABLE.fullmatch(name)):
             yield f"{name} is empty. Set it, or delete it if the app does not need it"
 
 

@@ -31,7 +31,7 @@ from picluster.apps.compose.network import (
 from picluster.apps.compose.section import ConversionNotes, Section
 from picluster.apps.compose.service import read_service
 from picluster.apps.compose.shared_folders import add_image_volumes, add_volumes_from, merge_nested_volumes
-from picluster.apps.compose.site_ports import list_exposed_ports, read_labelled_containers
+from picluster.apps.compose.site_ports import list_exposed_ports, read_labelled_containers, read_unbuilt_middlewares
 from picluster.apps.compose.start_order import read_dependencies
 from picluster.apps.database_files import find_database_files
 from picluster.apps.routes.route import LabelledContainer
@@ -127,6 +127,7 @@ def convert_document(
     _complete_mounts(services, by_name, stack)
     join_networks(by_name, stack)
     labelled = read_labelled_containers(services, by_name, stack)
+    labelled += tuple(read_unbuilt_middlewares({name: keys for name, keys in all_services.items() if name not in services}))
     _bind_ports_to_floating_address(drafts, target)
     top.report_unread_keys({})
     notes.raise_if_any()

@@ -21,6 +21,7 @@ from picluster.inventory.value_reader import find_closest_match, format_key_path
 Reasons = Mapping[str, tuple[str, str]]
 """The reason and the advice for each key that is not carried over."""
 TRUE = ("true", "yes", "on", "y")
+PLAIN_VARIABLE = re.compile(r"\$(?:\{(?=\w+\}))?(\w+)")
 MOST_VALUES = 10_000
 MOST_CHARACTERS = 2_000_000
 HOME_FOLDERS = {"PWD": ".", "HOME": "~"}
@@ -163,6 +164,11 @@ class Section:
     def variables(self) -> Mapping[str, str]:
         """The variables of the file that has this section. An included file has a `.env` of its own."""
         return self.notes.document.included_variables.get(self.path[:2], self.notes.variables)
+
+    def list_empty_variables(self, key: str) -> list[str]:
+        """Return the variables that the key's value uses without a default, and that are set to nothing."""
+        names = PLAIN_VARIABLE.findall(str(self._content.get(key, "")).replace("$$", ""))
+        return [name for name in dict.fromkeys(names) if self.variables.get(name) == ""]
 
     def is_list(self, key: str) -> bool:
         return isinstance(self._content.get(key), list)

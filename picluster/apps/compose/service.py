@@ -10,7 +10,14 @@ from collections.abc import Mapping, Sequence
 from picluster.apps.compose.differences import Difference
 from picluster.apps.compose.draft import DeclaredFile, ServiceDraft, Stack, join_name_parts
 from picluster.apps.compose.durations_and_modes import parse_file_mode
-from picluster.apps.compose.environment import has_password, has_secret, is_secret, read_environment, replace_fixed_addresses
+from picluster.apps.compose.environment import (
+    SECRET_NAME,
+    has_password,
+    has_secret,
+    is_secret,
+    read_environment,
+    replace_fixed_addresses,
+)
 from picluster.apps.compose.health_check import read_health_check
 from picluster.apps.compose.mounts import read_mounts
 from picluster.apps.compose.network import note_declared_addresses
@@ -147,7 +154,7 @@ def _note_unread_labels(section: Section, draft: ServiceDraft) -> None:
     """Note each program that the labels address, once for the whole file."""
     for program, advice, weight in list_unread_labels(dict(draft.container.labels)):
         problem = f"nothing reads the labels for {program}"
-        if all(note.wrong != problem for note in section.notes.differences):
+        if all((note.wrong, note.mend) != (problem, advice) for note in section.notes.differences):
             section.notes.add_difference(section.path_of("labels"), problem, advice, weight)
 
 
@@ -186,6 +193,7 @@ def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         if len(arguments) == 1 and not section.is_list(key):
             arguments = _split_command_with_notes(section, key, arguments[0])
         draft.plain_command += arguments
+        _note_empty_secrets(section, key, stack)
         if not all(map(is_argument, arguments)):
             section.notes.add_mistake(section.path_of(key), "it has control characters", "Write a script, and mount that")
         elif arguments and key == "command":
@@ -197,6 +205,14 @@ def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
             section.notes.add_difference(
                 section.path_of(key), problem, "Let the program read it from a variable or a file, if it can"
             )
+
+
+def _note_empty_secrets(section: Section, key: str, stack: Stack) -> None:
+    """Note each secret that a command takes from `.env`, where it is left empty as in a template."""
+    for name in section.list_empty_variables(key):
+        if SECRET_NAME.search(name) and not stack.target.has_run:
+            fix = f"Set it in .env, or write ${{{name}:-}} if the {key} works without it"
+            section.notes.add_difference(section.path_of(key), f"{name} is empty", fix, Weight.DOUBTFUL)
 
 
 def _hide_passwords(section: Section, draft: ServiceDraft, stack: Stack) -> None:

@@ -102,6 +102,8 @@ def judge(capsys):
             )
         ),
         (f"{WEB}, environment: [REDIS_HOST=cache]}}, cache: {{image: b, profiles: [more]", "", "✓", "names cache"),
+        (f"{WEB}, labels: [my.a.enable=true, my.a.80.domain=news.example.org]", "", "✓", "add a site for news.example.org"),
+        (f"{WEB}, labels: [virtual.host=news.home]", "", "✓", "add a site for news.home"),
         (f"{WEB}, {JOB}", "", "✓", "[apps.news.timers.tidy]"),
         (f"{WEB}, {JOB}, devices: [/dev/ttyUSB0]", "", "!", "[apps.news.timers.tidy]"),
     ],
@@ -129,6 +131,7 @@ def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, mor
         (f"{WEB}, environment: [DB_HOST=db]}}, b: {{image: b, container_name: db", "", "", {}),
         (f"{WEB}, environment: [DB_HOST=db], links: ['b:db']}}, b: {{image: b", "", "", {}),
         (f"{WEB}, environment: [DB_HOST=news-b-1]}}, b: {{image: b", "", "", {}),
+        (f"{WEB}, labels: [glance.url=news.home, logs.host=news]", "", "", {}),
         ("image: ddclient}, cache: {image: redis", "", "", {}),
         ("image: prom/node-exporter, pid: host, ports: [80]", "", "", {}),
         ("image: nicolargo/glances, pid: host, environment: [GLANCES_OPT=-w --disable-process], ports: [80]", "", "", {}),
@@ -291,3 +294,29 @@ def test_a_missing_file_is_named_even_if_it_may_be_written(desk, capsys, name, i
     desk.write({f"side/{name}": "{}"} if is_there else {})
     assert main(["services", "add", "./side", "--yes"]) == 0
     assert (f"but there is no {name}" in " ".join(capsys.readouterr().out.split())) is is_doubted
+
+
+@pytest.mark.parametrize(
+    ("keys", "is_doubted"),
+    [
+        ("image: cloudflared, command: 'run --token ${MY_TOKEN}'", True),
+        (f"{WEB}, entrypoint: [a, '--key=$MY_TOKEN']", True),
+        ("image: cloudflared, environment: ['TUNNEL_TOKEN=$MY_TOKEN']", True),
+        ("image: mariadb, ports: [3306], volumes: ['./db:/db'], env_file: .env", True),
+        ("image: postgres, ports: [5432], volumes: ['./db:/db'], env_file: .env", False),
+        (f"{WEB}, env_file: .env, command: 'a $FLAGS ${{MY_TOKEN:-}} $$MY_TOKEN'", False),
+    ],
+)
+def test_an_empty_secret_is_doubted_where_a_program_needs_it(desk, capsys, keys, is_doubted):
+    write_service(desk, keys).write({"news/.env": "MY_TOKEN=\nMYSQL_ROOT_PASSWORD=\nFLAGS=\n"})
+    verdict = judge(capsys)
+    assert (verdict[0], " is empty" in verdict) == ("✓", is_doubted), verdict
+
+
+def test_a_middleware_of_a_service_that_has_to_be_built_is_found(desk, capsys):
+    guard = "traefik.enable=true, traefik.http.middlewares.m.ipallowlist.sourcerange=10.0.0.0/8"
+    router = "'traefik.http.routers.a.rule=Host(`a.home`)', traefik.http.routers.a.middlewares=m"
+    write_service(desk, f"{WEB}, labels: [{router}]}}, bot: {{build: ., labels: [{guard}]", app="side")
+    assert main(["services", "add", "./side", "--yes"]) == 0
+    assert 'allow = ["10.0.0.0/8"]' in desk.path.read_text()
+    assert "cannot become a site" not in capsys.readouterr().out

@@ -103,7 +103,13 @@ def test_a_key_is_translated_or_reported(parents, key, value):
         ("homepage.group", "homepage"),
         ("tsdproxy.enable", "tsdproxy"),
         ("some.tool.enabled", "some.tool"),
+        ("myproxy.8080.health", "myproxy"),
+        ("com.example.logs.tag", "com.example"),
+        ("logging", "logging"),
         ("org.opencontainers.image.title", None),
+        ("com.example.description", None),
+        ("maintainer", None),
+        ("caddy_1.tls", None),
         ("traefik.enable", None),
     ],
 )
