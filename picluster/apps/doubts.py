@@ -144,7 +144,9 @@ def _list_calls_to_the_machine(service: Service, settings: str, inventory: Inven
     for host in (host for host in get_network(service).hosts if host.address == GATEWAY):
         neighbours = inventory.services_of(service.address or "")
         if called_ports := set(map(int, re.findall(rf"{re.escape(host.name)}:(\d{{1,5}})\b", settings))):
-            is_answered = called_ports <= {number for other in neighbours for number in _list_node_ports(other)}
+            is_answered = called_ports <= {number for other in neighbours for number in _list_node_ports(other)} or any(
+                other.app == service.app and other.container and other.container.uses_host_network for other in neighbours
+            )
         else:
             is_answered = any(
                 _list_node_ports(other) or (other.container and other.container.uses_host_network)

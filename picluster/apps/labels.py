@@ -26,7 +26,7 @@ NEEDS_NO_READER = re.compile(
 )
 """The labels that become sites, and those that only describe the container."""
 SWITCH = re.compile(r"(.+)[._](?:enabled?|schedule|cron)")
-NAMESPACE = re.compile(r"(?:[a-z]{2,3}\.(?=.*\.))?[^.]*")
+NAMESPACE = re.compile(r"(?:[a-z]{2,3}\.)?[^.]*")
 """The first word of a label, or the first two of a reversed domain."""
 HOST_LABEL = re.compile(r".*[._-](?:(?:sub)?domain|host(?:name)?|fqdn)s?")
 HOST_NAME = re.compile(r"(?:[a-z0-9-]+\.)+[a-z][a-z0-9-]*", re.IGNORECASE)

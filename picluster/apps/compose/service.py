@@ -8,6 +8,7 @@ from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Mapping, Sequence
 
 from picluster.apps.compose.differences import Difference
+from picluster.apps.compose.document import PROJECT_VARIABLE
 from picluster.apps.compose.draft import DeclaredFile, ServiceDraft, Stack, join_name_parts
 from picluster.apps.compose.durations_and_modes import parse_file_mode
 from picluster.apps.compose.environment import (
@@ -24,7 +25,7 @@ from picluster.apps.compose.network import note_declared_addresses
 from picluster.apps.compose.options import read_options
 from picluster.apps.compose.ports import read_ports
 from picluster.apps.compose.resources import read_resources
-from picluster.apps.compose.section import Reasons, Section
+from picluster.apps.compose.section import HOME_FOLDERS, Reasons, Section
 from picluster.apps.compose.start_order import read_lifecycle
 from picluster.apps.labels import list_unread_labels
 from picluster.core.frozen import replace
@@ -36,6 +37,7 @@ from picluster.core.model.containers import (
     Network,
     NetworkMode,
     PodmanOption,
+    is_within,
 )
 from picluster.inventory.apps import Weight
 from picluster.inventory.images.known_images import find_known_image
@@ -67,6 +69,7 @@ UNNEEDED_KEYS = (
 LOGIN_LABEL = re.compile(r"(?:basic|digest)_?auth|auth\.basic", re.IGNORECASE)
 """Proxies take the hashes of passwords from such labels."""
 NAME = re.compile(r"\w[\w.-]*")
+TUNNEL_DEVICE = "/dev/net/tun"
 COMMAND_TOKEN = re.compile(
     r"""(?P<blank>[ \t\r\n]+) | (?P<operator>[;&|<>]) | '(?P<literal>[^']*+)' | "(?P<quoted>(?:[^"\\]|\\.)*+)"
     | (?P<plain> `(?:[^`\\]|\\.)*+` | \$\((?:[^()\\]|\\.)*+\) | \\. | [^'"`()\\])""",
@@ -126,8 +129,10 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     read_mounts(section, draft, stack)
     _read_configs_and_secrets(section, draft, stack)
     read_environment(section, draft, stack)
+    _note_unfilled_template(section, stack)
     read_devices(section, draft)
     read_options(section, draft, stack)
+    _note_missing_tunnel_device(section, draft)
     read_resources(section, draft)
     read_lifecycle(name, section, draft, stack)
     read_health_check(name, section, draft, stack)
@@ -213,6 +218,15 @@ def _note_empty_secrets(section: Section, key: str, stack: Stack) -> None:
         if SECRET_NAME.search(name) and not stack.target.has_run:
             fix = f"Set it in .env, or write ${{{name}:-}} if the {key} works without it"
             section.notes.add_difference(section.path_of(key), f"{name} is empty", fix, Weight.DOUBTFUL)
+
+
+def _note_unfilled_template(section: Section, stack: Stack) -> None:
+    """One empty variable may be optional, but a `.env` without any value has not been filled in."""
+    is_filled = any(value for name, value in section.variables.items() if name not in (*HOME_FOLDERS, PROJECT_VARIABLE))
+    for name in () if is_filled or stack.target.has_run else section.list_empty_variables("environment")[:1]:
+        problem = f"{name} is empty, like all variables in .env"
+        fix = f"Fill in that file, or write ${{{name}:-}} if the app works without it"
+        section.notes.add_difference(section.path_of("environment"), problem, fix, Weight.DOUBTFUL)
 
 
 def _hide_passwords(section: Section, draft: ServiceDraft, stack: Stack) -> None:
@@ -383,6 +397,20 @@ def read_devices(section: Section, draft: ServiceDraft) -> None:
         draft.devices.append(device.source)
         if device.permissions or device.target not in ("", device.source):
             draft.container = replace(draft.container, devices=(*draft.container.devices, device))
+
+
+def _note_missing_tunnel_device(section: Section, draft: ServiceDraft) -> None:
+    """Under Docker, many VPN images create the device themselves. See `Difference.NO_MKNOD`."""
+    container = draft.container
+    capabilities = {name.upper().removeprefix("CAP_") for name in container.added_capabilities}
+    if "NET_ADMIN" not in capabilities or "MKNOD" in capabilities or container.is_privileged:
+        return
+    sources = (*draft.devices, *(mount.path for mount in draft.mounts if not mount.volume))
+    settings = " ".join((*draft.environment, *draft.environment.values())).lower()
+    if ("vpn" in draft.image or "openvpn" in settings) and not any(is_within(TUNNEL_DEVICE, path) for path in sources):
+        problem = f"a container cannot create {TUNNEL_DEVICE}, which OpenVPN needs"
+        fix = "Add it to devices, and set the image not to create it"
+        section.notes.add_difference(section.path_of("cap_add"), problem, fix, Weight.DOUBTFUL)
 
 
 def _note_database_without_volume(section: Section, draft: ServiceDraft, stack: Stack) -> None:

@@ -104,6 +104,8 @@ def judge(capsys):
         (f"{WEB}, environment: [REDIS_HOST=cache]}}, cache: {{image: b, profiles: [more]", "", "✓", "names cache"),
         (f"{WEB}, labels: [my.a.enable=true, my.a.80.domain=news.example.org]", "", "✓", "add a site for news.example.org"),
         (f"{WEB}, labels: [virtual.host=news.home]", "", "✓", "add a site for news.home"),
+        ("image: me/torrent-vpn, cap_add: [NET_ADMIN], ports: [80]", "", "✓", "cannot create /dev/net/tun"),
+        (f"{WEB}, cap_add: [CAP_NET_ADMIN], environment: [TYPE=openvpn]", "", "✓", "cannot create /dev/net/tun"),
         (f"{WEB}, {JOB}", "", "✓", "[apps.news.timers.tidy]"),
         (f"{WEB}, {JOB}, devices: [/dev/ttyUSB0]", "", "!", "[apps.news.timers.tidy]"),
     ],
@@ -132,6 +134,17 @@ def test_what_may_keep_it_from_working_is_in_the_verdict(desk, capsys, keys, mor
         (f"{WEB}, environment: [DB_HOST=db], links: ['b:db']}}, b: {{image: b", "", "", {}),
         (f"{WEB}, environment: [DB_HOST=news-b-1]}}, b: {{image: b", "", "", {}),
         (f"{WEB}, labels: [glance.url=news.home, logs.host=news]", "", "", {}),
+        *(
+            (f"image: openvpn, cap_add: [NET_ADMIN{more}, ports: [80]", "", "", {})
+            for more in (
+                "], devices: [/dev/net/tun]",
+                "], volumes: ['/dev/net:/dev/net']",
+                "], privileged: true",
+                ", MKNOD]",
+            )
+        ),
+        ("image: wireguard, cap_add: [NET_ADMIN], environment: [VPN_PORT=1], ports: [80]", "", "", {}),
+        (f"{WEB}, {GATEWAY}, command: 'host.docker.internal:81'}}, b: {{image: b, network_mode: host", "", "", {}),
         ("image: ddclient}, cache: {image: redis", "", "", {}),
         ("image: prom/node-exporter, pid: host, ports: [80]", "", "", {}),
         ("image: nicolargo/glances, pid: host, environment: [GLANCES_OPT=-w --disable-process], ports: [80]", "", "", {}),
@@ -311,6 +324,14 @@ def test_an_empty_secret_is_doubted_where_a_program_needs_it(desk, capsys, keys,
     write_service(desk, keys).write({"news/.env": "MY_TOKEN=\nMYSQL_ROOT_PASSWORD=\nFLAGS=\n"})
     verdict = judge(capsys)
     assert (verdict[0], " is empty" in verdict) == ("✓", is_doubted), verdict
+
+
+@pytest.mark.parametrize(
+    ("value", "text", "is_doubted"), [("$UPS", "", True), ("$UPS", "TZ=UTC", False), ("${UPS:-a}", "", False)]
+)
+def test_an_env_file_without_any_value_is_taken_for_a_template(desk, capsys, value, text, is_doubted):
+    write_service(desk, f"{WEB}, environment: ['A={value}']").write({"news/.env": f"UPS=\nLOGIN=\n{text}"})
+    assert ("UPS is empty, like all variables in .env" in judge(capsys)) is is_doubted
 
 
 def test_a_middleware_of_a_service_that_has_to_be_built_is_found(desk, capsys):

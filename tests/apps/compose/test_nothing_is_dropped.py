@@ -106,6 +106,7 @@ def test_a_key_is_translated_or_reported(parents, key, value):
         ("myproxy.8080.health", "myproxy"),
         ("com.example.logs.tag", "com.example"),
         ("logging", "logging"),
+        ("com.logging", "com.logging"),
         ("org.opencontainers.image.title", None),
         ("com.example.description", None),
         ("maintainer", None),
