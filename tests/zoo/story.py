@@ -59,6 +59,7 @@ class Story:
     def add(self):
         put_files(self.app, self.folder)
         answers = f"--set name={self.name} --set address={ADDRESS} --set keep={KEEP_S}s"
+        self.owner.asks("run -- true", 0)  # `add` asks only Pis that were logged in to, and takes others for arm64
         said = self.owner.asks(f"services add ./{self.name} {answers} --yes", 0)
         assert f"✓ {self.name} can fail over" in said
         self.inventory.write_text(f'{self.inventory.read_text()}\n[backup]\nto = "pi3"\n')
