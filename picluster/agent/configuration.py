@@ -154,7 +154,7 @@ def read_node_settings(path: Path) -> NodeSettings:
 
 def _read_root_table(path: Path) -> Table:
     """Parse the agent's configuration file, and return its top-level TOML table."""
-    text = normalize_toml_text(read_file(path, "Name the agent's configuration file with --config").text)
+    text = normalize_toml_text(read_file(path, "Specify the agent's config file with --config").text)
     return Table(Findings(str(path), text, CONFIGURATION_KEYS), parse_toml(text, str(path)))
 
 
@@ -227,7 +227,7 @@ def _read_hosts(root: Table) -> tuple[str, ...]:
             hosts.append(str(ipaddress.ip_address(host)))
         except ValueError:
             root.add(
-                "hosts", f"{quote_value(host)} is not an IP address", f"Write addresses of this machine, such as {example}"
+                "hosts", f"{quote_value(host)} is not an IP address", f"Use this machine's addresses, such as {example}"
             )
     return tuple(hosts)
 
@@ -240,7 +240,7 @@ def _read_loopback_ports(root: Table, section: Table, mode: Mode, inventory: Inv
     ports = section.read_integer_table("ports", 1, 65_535, "{ web = 18080 }")
     if mode is Mode.KERNEL:
         if "loopback" in root:
-            root.add("loopback", 'it has no effect unless mode = "loopback"', "Leave it out, or change the mode")
+            root.add("loopback", 'it has no effect unless mode = "loopback"', "Remove it, or change the mode")
         return {}
     names = tuple(floating.name for floating in inventory.configuration.addresses) if inventory else tuple(ports)
     for name in ports:

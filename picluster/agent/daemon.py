@@ -398,7 +398,7 @@ class Agent:
         changed = self.settings.fixed_at_start.items() - settings.fixed_at_start.items()
         if changed:
             raise TransitionError(
-                f"{', '.join(sorted(setting for setting, _ in changed))} changed: restart the agent for that"
+                f"{', '.join(sorted(setting for setting, _ in changed))} changed: restart the agent to apply it"
             )
         self.member.check_step(self.member.configuration, settings.inventory.configuration)
         self._pending_settings = settings

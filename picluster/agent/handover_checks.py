@@ -72,7 +72,7 @@ class HandoverChecks:
         if not services or (successor and self._forced_targets.get(address) == successor):
             return ""
         if not successor:
-            return f"no other node can take {address} over"
+            return f"no other node can take over {address}"
         if without_data := next((service for service in services if service.describe_missing_data(successor)), None):
             return f"{successor} cannot run {without_data.name}: {without_data.describe_missing_data(successor)}"
         return describe_refusal(self._take_snapshot(), address, successor)

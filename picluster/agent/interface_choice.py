@@ -117,7 +117,7 @@ def find_own_floating_addresses(
     still offers it. An agent adds addresses without a network."""
     own = {address.ip: link.name for link in interfaces for address in link.addresses if address.network.num_addresses > 1}
     return {
-        floating.name: f"{own[floating.address]} has the floating {floating.address} as its own, by DHCP or a setting"
+        floating.name: f"{own[floating.address]} has the floating IP {floating.address} as its own, by DHCP or static"
         for floating in addresses
         if floating.address in own
     }
@@ -206,7 +206,7 @@ class AddressInterfaces:
     def list_notices(self) -> tuple[str, ...]:
         """Return a sentence for each address that goes on another interface than the inventory names."""
         return tuple(
-            f"{floating.name} uses {floating.interface} here: {configured}, which the inventory names, cannot carry it"
+            f"{floating.name} uses {floating.interface} here: the configured {configured} cannot carry it"
             for floating in self._floating_by_name.values()
             if floating.priority_of(self._node) is not None
             and (configured := self._configured_interfaces[floating.name]) not in (AUTO, floating.interface)

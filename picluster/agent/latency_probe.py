@@ -142,7 +142,7 @@ class LatencyMeter:
         The call returns at once, and the measurement lasts for `seconds`.
         """
         if self._current is not None:
-            raise ValueError("another measurement runs on this node; try again when it has ended")
+            raise ValueError("another measurement is running on this node; try again later")
         task = plan_measurement(self._messenger.identity.node, inventory.cluster, inventory.configuration)
         self._current = LatencyProbe(task, seconds, self._clock.now_ns(), listener)
 

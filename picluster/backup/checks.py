@@ -44,8 +44,8 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
     for place, damage in damages.items():
         yield warning(f"the backups at {place} failed their check", damage)
     if inventory.backup.node and not inventory.backup.also:
-        fix = 'A surge, fire or theft would lose it all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
-        yield hint("every copy of the data and every backup is in these Pis", fix)
+        fix = 'A surge, fire or theft could take it all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
+        yield hint("every copy of the data and every backup is on these Pis", fix)
     now_s = median_low([patient.asked_s or patient.facts.clock_s for patient in evidence.patients] or [0.0])
     views = [view for patient in evidence.patients if patient.snapshot for view in patient.snapshot.services]
     for service in services:
@@ -65,7 +65,7 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
             yield warning(text, "Then try again", f"picluster backup {service.app_name}{inventory_option}")
         if _has_data_only_on_backup_node(inventory, service) and not inventory.backup.also:
             text = f"the backup of {service.app_name} is on the node that has its data, {inventory.backup.node}"
-            yield warning(text, "If that card fails, both are lost. Name another node, or a disk, in [backup]")
+            yield warning(text, "If that card fails, both are lost. Set another node, or a disk, in [backup]")
 
 
 def _judge_service_record(name: str, record: Record, now_s: float, inventory_option: str) -> Iterator[Finding]:

@@ -44,12 +44,12 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
         return None
     to = section.read_string("to", quote_value(nodes[-1] if nodes else "pi3"), required=True)
     if to == "":
-        section.warn("to", "it is empty, so nothing is backed up", "Name a node, a directory or a restic repository")
+        section.warn("to", "it is empty, so nothing is backed up", "Use a node, a directory or a restic repository")
     elif to:
         _check_target(section, "to", to, nodes)
     also = section.read_string("also", '"rest:https://nas.lan/home"') or ""
     if also and (also == to or Backup(also).node):
-        fix = 'Name a disk such as "/mnt/usb", or a restic repository such as "rest:https://nas.lan/home"'
+        fix = 'Use a disk such as "/mnt/usb", or a restic repository such as "rest:https://nas.lan/home"'
         section.add(
             "also", f"{quote_value(also)} is {'the first place too' if also == to else 'not a disk or a server'}", fix
         )
@@ -58,7 +58,7 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
     _warn_of_places(section, {"to": to or "", "also": also}, services)
     at = section.read_string("at", quote_value(DEFAULTS.at)) or DEFAULTS.at
     if not TIME_OF_DAY.fullmatch(at):
-        section.add("at", f"{quote_value(at)} is not a time of day", f"Write one such as {quote_value(DEFAULTS.at)}")
+        section.add("at", f"{quote_value(at)} is not a time of day", f"Use one such as {quote_value(DEFAULTS.at)}")
     days, weeks, months = (
         section.read_integer(key, minimum, MOST_VERSIONS, default)
         for key, minimum, default in (
@@ -72,7 +72,7 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
     for name in without:
         if name not in names:
             fix = suggest_option(name, names) if names else "Delete the line"
-            section.add("without", f"{quote_value(name)} names no service", fix)
+            section.add("without", f"{quote_value(name)} lists no service", fix)
     services_by_app = {name: [service.name for service in services if service.app == name] for name in without}
     without = tuple(part for name in without for part in services_by_app[name] or [name])
     return Backup(to, at, days, weeks, months, without, also) if to else None
@@ -87,18 +87,18 @@ def _check_target(section: Table, key: str, target: str, nodes: Sequence[str]) -
             section.add(key, f"{quote_value(target)} is not a node", suggest_option(target, nodes))
     elif target.startswith("/"):
         if not is_path(target) or not target.strip("/"):
-            section.add(key, f"{quote_value(target)} is not a directory path", 'Write one such as "/mnt/usb"')
+            section.add(key, f"{quote_value(target)} is not a directory path", 'Use one such as "/mnt/usb"')
     elif kind not in KINDS or not rest or not target.isprintable() or " " in target:
-        fix = 'Name a node, a directory such as "/mnt/usb", or a restic repository such as "rest:https://nas.lan/home"'
+        fix = 'Use a node, a directory such as "/mnt/usb", or a restic repository such as "rest:https://nas.lan/home"'
         section.add(key, f"{quote_value(target)} is not a place for backups", fix)
     elif (host := _parse_netloc(rest)) is None:
         section.add(key, f"{quote_value(target)} has no valid host", "Write an IPv6 address in brackets, such as [fd00::1]")
     elif ":" in host.rpartition("@")[0] or (kind == "rest" and UNESCAPED_LOGIN.match(rest)):
-        fix = "Leave it out here, and write RESTIC_REPOSITORY=… with it into backup/environment in the secrets folder"
+        fix = "Remove it here, and put it in RESTIC_REPOSITORY=… in backup/environment in the secrets folder"
         section.add(key, "it contains a password, and every node has a copy of this file", fix)
     elif not REPOSITORY_FORMS[kind][0].fullmatch(rest):
         section.warn(
-            key, "restic cannot read this place", f"Write one such as {quote_value(f'{kind}:{REPOSITORY_FORMS[kind][1]}')}"
+            key, "restic cannot read this place", f"Use one such as {quote_value(f'{kind}:{REPOSITORY_FORMS[kind][1]}')}"
         )
 
 
@@ -109,10 +109,12 @@ def _warn_of_places(section: Table, places: Mapping[str, str], services: Sequenc
     """
     normalised_places = {key: posixpath.normpath(re.sub("/+", "/", place)) for key, place in places.items() if place}
     if len(normalised_places) > len({*normalised_places.values()}) and places["to"] != places["also"]:
-        section.warn("also", "this is the same as the first destination", "Name another disk or server")
+        section.warn("also", "this is the same as the first destination", "Use another disk or server")
     for key, place in normalised_places.items():
         for volume in {volume for service in services for volume in service.volumes if is_within(place, volume.path)}:
-            section.warn(key, f"it is inside the volume {volume.name}, and is lost with that", "Name another disk or server")
+            section.warn(
+                key, f"it is inside the volume {volume.name}, and would be lost with it", "Use another disk or server"
+            )
 
 
 def _parse_netloc(url: str) -> str | None:

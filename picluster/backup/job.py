@@ -189,7 +189,7 @@ class BackupJob:
             notes.append(f"this version is marked: {', '.join(doubts)}. If data is missing, restore an earlier one")
         if earlier_versions and earlier_versions[-1].time_s > read_s + CLOCK_TOLERANCE_S:
             notes.append(
-                f"the previous version has a later date: the clock of {dependencies.name} is wrong, or one was wrong then"
+                f"the previous version has a later date: the clock of {dependencies.name} is wrong, or a clock was then"
             )
         total_bytes = int(summary.get("total_bytes_processed", 0))
         for path in paths:
@@ -242,9 +242,7 @@ class BackupJob:
         store, `arguments` further options for restic, and `number` is the version's number. If the service cannot be paused,
         nothing is stored.
         """
-        warning = (
-            "some files changed while they were read. If that is a database, give the service a dump (docs/guides/backup.md)"
-        )
+        warning = "some files changed during the backup. For a database, give the service a dump (docs/guides/backup.md)"
         with self._pause_group(service) as is_paused:
             if not is_paused():
                 return warning
@@ -384,7 +382,7 @@ class BackupJob:
             if self.place not in places and (places or not dependencies.has_backups()):
                 return {}
             fix = "Bring it back, or create an empty one with picluster backup --new-repository"
-            raise BackupError(f"the repository at {self.place} has vanished, with all its versions. {fix}") from error
+            raise BackupError(f"the repository at {self.place} is gone, with all its versions. {fix}") from error
         if self.place not in places:
             dependencies.write_place(self.place, PlaceRecord())
         snapshots_by_key: dict[tuple[str, str], list[Message]] = {}

@@ -53,7 +53,7 @@ ERRORS = (
         "wrong password",
         BackupError,
         "the repository at {place} was made with another password",
-        "Put that one back into backup/password in the secrets folder, and run picluster up; or name another destination",
+        "Put that one back into backup/password in the secrets folder, and run picluster up; or set another destination",
     ),
     (
         "no space left|SSH_FX_FAILURE|disk quota",

@@ -63,7 +63,7 @@ def choose_target_volumes(service: Service, version: Version, into: Mapping[str,
         return {unassigned_paths[0]: free_volumes[0]}
     if unassigned_paths and free_volumes:
         option = f"--into {unassigned_paths[0]}="
-        fix = f"Name its volume with {option}{free_volumes[0].name}, or leave it out with {option}"
+        fix = f"Choose its volume with {option}{free_volumes[0].name}, or skip it with {option}"
         raise DoesNotFitError(
             f"this version has {unassigned_paths[0]}, which is not a volume of {service.name} any more. {fix}"
         )
@@ -107,7 +107,7 @@ class Restorer:
         if not plan.beside:
             free_space = _format_megabytes(self._data.measure_room(target))
             problem = f"{target} has {free_space} free, and the data needs {_format_megabytes(sum(plan.bytes.values()))}"
-            raise BackupError(f"{problem}. Free space there, or name a larger disk")
+            raise BackupError(f"{problem}. Free space there, or use a larger disk")
         for path in plan.bytes:
             self._restore_path(plan, path, target)
         return sum(self._data.count_content(Volume("", f"{target}{path}", ())).files for path in plan.bytes)

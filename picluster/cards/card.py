@@ -114,7 +114,7 @@ class Card:
         if not PRIVATE_KEY.fullmatch(self.host_key.private):
             raise ImageError(f"the private host key for {self.node} is not in OpenSSH's format. Delete it to make a new one")
         if self.user == "root":
-            raise ImageError("the login of a card cannot be root. Set another user in [access]")
+            raise ImageError("a card's user cannot be root. Set another user in [access]")
         if self.wifi is not None and self.wifi_country is None:
             raise ImageError("Wi-Fi stays off on a Pi without a country. Set wifi_country in [system]")
 

@@ -13,7 +13,7 @@ def describe_imager_steps(node: str, file: str) -> list[str]:
         f'Operating system: choose "Use custom", at the end of the list, and open {file}',
         "Storage: choose the card. Check its size, since all data on it will be lost.",
         "If Imager offers customisation, skip it: the image has its name, user and keys already.",
-        "Write. If the computer then offers to format or initialise the card, refuse.",
+        "Write. If the computer then offers to format or initialise the card, decline.",
         f"Put the card into {node}, and switch it on.",
     )
     return [f"The card of {node}:", *(f"  {number}. {step}" for number, step in enumerate(steps, 1))]

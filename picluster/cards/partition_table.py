@@ -37,7 +37,7 @@ def locate_boot_partition(first_sector: bytes) -> BootPartition:
     Raises ImageError if there is no MBR, or the partition is not FAT.
     """
     if len(first_sector) < SECTOR or first_sector[SECTOR - len(MBR_SIGNATURE) : SECTOR] != MBR_SIGNATURE:
-        raise ImageError("this is not an image of a card: it has no partition table. Is it complete, and decompressed?")
+        raise ImageError("this is not an SD card image: it has no partition table. Is it complete, and decompressed?")
     kind = first_sector[TABLE_OFFSET + 4]
     start_sector, sectors = struct.unpack_from("<II", first_sector, TABLE_OFFSET + 8)
     if kind == GPT_PROTECTIVE_TYPE:

@@ -69,7 +69,7 @@ class Recipe:
             raise ImageError(
                 f"{self.key} expects an image that is customised by {self.mechanism.value}, this one is by "
                 f"{detected_mechanism.value} ({describe_boot_files(files)}). "
-                "Name the right recipe, or the image as a local file"
+                "Use the right recipe, or the image as a local file"
             )
         return detected_mechanism
 

@@ -142,9 +142,9 @@ def require_writable_disk(all_disks: Collection[Disk], path: str) -> Disk:
                 raise ImageError(f"{path} cannot be written: {disk.refusal}")
             return disk
         if any(part.path == path for part in disk.parts):
-            raise ImageError(f"{path} is part of {disk.path}. A card is written as a whole: name {disk.path}")
+            raise ImageError(f"{path} is part of {disk.path}. A card is written as a whole: use {disk.path}")
     writable_paths = ", ".join(disk.path for disk in all_disks if not disk.refusal) or "none"
-    raise ImageError(f"no disk {path} found. Disks that may be written: {writable_paths}")
+    raise ImageError(f"no disk {path} found. Writable disks: {writable_paths}")
 
 
 # ── reading ─────────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -19,7 +19,7 @@ from picluster.inventory.commands.inventory_option import ENVIRONMENT, find_inve
 
 WIDTH = 79
 MOST_PROBLEM_LINES = 8
-FURTHER_HELP = "More verbs: picluster help      The manual: picluster docs"
+FURTHER_HELP = "More commands: picluster help      The manual: picluster docs"
 BEGINNING = {
     "Try it without a Pi": {"picluster demo": "pull the plug of a virtual Pi, and watch"},
     "Set up your Pis": {
@@ -42,7 +42,7 @@ NEXT_COMMANDS = {
     "status": "show all apps, Pis and problems",
     "status NAME": "show the state of one of them",
     "doctor": "find the causes, and their fixes",
-    "check": "list all mistakes of the inventory",
+    "check": "list all errors in the inventory",
     "new NAME": "create them, if the cluster is new",
     "docs lost": "read what to do if they are lost",
 }
@@ -73,7 +73,7 @@ def _describe_this_folder() -> list[str]:
     if len(paths) == 1:
         secrets = paths[0].with_suffix(".secrets")
         return [
-            _wrap(f"The Pis of {paths[0]} cannot be asked without its keys, the folder {secrets}."),
+            _wrap(f"The Pis of {paths[0]} cannot be reached without its keys in {secrets}."),
             _offer("new NAME", "docs lost"),
         ]
     return [PURPOSE, *format_sections(BEGINNING), "If you have a cluster already, go to the folder of its inventory."]
@@ -89,7 +89,7 @@ def _describe_cluster(path: Path) -> list[str]:
     except InventoryError as error:
         mistakes = _format_problems([str(mistake) for mistake in error.mistakes])
         return [
-            _wrap(f"{path} has to be corrected. What runs on the Pis is not affected."),
+            _wrap(f"{path} has errors. What runs on the Pis is not affected."),
             mistakes,
             _offer("check", "status"),
         ]

@@ -8,7 +8,7 @@ from itertools import islice
 from picluster.cli.verbs import COMPOSE_WORDS, EVERYDAY, GROUPS, VERBS
 from picluster.core.texts.layout import format_table
 
-USAGE = "usage: picluster VERB …   (picluster VERB --help)"
+USAGE = "usage: picluster COMMAND …   (picluster COMMAND --help)"
 PURPOSE = "picluster keeps your Docker Compose apps running when a Raspberry Pi dies."
 
 
@@ -23,7 +23,7 @@ def format_short_help() -> str:
 
     A pipe gets all verbs instead, since scripts read them from there.
     """
-    further_help = "All verbs: picluster help all      The manual: picluster docs"
+    further_help = "All commands: picluster help all      The manual: picluster docs"
     return "\n".join([USAGE, PURPOSE, "", *format_sections(EVERYDAY), "", further_help])
 
 

@@ -142,7 +142,7 @@ def dispatch(arguments: Sequence[str]) -> int:
     arguments = ["services", *arguments] if arguments[0] in COMPOSE_WORDS else arguments
     verb = arguments[0]
     if verb not in VERBS:
-        print(f"picluster: there is no verb {verb!r}. {suggest_verbs(verb)}", file=sys.stderr)
+        print(f"picluster: there is no command {verb!r}. {suggest_verbs(verb)}", file=sys.stderr)
         return 2
     if reason := explain_unsupported_verb(verb):
         if not {"-h", "--help"} & set(arguments):
@@ -174,7 +174,7 @@ def warn_once(warned: set[str], error: InventoryError) -> None:
     if str(error) not in warned:
         warned.add(str(error))
         print(
-            f"{replace_page_paths(str(error))}\n! continuing without the wrong lines, so something may be missing below",
+            f"{replace_page_paths(str(error))}\n! skipping the invalid lines, so something may be missing below",
             file=sys.stderr,
         )
 
@@ -194,8 +194,8 @@ def suggest_verbs(word: str) -> str:
     )
     similar_verbs = similar_verbs or [verb for verb in VERBS if len(word) > 1 and verb.startswith(word)]
     if similar_verbs:
-        return f"Did you mean {' or '.join(f'picluster {verb}' for verb in similar_verbs)}? All verbs: picluster help all"
-    return "The everyday verbs: picluster help. All verbs: picluster help all"
+        return f"Did you mean {' or '.join(f'picluster {verb}' for verb in similar_verbs)}? All commands: picluster help all"
+    return "Common commands: picluster help. All commands: picluster help all"
 
 
 if __name__ == "__main__":

@@ -81,7 +81,9 @@ def adapt_line(
         if is_condition or (option == "--keep-data" and {name, *given_options}.intersection(REPLACING_DATA)):
             raise refuse_option(program, option)
     if ignored and name == "exec" and len(rest) > 1 and "--" not in rest:
-        raise refuse_option(program, ignored[0], "If it is meant for the command in the container, put -- before that")
+        raise refuse_option(
+            program, ignored[0], "If it is meant for the command in the container, put -- before the command"
+        )
     if (verb, name) == ("notify", "test") and len(rest) == 1 and not rest[0].startswith("-"):
         ignored += rest  # the name of a receiver, although all of them get the message
         rest = []

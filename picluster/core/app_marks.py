@@ -98,7 +98,7 @@ def advise_on_absence(mark: AppMark) -> tuple[str, str]:
 
 def advise_on_lost_host(app: str) -> str:
     """Return the advice on how to start the app on the Pis if its Docker machine is lost."""
-    return f"If the machine with Docker is lost for good: picluster services accept {app}"
+    return f"If the Docker machine is permanently lost: picluster services accept {app}"
 
 
 def describe_refusal(mark: AppMark) -> str:

@@ -68,6 +68,6 @@ class TimedRun:
             RunEnding.EXITED: f"ended with exit code {self.exit_code}",
             RunEnding.TIMED_OUT: "was killed, since it ran for longer than its timeout_s",
             RunEnding.INTERRUPTED: "was interrupted, since its container or its timer stopped",
-            RunEnding.MISSED: "was skipped, since its app was moving or down at its time",
+            RunEnding.MISSED: "was skipped, since its app was moving or down when due",
             RunEnding.NOT_STARTED: "could not be started",
         }[self.ending]

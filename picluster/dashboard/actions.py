@@ -289,7 +289,7 @@ def _build_service_move_confirmation(row: Workload, snapshot: ClusterSnapshot) -
     refusals = {node: describe_refusal(snapshot, floating.name, node) for node in floating.successors}
     targets = [node for node, refusal in refusals.items() if not refusal][:9]
     if not targets:
-        return next(iter(refusals.values()), f"no other node can take {row.name} over")
+        return next(iter(refusals.values()), f"no other node can take over {row.name}")
     moving_names = join_with_and([other.name for other in list_workloads(snapshot) if other.floating == floating])
     commands: dict[str, CommandArguments] = {
         str(key): ("move", floating.name, "--to", node) for key, node in enumerate(targets, 1)
@@ -348,6 +348,6 @@ def _build_drill_confirmation(node: NodeView, snapshot: ClusterSnapshot) -> Conf
     """Return the question that starts a drill once the node's name is typed, or a message if the node holds no address."""
     if not node.holds:
         holders = " or ".join(node.name for node in snapshot.nodes if node.holds) or "none, since no node holds an address"
-        return f"a drill cuts a holder, and {node.name} holds no address: choose {holders}"
-    text = f"a drill cuts {node.name} as if its plug was pulled. Type its name to start:"
+        return f"a drill crashes a holder, and {node.name} holds no address: choose {holders}"
+    text = f"a drill crashes {node.name} as if its plug was pulled. Type its name to start:"
     return Confirmation(text, {"enter": ("drill", "--address", node.holds[0], "--yes")}, node.name)

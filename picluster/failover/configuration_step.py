@@ -35,7 +35,7 @@ def check_step(old: Configuration, new: Configuration) -> None:
         raise TransitionError(f"epoch {old.epoch} is in force and {new.epoch} is not the next: restart the agent")
     changed_voters = old.electorate ^ new.electorate
     if changed_voters and new.epoch == old.epoch:
-        raise TransitionError(f"the voters changed ({', '.join(sorted(changed_voters))}), so the epoch must grow by one")
+        raise TransitionError(f"the voters changed ({', '.join(sorted(changed_voters))}), so the epoch must increase by one")
     if len(changed_voters) > 1:
         names = ", ".join(sorted(changed_voters))
-        raise TransitionError(f"voters may come or go one at a time, and these changed at once: {names}")
+        raise TransitionError(f"add or remove voters one at a time; these changed together: {names}")

@@ -13,14 +13,14 @@ def make_takeover_event(floating: FloatingAddress, previous: str, cause: Cause, 
     """Return the event that this node has taken the address. `previous` is the previous holder; empty if there was none.
     `outage_ns` is the time since that holder's last sign."""
     took_ms = outage_ns / NS_PER_MS
-    origin = f"from {previous} ({cause.value}), {took_ms:.1f} ms after its last sign" if previous else "first"
+    origin = f"from {previous} ({cause.value}), {took_ms:.1f} ms after it was last heard" if previous else "first"
     text = f"{floating.name} ({floating.address}) taken {origin}"
     return Event(EventKind.TOOK, Severity.INFO, text, floating.name, previous, cause.value, took_ms)
 
 
 def make_release_event(floating: FloatingAddress, cause: Cause, successor: str) -> Event:
     """Return the event that the address was released on purpose. `successor` is empty if no node is fit to take over."""
-    outlook = f"{successor} is to take over" if successor else "no node is able to take over"
+    outlook = f"{successor} will take over" if successor else "no node is able to take over"
     text = f"{floating.name} released ({cause.value}), {outlook}"
     return Event(
         EventKind.RELEASED, Severity.INFO if successor else Severity.BAD, text, floating.name, successor, cause.value
@@ -75,7 +75,7 @@ def make_term_change_event(floating: FloatingAddress, term_ns: int, lease_ns: in
     term_ms = term_ns // NS_PER_MS
     lease_ms = lease_ns // NS_PER_MS
     if term_ns > lease_ns:
-        explanation = f"in place of {lease_ms} ms, since renewals come late: is a node too busy?"
+        explanation = f"instead of {lease_ms} ms, since renewals are late: is a node too busy?"
         return Event(
             EventKind.LEASE, Severity.WARNING, f"leases of {floating.name} last {term_ms} ms {explanation}", floating.name
         )
@@ -84,13 +84,13 @@ def make_term_change_event(floating: FloatingAddress, term_ns: int, lease_ns: in
 
 def make_address_in_use_event(floating: FloatingAddress, mac: str) -> Event:
     """Return the event that the address was not taken, because a machine outside the cluster answered the probe."""
-    text = f"{floating.name} ({floating.address}) is in use by a foreign machine, {mac}: not taken"
+    text = f"{floating.name} ({floating.address}) is in use by another machine, {mac}: not taken"
     return Event(EventKind.CONFLICT, Severity.BAD, text, floating.name, reason=mac)
 
 
 def make_conflict_event(floating: FloatingAddress, mac: str) -> Event:
     """Return the event that a machine outside the cluster claims the address while this node holds it."""
-    text = f"a foreign machine, {mac}, claims {floating.name} ({floating.address}); announcing again"
+    text = f"another machine, {mac}, claims {floating.name} ({floating.address}); announcing again"
     return Event(EventKind.CONFLICT, Severity.BAD, text, floating.name, reason=mac)
 
 

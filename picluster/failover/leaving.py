@@ -383,7 +383,7 @@ class Leaving:
             return
         self._is_lost = True
         self._end_holding(now_ns, Cause.UNFIT if reason else Cause.EXPIRED, successor)
-        explanation = reason or "the lease ran out before the kernel had it"
+        explanation = reason or "the lease expired before reaching the kernel"
         self._member.add_effect(Emit(event_text.make_failure_event(self.floating, explanation, successor)))
 
     def handle_let_go_failure(self) -> None:

@@ -32,7 +32,7 @@ from picluster.failover.retry_limits import DISCOVERY_NS
 from picluster.failover.succession import Succession
 from picluster.failover.voter import LONGEST_TERM_US, Holder, RememberedTerm, Voter
 
-SUPERSEDED_PROBLEM = "the cluster was recovered without it. To take it back: picluster node add {node} --voter"
+SUPERSEDED_PROBLEM = "the cluster was recovered without it. To re-add it: picluster node add {node} --voter"
 _INCARNATION_BITS = (1 << 31) - 1
 _DEADLINE: Callable[[Candidacy], int] = attrgetter("deadline_ns")
 

@@ -57,7 +57,7 @@ def _read_candidates(section: Table, nodes: Mapping[str, Node]) -> tuple[Candida
     )
     for name in priorities:
         if name not in nodes:
-            section.add("priorities", f"{quote_value(name)} names no node", suggest_option(name, names))
+            section.add("priorities", f"{quote_value(name)} lists no node", suggest_option(name, names))
         elif name not in names:
             section.add("priorities", f"{name} is not a candidate", f"Add {name} to candidates, or delete its priority")
     return tuple(Candidate(name, priorities[name]) if name in priorities else Candidate(name) for name in names)
@@ -67,10 +67,10 @@ def _check_candidates(section: Table, names: tuple[str, ...], nodes: Mapping[str
     """Record a mistake if there is no candidate, and for each candidate that is unknown or a witness. `names` are the
     candidates; `members` are only the names to suggest for an unknown one."""
     if not names and nodes:
-        section.add("candidates", "no node may hold this address", "Name a node that is not a witness, or preferably two")
+        section.add("candidates", "no node may hold this address", "List a node that is not a witness, or preferably two")
     for name in names:
         if name not in nodes:
-            section.add("candidates", f"{quote_value(name)} names no node", suggest_option(name, members))
+            section.add("candidates", f"{quote_value(name)} lists no node", suggest_option(name, members))
         elif nodes[name].role is Role.WITNESS:
             problem = f"{name} is a witness: it votes and never holds an address"
             section.add("candidates", problem, f'Remove {name}, or delete role = "witness" in [nodes.{name}]')
@@ -98,7 +98,7 @@ def check_unique_addresses(
         endpoint = (address.address, 0)
         if endpoint in owners:
             problem = f"{address.address} belongs to {owners[endpoint]} already"
-            section.add("address", problem, "A floating address must not be in use: write a free one")
+            section.add("address", problem, "A floating address must not be in use: choose a free one")
         owners.setdefault(endpoint, f"floating address {name}")
     for name, (node, section) in nodes.items():
         if node.new_address is None:

@@ -159,7 +159,7 @@ class _InventoryEdit:
                 self._expected_content["nodes"][name][key] = value
             elif recorded_values[key] != value:
                 problem = f"the inventory has {recorded_values[key]}, but the board reports {value}"
-                raise self._build_error(("nodes", name, key), problem, "Check which board it is, and correct this by hand")
+                raise self._build_error(("nodes", name, key), problem, "Check which board it is, and correct this manually")
         self._manual_steps["board"] = ", ".join(f"{key} = {format_toml_value(value)}" for key, value in settings.items())
 
     def remove_node(self, name: str) -> None:
@@ -173,7 +173,7 @@ class _InventoryEdit:
         for table in ("apps", "volumes"):
             for key, section in self._expected_content.get(table, {}).items():
                 if name in section.get("nodes", ()):
-                    fix = "Write another node there, and run `picluster up` first"
+                    fix = "Set another node there, and run `picluster up` first"
                     raise self._build_error((table, key, "nodes"), f"{name} has the data of {key}", fix)
         for address, section in self._expected_content.get("addresses", {}).items():
             path = ("addresses", address)
@@ -256,6 +256,6 @@ def _verify_edit(
     except InventoryError:
         content = {}
     if content != expected_content:
-        problem = "this section is written in a way that cannot be edited safely"
-        raise InventoryError([Mistake(source, None, key, problem, f"Add these by hand: {', '.join(manual_steps)}")])
+        problem = "this section has a layout that cannot be edited safely"
+        raise InventoryError([Mistake(source, None, key, problem, f"Add these manually: {', '.join(manual_steps)}")])
     return editor.text

@@ -60,7 +60,7 @@ def read_with_warnings(path: Path) -> LoadedInventory:
 
 def read_document(path: Path) -> Document:
     """Return the text and encoding of an inventory file, for programs that edit or copy it. Raises InventoryError."""
-    return read_file(path, "Name the inventory of the cluster; docs/reference/inventory.md shows how to write one")
+    return read_file(path, "Specify the cluster's inventory; docs/reference/inventory.md shows how to write one")
 
 
 def read_file(path: Path, fix: str) -> Document:

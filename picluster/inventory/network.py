@@ -52,9 +52,7 @@ class Network:
             problem = (
                 "a loopback address, which no other machine reaches" if address.is_loopback else "valid on one link only"
             )
-            section.add(
-                key, f"{address} is {problem}", "Write a free address of the subnet, outside the range of the DHCP server"
-            )
+            section.add(key, f"{address} is {problem}", "Use a free address in the subnet, outside the DHCP range")
             return False
         if self.subnet is not None and self.subnet.version == 4 and address.version == 6:
             return _is_unicast(section, key, address)
@@ -81,7 +79,7 @@ def read_interface(section: Table, default: str) -> str:
         section.add(
             "interface",
             f"{quote_value(interface)} is not an interface name",
-            'Write one that "ip link" shows, such as "eth0" or "wlan0"',
+            'Use one that "ip link" shows, such as "eth0" or "wlan0"',
         )
     return interface
 
@@ -98,13 +96,13 @@ def parse_subnet(section: Table, key: str, text: str) -> IPNetwork | None:
         # An address may have a zone, `%eth0`, but a subnet must not; ipaddress would accept it.
         interface = ipaddress.ip_interface("" if "%" in text else text)
     except ValueError:
-        section.add(key, f"{quote_value(text)} is not a subnet", f"Write one such as {EXAMPLE_SUBNET}")
+        section.add(key, f"{quote_value(text)} is not a subnet", f"Use one such as {EXAMPLE_SUBNET}")
         return None
     if "/" not in text:
         section.add(
             key,
             f"{quote_value(text)} lacks its prefix length",
-            f"Write one such as {EXAMPLE_SUBNET}; home networks usually have /24",
+            f"Use one such as {EXAMPLE_SUBNET}; home networks usually have /24",
         )
         return None
     if interface.ip != interface.network.network_address:
@@ -118,9 +116,9 @@ def _is_unicast(section: Table, key: str, address: IPAddress) -> bool:
     if mapped is not None:
         section.add(key, f"{address} is an IPv4 address in IPv6 notation", f"Write {quote_value(str(mapped))}")
     elif address.is_multicast:
-        section.add(key, f"{address} is a multicast address", "Write an address that one machine can have")
+        section.add(key, f"{address} is a multicast address", "Use a valid host address")
     elif address.is_unspecified or address == ipaddress.IPv4Address("255.255.255.255"):
-        section.add(key, f"no machine can have {address}", "Write an address that one machine can have")
+        section.add(key, f"no machine can have {address}", "Use a valid host address")
     else:
         return True
     return False
@@ -130,13 +128,13 @@ def _is_host_in_subnet(section: Table, key: str, address: IPAddress, subnet: IPN
     """Return whether the address is a usable host address of the subnet. If not, record a mistake at the key."""
     if address.version != subnet.version:
         problem = f"{address} is an IPv{address.version} address, but network.subnet {subnet} is IPv{subnet.version}"
-        section.add(key, problem, f"Write an address of {subnet}, or make network.subnet an IPv{address.version} one")
+        section.add(key, problem, f"Use an address in {subnet}, or make network.subnet an IPv{address.version} one")
     elif address not in subnet:
         problem = f"{address} is outside network.subnet {subnet}"
         section.add(
             key,
             problem,
-            f"Write an address of that subnet, such as {subnet[subnet.num_addresses // 2]}, or correct network.subnet",
+            f"Use an address in that subnet, such as {subnet[subnet.num_addresses // 2]}, or correct network.subnet",
         )
     elif subnet.num_addresses > 2 and address == subnet[0]:
         role = (

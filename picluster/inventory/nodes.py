@@ -70,7 +70,7 @@ def _read_new_address(section: Table, network: Network) -> IPAddress | None:
     if address is None or not network.accepts(section, "new_address", address):
         return None
     if address.version != 4 or "address" not in section:
-        section.add("new_address", "it has to be an IPv4 address, beside the key address", "Delete the line")
+        section.add("new_address", "it must be an IPv4 address, and needs `address` too", "Delete the line")
         return None
     return address
 
@@ -103,7 +103,7 @@ def _read_mac(section: Table) -> str | None:
         fix = (
             f"Write mac = {corrected}"
             if corrected
-            else f"Write the one that `ip link` shows on that Pi, such as mac = {example}"
+            else f"Use the one that `ip link` shows on that Pi, such as mac = {example}"
         )
         section.add("mac", f"{quote_value(text)} is not a MAC address", fix)
         return None

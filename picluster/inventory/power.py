@@ -74,7 +74,7 @@ def _read_plug(power: Table, kind: PlugKind) -> Plug | None:
         power.add(
             "host",
             f"{quote_value(host)} is neither an address nor a host name",
-            'Write one such as "192.168.1.41", without http://',
+            'Use one such as "192.168.1.41", without http://',
         )
         host = None
     first_outlet, last_outlet = OUTLETS[kind]
@@ -85,7 +85,7 @@ def _read_plug(power: Table, kind: PlugKind) -> Plug | None:
         power.add(
             "user",
             f"{quote_value(user)} is not a login",
-            "Write the one that the device asks for, without spaces or colons",
+            "Use the one that the device asks for, without spaces or colons",
         )
     secret = _read_secret_name(power)
     return None if host is None else Plug(kind, host, outlet, port, user or DEFAULT_USER, secret)
@@ -106,9 +106,7 @@ def _read_secret_name(power: Table) -> str | None:
     file_name = power.read_string("secret", '"plugs"')
     if file_name is None or SECRET.fullmatch(file_name):
         return file_name
-    power.add(
-        "secret", f"{quote_value(file_name)} is not a file name", "Write letters, digits, dots, hyphens and underscores"
-    )
+    power.add("secret", f"{quote_value(file_name)} is not a file name", "Use letters, digits, dots, hyphens and underscores")
     return None
 
 
@@ -120,7 +118,7 @@ def _read_fence_agent(power: Table) -> FenceAgent | None:
         power.add(
             "agent",
             f"{quote_value(agent)} is not a fence agent",
-            'Write its name, such as "fence_ipmilan", or its whole path',
+            'Write its name, such as "fence_ipmilan", or its full path',
         )
         agent = None
     options = power.read_string_table("options", '{ ip = "192.168.1.2", plug = "3" }')
@@ -140,7 +138,7 @@ def _check_option(power: Table, name: str, value: str) -> None:
     elif name.lower() in ACTIONS:
         power.add("options", "picluster sets the action itself", f"Delete {name}")
     elif PASSWORD.fullmatch(name.lower()):
-        fix = f"Put {name}=… into a file in the cluster's secrets, and write its name as secret"
+        fix = f"Put {name}=… into a file in the cluster's secrets, and set `secret` to its name"
         power.add("options", "every node gets a copy of this file, so it must not contain a password", fix)
     elif not value.isprintable():
         power.add("options", f"{name} contains a newline or another control character", "Delete it")

@@ -41,7 +41,7 @@ def _check_voters(section: Table, voters: tuple[str, ...], nodes: Mapping[str, N
     `voters` is empty."""
     for name in voters:
         if name not in nodes:
-            section.add("voters", f"{quote_value(name)} names no node", suggest_option(name, tuple(nodes)))
+            section.add("voters", f"{quote_value(name)} lists no node", suggest_option(name, tuple(nodes)))
     for name, node in nodes.items():
         if voters and node.role is Role.WITNESS and name not in voters:
             section.add(
@@ -58,10 +58,10 @@ def _check_voter_count(section: Table, voters: tuple[str, ...], *, by_default: b
     preface = "every node votes if voters is missing, and " if by_default else ""
     example = ", ".join(quote_value(name) for name in voters[: min(count - 1, 5) | 1])
     if not voters:
-        section.add("voters", "there are no voters", "Name three or five nodes; or delete the key: then all nodes vote")
+        section.add("voters", "there are no voters", "List three or five nodes; or delete the key: then all nodes vote")
     elif count > MOST_VOTERS:
         problem = f"{preface}{count} voters are more than allowed: each renewal waits for a majority of them"
-        section.add("voters", problem, f"Name {MOST_VOTERS} at most, such as voters = [{example}]")
+        section.add("voters", problem, f"List {MOST_VOTERS} at most, such as voters = [{example}]")
     elif may_be_even:
         return
     elif count == 2:
@@ -70,7 +70,7 @@ def _check_voter_count(section: Table, voters: tuple[str, ...], *, by_default: b
         section.add("voters", problem, fix)
     elif count % 2 == 0:
         problem = f"{preface}{count} voters tolerate no more failures than {count - 1}"
-        section.add("voters", problem, f"Name an odd number, such as voters = [{example}], or add a witness")
+        section.add("voters", problem, f"List an odd number, such as voters = [{example}], or add a witness")
 
 
 def _check_two_node(section: Table, voters: tuple[str, ...], nodes: Mapping[str, Node], network: Network) -> None:
@@ -90,4 +90,4 @@ def _check_two_node(section: Table, voters: tuple[str, ...], nodes: Mapping[str,
     for name in voters:
         if name in nodes and network.gateway is not None and nodes[name].address == network.gateway:
             problem = f"the gateway {network.gateway} is the voter {name}, which cannot break its own tie"
-            section.add("two_node", problem, "Name another machine as network.gateway, or add a witness as third voter")
+            section.add("two_node", problem, "Set another machine as network.gateway, or add a witness as third voter")

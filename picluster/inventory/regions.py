@@ -80,7 +80,7 @@ def find_unknown_regions(text: str, source: str, zones: Collection[str]) -> list
     system = read_system(Table(findings, parse_toml(normalize_toml_text(text), source)).section("system"))
     if system.wifi_country is not None and system.wifi_country not in COUNTRIES.split():
         code, name = MISTAKEN_CODES.get(system.wifi_country, ("", ""))
-        fix = f'{name[:1].upper()}{name[1:]} is "{code}"' if code else 'Write the code of ISO 3166, such as "DE" or "GB"'
+        fix = f'{name[:1].upper()}{name[1:]} is "{code}"' if code else 'Use an ISO 3166 code, such as "DE" or "GB"'
         findings.add(("system", "wifi_country"), f"{quote_value(system.wifi_country)} is not a country code", fix)
     if system.time_zone is not None and zones and system.time_zone not in zones:
         suggestions = " or ".join(quote_value(zone) for zone in _suggest_time_zones(system.time_zone, zones))

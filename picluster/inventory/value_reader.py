@@ -207,7 +207,7 @@ class Table:
         unique = tuple(dict.fromkeys(value))
         for name in unique:
             if value.count(name) > 1:
-                self.add(key, f"{quote_value(name)} is named {value.count(name)} times", "Name it once")
+                self.add(key, f"{quote_value(name)} is named {value.count(name)} times", "List it once")
         return unique
 
     def read_ip_address(self, key: str, example: str, *, required: bool = False) -> IPAddress | None:
@@ -221,7 +221,7 @@ class Table:
         try:
             address = ipaddress.ip_address(bare)
         except ValueError:
-            self.add(key, f"{quote_value(value)} is not an IP address", f"Write one such as {quote_value(example)}")
+            self.add(key, f"{quote_value(value)} is not an IP address", f"Use one such as {quote_value(example)}")
             return None
         if slash:
             self.add(
@@ -236,7 +236,7 @@ class Table:
         if zone is None:
             return address
         problem = f"{quote_value(str(address))} has the zone {quote_value(zone)}, which is only valid on one machine"
-        self.add(key, problem, "Write an address that is valid in the whole network, without % and what follows")
+        self.add(key, problem, "Use an address that is valid in the whole network, without % and what follows")
         return None
 
     def find_section(self, key: str) -> Table | None:
@@ -375,7 +375,7 @@ def check_name(findings: Findings, path: KeyPath, name: str, others: Iterable[st
         return
     lower = name.lower()
     if lower != name and lower in others:
-        findings.add(path, f"differs from {lower} only in capital letters", "Names are lower-case: rename one, or delete it")
+        findings.add(path, f"differs from {lower} only in case", "Names are lower-case: rename one, or delete it")
         return
     problem = f"{quote_value(name)} is not a name"
     rule = "1 to 32 lower-case letters, digits and hyphens, no hyphen at either end"

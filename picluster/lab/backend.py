@@ -141,7 +141,7 @@ def mount_memory_directory() -> Path:
         if mount_point.is_dir() and not any(path.is_relative_to(mount_point) for path in needed_paths):
             mount_memory(mount_point)
             return mount_point
-    raise OSError(0, f"everything lies below {' '.join(MEMORY_MOUNT_POINTS)}")
+    raise OSError(0, f"everything is under {' '.join(MEMORY_MOUNT_POINTS)}")
 
 
 def _run_in_namespaces(function: Callable[[], int]) -> int:

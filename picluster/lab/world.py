@@ -190,7 +190,7 @@ class World(ABC):
             for log in filter(Path.exists, self.logs):
                 shutil.copy(log, target)
         except OSError as error:
-            raise LabError(f"cannot copy the logs to {target}: {error.strerror}. Name another directory") from error
+            raise LabError(f"cannot copy the logs to {target}: {error.strerror}. Choose another directory") from error
 
     def close(self) -> None:
         """Cut the power of all Pis, and kill the client."""

@@ -42,7 +42,7 @@ STAGES: Sequence[Stage] = (
     Stage(2.0, Press.SHORT, "identify: its LEDs blink for a minute, or stop blinking", IDENTIFYING),
     Stage(8.0, Press.LONG, "standby: it takes no address, or leaves standby", Light(Colour.AMBER, Pattern.SOLID, "let go")),
     Stage(30.0, Press.VERY_LONG, "a clean shutdown", Light(Colour.RED, Pattern.SOLID, "let go")),
-    Stage(float("inf"), None, "nothing, since something may be lying on the button", None),
+    Stage(float("inf"), None, "nothing, since the button may be stuck", None),
 )
 
 

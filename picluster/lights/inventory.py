@@ -37,7 +37,7 @@ def read_lights(section: Table) -> Wiring:
     strip = _read_strip(lights, board)
     anode = lights.read_choice("common", (CATHODE, ANODE), CATHODE) == ANODE
     if "common" in lights and board.pins not in (Pins.COLOURS, Pins.RGB, Pins.ROW):
-        lights.add("common", f"{board.title}: there is nothing to choose", "Leave common out")
+        lights.add("common", f"{board.title}: there is nothing to choose", "Remove common")
     button = lights.read_integer("button", 0, HIGHEST_PIN, board.button or 0) if "button" in lights else board.button
     _check_pins_distinct(lights, lamps, strip, button)
     return Wiring(name, lamps, strip, anode, lights.read_flag("panel", default=False), button)
@@ -49,7 +49,7 @@ def _read_lamps(lights: Table, name: str, board: Board) -> tuple[Lamp, ...]:
         if "pins" in lights:
             fixed = "has its pins fixed" if board.lamps or board.strip else "has no pins to name"
             lights.add(
-                "pins", f"{quote_value(name)} {fixed}", 'Leave pins out, or name another board, such as board = "leds"'
+                "pins", f"{quote_value(name)} {fixed}", 'Remove pins, or choose another board, such as board = "leds"'
             )
         return board.lamps
     if "pins" not in lights:
@@ -78,7 +78,7 @@ def _read_strip(lights: Table, board: Board) -> Strip | None:
     """Return the pixel strip that the inventory describes or the board has built in, or None, and report mistakes."""
     if board.pins is not Pins.STRIP:
         if "pixels" in lights:
-            lights.add("pixels", f"{board.title}: there is nothing to count", "Leave pixels out")
+            lights.add("pixels", f"{board.title}: there is nothing to count", "Remove pixels")
         return board.strip
     pixels = lights.read_integer("pixels", 1, MOST_PIXELS, DEFAULT_PIXELS)
     pins = lights.read_integer_table("pins", 0, HIGHEST_PIN, f"{board.pins.value}, with BCM numbers")

@@ -66,7 +66,7 @@ class Light:
 
 LIGHTS: Mapping[NodeState, Light] = {
     NodeState.HOLDER: Light(Colour.GREEN, Pattern.SOLID, "steady green: the address is here"),
-    NodeState.READY: Light(Colour.GREEN, Pattern.HEARTBEAT, "alive, and could take over at once"),
+    NodeState.READY: Light(Colour.GREEN, Pattern.HEARTBEAT, "alive, and ready to take over"),
     NodeState.WITNESS: Light(Colour.GREEN, Pattern.SLOW, "alive and voting, never takes an address"),
     NodeState.STANDBY: Light(Colour.AMBER, Pattern.SLOW, "told to take no address; safe to unplug"),
     NodeState.STARTING: Light(Colour.AMBER, Pattern.HEARTBEAT, "coming up, not counted yet"),
@@ -75,7 +75,7 @@ LIGHTS: Mapping[NodeState, Light] = {
     NodeState.LEFT: Light(None, Pattern.OFF, "stopped on purpose"),
     NodeState.SILENT: Light(None, Pattern.OFF, "without power, or unreachable"),
 }
-IDENTIFYING = Light(Colour.BLUE, Pattern.CALL, "marked by `identify` or its button, to be found")
+IDENTIFYING = Light(Colour.BLUE, Pattern.CALL, "blinking for `identify` or its button")
 """Blue, as on servers in racks. Lamps without blue show all their colours at once."""
 SERVICE_DOWN = Light(Colour.AMBER, Pattern.SOLID, "the address is here, and a service on this board is unhealthy")
 """A board without an address shows the same problem as degraded."""

@@ -41,7 +41,7 @@ class Overview:
         """Return a line for each receiver and for each node with a problem, and one that lists the open faults."""
         rows = [*self.receivers, *(row for row in self.nodes if not row.ok)]
         lines = format_table((f"{'✓' if row.ok else '✗'} {row.name}", row.text) for row in rows)
-        return lines + ([f"! reported faults that have not ended: {', '.join(self.problems)}"] if self.problems else [])
+        return lines + ([f"! reported faults that are unresolved: {', '.join(self.problems)}"] if self.problems else [])
 
 
 def build_overview(settings: Settings, answers: Mapping[str, Status | str], tester: str, *, test: bool) -> Overview:

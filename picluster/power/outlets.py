@@ -124,7 +124,7 @@ class TemporaryPowerCut:
             trouble = self._restore_power()
         except KeyboardInterrupt as new_interrupt:
             interrupt = new_interrupt
-            self._emit(f"before this ends, {self._node} gets its power back …")
+            self._emit(f"restoring power to {self._node} before exiting …")
             trouble = self._restore_power_after_interrupt()
         if error is None and interrupt is None:
             self.trouble = trouble
@@ -135,7 +135,7 @@ class TemporaryPowerCut:
 
     @property
     def _switch_on_advice(self) -> str:
-        return f"Switch it on: picluster power {self._node} on; or by hand, at {self._outlet}"
+        return f"Switch it on: picluster power {self._node} on; or manually, at {self._outlet}"
 
     def _restore_power(self) -> str:
         """Switch the outlet on, with retries. Return an empty string, or the reason why the node may have no power."""
@@ -195,7 +195,7 @@ def run_on_outlets(
                 for outcome in device_outcomes
             }
         except KeyboardInterrupt:
-            emit("waiting until the commands that have begun are complete …")
+            emit("waiting for running commands to finish …")
             raise
     return {name: by_name[name] for name in outlets}
 
@@ -218,6 +218,6 @@ def read_secret(directory: Path, name: str) -> str:
         return decode_password_file(path.read_bytes(), str(path))
     except FileNotFoundError:
         create_command = suggest_write_secret_command(path)
-        raise PiclusterError(f"the inventory names {path}, which does not exist; create it: {create_command}") from None
+        raise PiclusterError(f"the inventory needs {path}, which does not exist; create it: {create_command}") from None
     except OSError as error:
         raise PiclusterError(f"{path} cannot be read: {error.strerror}") from error

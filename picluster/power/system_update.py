@@ -93,8 +93,8 @@ class SystemUpdate:
             updates = send(shell, UpdatePackages("list", self._who))
             status = self._fetch_status(node)
             if updates.new_release:
-                problem = "its package sources name a new release of the system, which this command does not install"
-                raise ProvisionError(f"{problem}. Name the current release in /etc/apt/sources.list, or write a new card")
+                problem = "its package sources point to a new system release, which this command does not install"
+                raise ProvisionError(f"{problem}. Set the current release in /etc/apt/sources.list, or write a new card")
             if status and any(view.maintenance_s is not None for view in status.cluster.nodes if view.name == node.name):
                 raise ProvisionError("it is in maintenance, so its services cannot move. End it: picluster maintenance off")
             return UpdateSurvey(updates, status.cluster if status else None)

@@ -38,7 +38,7 @@ def list_unchecked_services(inventory: Inventory, cluster: ClusterSnapshot, node
     """
     services_with_check = {service.name for service in inventory.services if service.check}
     return {
-        f"service {service.name} on {node}": f"{service.name} has not passed its check on {node} since the update"
+        f"service {service.name} on {node}": f"{service.name} has not passed its health check on {node} since the update"
         for service in cluster.services
         for report in service.nodes
         if service.name in services_with_check and report.node == node and report.state is ServiceState.RUNNING
@@ -72,7 +72,7 @@ def explain_why_node_is_needed(inventory: Inventory, cluster: ClusterSnapshot, n
         if floating.holder != node or floating.name in bound_addresses or len(floating.candidates) == 1 or is_idle:
             continue
         if not floating.successors:
-            return f"no other node can take {floating.name} over"
+            return f"no other node can take over {floating.name}"
         if refusal := describe_refusal(cluster, floating.name, floating.successors[0]):
             return refusal
     return ""

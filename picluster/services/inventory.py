@@ -199,7 +199,7 @@ def _check_networks(sections: Mapping[str, Table], services: Sequence[Service]) 
             service.run is not RunMode.ONCE or (network_owner, service.address, RunMode.ONCE) not in containers
         ):
             problem = f"{quote_value(network_owner)} is not a container that moves with {service.name}"
-            sections[service.name].add("network", problem, "Name one with the same address; both have to run once")
+            sections[service.name].add("network", problem, "List one with the same address; both have to run once")
 
 
 def _check_units(sections: Mapping[str, Table], services: Sequence[Service]) -> None:
@@ -224,7 +224,7 @@ def _check_order(sections: Mapping[str, Table], services: Sequence[Service]) -> 
     for service in services:
         for name in service.after:
             if name not in sections:
-                problem = f"{quote_value(name)} names no service"
+                problem = f"{quote_value(name)} lists no service"
                 sections[service.name].add("after", problem, suggest_option(name, tuple(sections)))
     for name, dependencies in after.items():
         reached = set()

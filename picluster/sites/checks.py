@@ -27,15 +27,11 @@ def check_site_names(evidence: Evidence) -> Iterator[Finding]:
         if correct_names := [name for name, addresses in lookups.addresses.items() if set(addresses) == {right}]:
             yield good(f"{' and '.join(correct_names)} → {right}")
     if unresolved_names := [name for name, addresses in lookups.addresses.items() if not addresses]:
-        fix = (
-            OWN_DNS_ADVICE
-            if lookups.own_dns
-            else f"Enter in your router, or wherever your home's DNS is: → {lookups.address}"
-        )
-        yield warning(f"this machine finds no address for {' and '.join(unresolved_names)}", fix)
+        fix = OWN_DNS_ADVICE if lookups.own_dns else f"Enter in your router, or your DNS server: → {lookups.address}"
+        yield warning(f"this machine cannot resolve {' and '.join(unresolved_names)}", fix)
     for name, addresses in lookups.addresses.items():
         if wrong_addresses := sorted({*addresses} - {*right_addresses}):
-            fix = f"Correct it in your router, or wherever your home's DNS is: → {lookups.address}"
+            fix = f"Correct it in your router, or your DNS server: → {lookups.address}"
             yield warning(f"{name} resolves to {' and '.join(wrong_addresses)}", fix)
 
 

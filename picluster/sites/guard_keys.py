@@ -20,7 +20,7 @@ def read_path_and_guards(site: Site, section: Table) -> Site:
     """Return the site with its path split off its name, and with `users`, `allow` and `https_only` from its section."""
     name, path = split_site_key(site.name)
     if not is_site_path(path):
-        fix = f"Write one such as {quote_value(f'{name}/admin')}, of letters, digits and /._~@+-, or the name alone"
+        fix = f"Use one such as {quote_value(f'{name}/admin')}, of letters, digits and /._~@+-, or only the hostname"
         section.findings.add(section.path, f"{quote_value(path)} is not a path of a site", fix)
     users = section.read_string("users", quote_value("family"))
     if users is not None and not LIST_NAME.fullmatch(users):

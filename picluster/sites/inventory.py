@@ -156,7 +156,7 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
     listen = section.read_integer("listen", 1, HIGHEST_PORT, 5432) if "listen" in section else None
     visitor_address, https = (_read_http_flag(section, key) for key in ("visitor_address", "https"))
     if "service" in section and "to" in section:
-        section.add("to", "the site has a service already", "Delete service or to: each site has one of them")
+        section.add("to", "the site has a service already", "Delete `service` or `to`: a site takes only one")
     elif "to" in section:
         if "holder" in section:
             section.add("holder", "only a service has a holder", "Delete the line")
@@ -180,7 +180,7 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
         if parts := [f"{service}/{part.name.removeprefix(f'{service}-')}" for part in services_named(inventory, service)]:
             section.add("service", "it is not clear which container has the port", f"Write one of {', '.join(parts)}")
         else:
-            section.add("service", f"{quote_value(service)} names no service", fix)
+            section.add("service", f"{quote_value(service)} lists no service", fix)
     elif port := _read_port(section, target_service):
         return Site(
             name,
@@ -262,7 +262,7 @@ def _check_published(section: Table, service: str, container: Container, number:
         problem = f"{service} opens port {number} on the loopback address only, where the site cannot reach it"
         section.warn("port", problem, f"Move it from the options of {service} to its ports")
     elif not published and not container.network.podman_networks:
-        fix = f'Add ports = ["{number}"] to [services.{service}], or write one of its ports on the node here'
+        fix = f'Add ports = ["{number}"] to [services.{service}], or use one of its node ports here'
         section.warn("port", f"the container of {service} does not publish port {number}", fix)
 
 
@@ -355,7 +355,7 @@ def _check_ports(
         ]
         for port in sorted(set(_list_ports_at_door_address(service, sites, floating)) & table_by_door_port.keys()):
             if shared_nodes:
-                problem = f"the reverse proxy and {service.name} both want port {port} on {shared_nodes[0]}"
+                problem = f"the reverse proxy and {service.name} both need port {port} on {shared_nodes[0]}"
                 table = table_by_door_port[port]
                 fix = f"Choose another port for {service.name}, or candidates that the two do not share"
                 if table is sites_table:

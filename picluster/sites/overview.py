@@ -59,7 +59,7 @@ def _render_site_item(site: Site, count: int, address: IPAddress) -> str:
 def _render_dns_hint(sites: Sites, address: IPAddress) -> str:
     """Return the HTML that lists the site names which the user has to enter in the router."""
     lines = "".join(f"<li><code>{escape(name)}</code> → <code>{address}</code></li>" for name in sites.names)
-    return f"<p>If a name does not open, enter it in your router, or wherever your home's DNS is:</p>\n<ul>{lines}</ul>\n"
+    return f"<p>If a name does not open, enter it in your router, or your DNS server:</p>\n<ul>{lines}</ul>\n"
 
 
 def _escape_percent_signs(text: str) -> str:

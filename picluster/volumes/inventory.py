@@ -72,7 +72,7 @@ def _read_path(name: str, section: Table) -> str:
         section.add(
             "path",
             f"{quote_value(path)} is not an absolute directory path",
-            f'Write one such as "{DEFAULT_PARENT}/{name}"',
+            f'Use one such as "{DEFAULT_PARENT}/{name}"',
         )
     return path.rstrip("/")
 
@@ -101,7 +101,7 @@ def _read_size(section: Table) -> int:
     if SMALLEST_MB <= size_mb <= LARGEST_MB:
         return size_mb
     section.add(
-        "size", f"{quote_value(text)} is not a volume size", f'Write one such as "20 GB", from {SMALLEST_MB} MB to 16 TB'
+        "size", f"{quote_value(text)} is not a volume size", f'Use one such as "20 GB", from {SMALLEST_MB} MB to 16 TB'
     )
     return DEFAULT_MB
 
@@ -121,7 +121,7 @@ def _read_disks(section: Table, nodes: Sequence[str], *, copied: bool) -> tuple[
             section.add("disks", problem, "Write it as lsblk shows it: picluster run -- lsblk -do SIZE,MODEL,SERIAL")
     if serial_by_node and not copied and len(nodes) > 1:
         problem = "without copies, a volume on a disk can have only one node"
-        section.add("disks", problem, 'Name one node, or add keep = "10 s"')
+        section.add("disks", problem, 'List one node, or add keep = "10 s"')
     return tuple(serial_by_node.items())
 
 
@@ -132,7 +132,7 @@ def _check_mirrored(section: Table, volume: Volume, others: Mapping[str, Volume]
     """
     if volume.nodes and len(volume.nodes) != 2:
         problem = f"{quote_value(EVERY_WRITE)} needs two nodes, and this volume has {len(volume.nodes)}"
-        section.add("nodes", problem, 'Name two nodes, or write how much may be lost, such as keep = "10 s"')
+        section.add("nodes", problem, 'List two nodes, or set how much may be lost, such as keep = "10 s"')
     for other in others.values():
         if other.mirrored and derive_mirror_number(other.name) == derive_mirror_number(volume.name):
             section.add("keep", f"DRBD would have the same device for {volume.name} and {other.name}", "Rename one of them")
@@ -148,7 +148,7 @@ def _read_nodes(section: Table, members: Sequence[str]) -> tuple[str, ...]:
     if nodes is None and "nodes" not in section:
         section.report_missing("nodes", example)
     if nodes == ():
-        section.add("nodes", "the list is empty", f"Name the node that has the data: nodes = {example}")
+        section.add("nodes", "the list is empty", f"List the node that has the data: nodes = {example}")
     for node in nodes or ():
         if node not in members:
             section.add("nodes", f"{quote_value(node)} is not a node that runs services", suggest_option(node, members))

@@ -207,7 +207,7 @@ def test_a_measurement_is_told_as_it_goes_on_and_at_its_end(served: ServedAgent)
     caller = served.call()
     assert served.asked({"do": "measure", "seconds": 1.5}, caller) == {"ok": True}
     refused = served.asked({"do": "measure", "seconds": 1})
-    assert refused == {"ok": False, "error": "another measurement runs on this node; try again when it has ended"}
+    assert refused == {"ok": False, "error": "another measurement is running on this node; try again later"}
     served.bench.run(1_700)
     served.turn()
     told = [read_line(caller), read_line(caller)]

@@ -176,7 +176,7 @@ def test_an_interface_that_is_missing_here_is_told_once() -> None:
     bench.run(2_000)
     assert bench.keeper.held == {"web"}
     [told] = bench.told(EventKind.FITNESS)
-    assert "web uses eth0 here: eth7" in told.text
+    assert "web uses eth0 here: the configured eth7" in told.text
     assert told.text in bench.agent.build_snapshot("12:00").notices
 
 
@@ -239,7 +239,7 @@ def test_a_node_that_gets_a_floating_address_by_dhcp_says_so_and_goes_on(others)
     assert bench.actions("clean slate")[-1] == ("clean slate",), "the real keeper would refuse it"
     bench.ready().run(2_000)
     assert not bench.keeper.held
-    assert said(bench).note == "eth0 has the floating 10.77.0.100 as its own, by DHCP or a setting"
+    assert said(bench).note == "eth0 has the floating IP 10.77.0.100 as its own, by DHCP or static"
     bench.keeper.links = (link("eth0", OWN),)
     bench.run(3_000)
     assert bench.keeper.held == {"web"}

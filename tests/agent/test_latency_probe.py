@@ -273,7 +273,7 @@ def test_a_grant_to_a_measuring_question_is_no_vote() -> None:
 def test_one_at_a_time_and_not_while_it_stops() -> None:
     bench, ear = Bench().ready(), Ear()
     bench.agent.measure_latency(5, ear)
-    with pytest.raises(ValueError, match="another measurement runs on this node"):
+    with pytest.raises(ValueError, match="another measurement is running on this node"):
         bench.agent.measure_latency(5, Ear())
     bench.agent.stop()
     assert ear.heard[-1] == {"ok": False, "error": "the measurement was aborted: the agent stops"}

@@ -72,4 +72,4 @@ def test_damage_and_marks_are_told():
 
 
 def test_it_says_when_every_copy_is_in_the_same_pis():
-    assert "every backup is in these Pis" in told(backup='[backup]\nto = "pi2"\n')[0][1]
+    assert "every backup is on these Pis" in told(backup='[backup]\nto = "pi2"\n')[0][1]

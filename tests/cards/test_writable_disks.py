@@ -270,7 +270,7 @@ def test_choosing_one() -> None:
     for path, words in {
         "/dev/nvme0n1": "cannot be written: this system runs from it",
         "/dev/sdb1": "is part of /dev/sdb. A card is written as a whole",
-        "/dev/sdc": "no disk /dev/sdc found. Disks that may be written: /dev/sdb",
+        "/dev/sdc": "no disk /dev/sdc found. Writable disks: /dev/sdb",
     }.items():
         with pytest.raises(ImageError, match=words):
             require_writable_disk(found, path)

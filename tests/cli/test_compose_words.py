@@ -77,4 +77,4 @@ def test_a_mistake_in_another_app_stops_no_word(desk, capsys):
     desk.keys('[apps.wiki]\ncompose = "wiki/compose.yml"\naddress = "192.168.1.61"\n').write({"wiki/compose.yml": "a: ["})
     assert main(["exec", "news/nothing", "sh"]) == 2
     said = capsys.readouterr().err
-    assert ("continuing without the wrong lines" in said, "news-web" in said) == (True, True)
+    assert ("skipping the invalid lines" in said, "news-web" in said) == (True, True)

@@ -59,7 +59,7 @@ def test_a_broken_inventory_shows_its_first_mistakes(tmp_path, ending):
 
 def test_it_says_why_no_cluster_can_be_asked(tmp_path):
     (tmp_path / "home.toml").write_text(Stack(3).format_inventory())
-    assert "without its keys, the folder home.secrets" in show(tmp_path)
+    assert "without its keys in home.secrets" in show(tmp_path)
     for name in ("home", "shed"):
         (tmp_path / f"{name}.toml").touch()
         (tmp_path / f"{name}.secrets").mkdir()

@@ -40,7 +40,7 @@ def judge_line(command, option, line, values, capsys):
     try:
         chosen, options = parse_line(command.split()[0], line)
     except (PiclusterError, SystemExit) as error:
-        refusal = f"{command} has no {option}, so nothing was done. To run it, leave that option out"
+        refusal = f"{command} has no {option}, so nothing was done. To run it, omit that option"
         return None if is_harmful and refusal in str(error) else f"refused: {error} {capsys.readouterr().err[-100:]}"
     output = capsys.readouterr()
     warning = "" if is_declared else f"warning: {option} has no effect on picluster {command}\n"

@@ -89,7 +89,7 @@ def test_help_is_on_the_output_and_complaints_are_not() -> None:
     assert (nothing.returncode, nothing.stdout) == (2, shown.stdout)
     unknown = picluster("dance")
     assert (unknown.returncode, unknown.stdout) == (2, "")
-    assert "there is no verb 'dance'" in unknown.stderr
+    assert "there is no command 'dance'" in unknown.stderr
     assert picluster("--version").stdout.startswith("picluster ")
 
 

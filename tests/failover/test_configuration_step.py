@@ -24,8 +24,8 @@ def test_what_may_follow_epoch_5(old, new, epoch):
     [
         ("abc", "abc", 4, "not the next"),
         ("abc", "abc", 7, "not the next"),
-        ("abc", "abcd", 5, "must grow"),
-        ("ab", "ab+", 5, "must grow"),
+        ("abc", "abcd", 5, "must increase"),
+        ("ab", "ab+", 5, "must increase"),
         ("abc", "abcde", 6, "one at a time"),
         ("abc", "abd", 6, "one at a time"),
         ("ab+", "abc", 6, "one at a time"),

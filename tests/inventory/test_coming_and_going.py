@@ -134,7 +134,7 @@ def test_voters_come_and_go_one_at_a_time() -> None:
     assert read(back)[1:] == (("pi1", "pi2", "pi3", "pi5"), 4)
     with pytest.raises(InventoryError, match=r"quorum\.voters: pi4 and pi5 cannot be changed at once"):
         set_voters_in_inventory(grown, "home.toml", ("pi1", "pi2", "pi3", "pi4", "pi5"))
-    with pytest.raises(InventoryError, match=r'"pi9" names no node'):
+    with pytest.raises(InventoryError, match=r'"pi9" lists no node'):
         set_voters_in_inventory(grown, "home.toml", ("pi1", "pi2", "pi3", "pi9"))
 
 
@@ -176,7 +176,7 @@ def test_every_way_to_write_a_node() -> None:
 
 
 def test_what_only_a_person_should_edit_is_left_alone_and_told() -> None:
-    with pytest.raises(InventoryError, match=r'by hand: \[nodes.pi4\], voters = \["pi1", "pi2", "pi3", "pi4"\], epoch = 2'):
+    with pytest.raises(InventoryError, match=r'manually: \[nodes.pi4\], voters = \["pi1", "pi2", "pi3", "pi4"\], epoch = 2'):
         add_node_to_inventory(INLINE, "home.toml", "pi4", {}, votes=True)
 
 
@@ -293,5 +293,5 @@ def test_a_board_of_a_node_that_there_is_not_is_refused() -> None:
 
 def test_where_nodes_stand_in_one_line_it_is_said_what_to_write() -> None:
     text = '[cluster]\nname = "home"\n[nodes]\npi1 = {}\n'
-    with pytest.raises(InventoryError, match=r'by hand: serial = "10000000abcdef02", mac = "dc:a6:32:00:00:02"'):
+    with pytest.raises(InventoryError, match=r'manually: serial = "10000000abcdef02", mac = "dc:a6:32:00:00:02"'):
         record_board_in_inventory(text, "home.toml", "pi1", BOARD)

@@ -169,7 +169,7 @@ CASES = [
     Case("unknown board", '"leds"', '"traffic-lights"', "nodes.pi2.lights.board", "lights", '"traffic-light"'),
     Case("no board", 'board = "leds", ', "", "nodes.pi2.lights.pins", "lights", "leds"),
     Case("pins missing", f", pins = {PINS}", "", "nodes.pi2.lights.pins", "lights", "green = 17"),
-    Case("pins of a fixed board", '"leds"', '"traffic-phat"', "nodes.pi2.lights.pins", "lights", "Leave pins out"),
+    Case("pins of a fixed board", '"leds"', '"traffic-phat"', "nodes.pi2.lights.pins", "lights", "Remove pins"),
     Case("pin twice", "red = 27", "red = 17", "nodes.pi2.lights.pins", "lights", "both green and red"),
     Case("pin too high", "red = 27", "red = 28", "nodes.pi2.lights.pins.red", "lights", "from 0 to 27"),
     Case("pin by truth", "red = 27", "red = true", "nodes.pi2.lights.pins.red", "lights", "whole number"),
@@ -182,8 +182,8 @@ CASES = [
     lights('"bar", pins = [17, 17]', "pins", "a pin of its own", "row with a pin twice"),
     lights('"apa102", pins = { data = 10 }', "pins", "clock = 24", "strip of one wire"),
     lights('"apa102", pins = { data = 10, clock = 11 }, pixels = 0', "pixels", "from 1", "strip without pixels"),
-    lights('"blinkt", pixels = 8', "pixels", "Leave pixels out", "pixels of a fixed board"),
-    lights('"blinkt", common = "anode"', "common", "Leave common out", "anode of a fixed board"),
+    lights('"blinkt", pixels = 8', "pixels", "Remove pixels", "pixels of a fixed board"),
+    lights('"blinkt", common = "anode"', "common", "Remove common", "anode of a fixed board"),
     lights('"traffic-light", button = 10', "button", "both amber and the button", "button on a lamp"),
     # floating addresses
     Case("no address", WEB + "\n", "", "addresses.web.address", "[addresses.web]", 'address = "192.168.1.200"'),
@@ -207,15 +207,15 @@ CASES = [
     Case("candidate unknown", CANDIDATES, 'candidates = ["pi1", "pi22"]', "addresses.web.candidates", "cand", '"pi2"'),
     Case("candidate twice", CANDIDATES, 'candidates = ["pi1", "pi1"]', "addresses.web.candidates", "cand", "2 times"),
     Case("witness candidate", CANDIDATES, 'candidates = ["nas"]', "addresses.web.candidates", "cand", "never holds"),
-    Case("no candidate", CANDIDATES, "candidates = []", "addresses.web.candidates", "cand", "Name a node"),
-    add("addresses.web", "priorities = { pi3 = 9 }", "addresses.web.priorities", "names no node", "priority of nobody"),
+    Case("no candidate", CANDIDATES, "candidates = []", "addresses.web.candidates", "cand", "List a node"),
+    add("addresses.web", "priorities = { pi3 = 9 }", "addresses.web.priorities", "lists no node", "priority of nobody"),
     add("addresses.web", "priorities = { nas = 9 }", "addresses.web.priorities", "not a candidate", "priority of a witness"),
     add(
         "addresses.web", "priorities = { pi1 = -1 }", "addresses.web.priorities.pi1", "from 0 to 1_000", "negative priority"
     ),
     add("addresses.web", "priorities = 200", "addresses.web.priorities", "{ pi1 = 200 }", "priority without a name"),
     # quorum
-    Case("voter unknown", VOTERS, 'voters = ["nas", "pi1", "pi9"]', "quorum.voters", "voters", '"pi9" names no node'),
+    Case("voter unknown", VOTERS, 'voters = ["nas", "pi1", "pi9"]', "quorum.voters", "voters", '"pi9" lists no node'),
     Case("voter twice", VOTERS, 'voters = ["nas", "pi1", "pi2", "pi2"]', "quorum.voters", "voters", "2 times"),
     Case("no voters", VOTERS, "voters = []", "quorum.voters", "voters", "three or five"),
     Case("two voters", VOTERS, 'voters = ["pi1", "nas"]', "quorum.voters", "voters", 'two_node = "gateway"'),

@@ -101,7 +101,7 @@ def test_what_the_page_shows_loads() -> None:
         ('{ kind = "fence", agent = "fence_rack", options = ["plug"] }', "options", "expected a section"),
         ('{ kind = "fence", agent = "fence_rack", options = { action = "off" } }', "options", "Delete action"),
         ('{ kind = "fence", agent = "fence_rack", options = { Option = "off" } }', "options", "Delete Option"),
-        ('{ kind = "fence", agent = "fence_rack", options = { passwd = "x" } }', "options", "write its name as secret"),
+        ('{ kind = "fence", agent = "fence_rack", options = { passwd = "x" } }', "options", "set `secret` to its name"),
         ('{ kind = "fence", agent = "fence_rack", options = { snmp_priv_passwd = "x" } }', "options", "must not contain"),
         ('{ kind = "fence", agent = "fence_rack", options = { Passwd = "x" } }', "options", "must not contain"),
         ('{ kind = "fence", agent = "fence_rack", options = { PASSWORD = "x" } }', "options", "must not contain"),

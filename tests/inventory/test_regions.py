@@ -22,7 +22,7 @@ def inventory(line: str) -> str:
     ("line", "mend"),
     [
         ('wifi_country = "UK"', 'The United Kingdom is "GB"'),
-        ('wifi_country = "XX"', 'Write the code of ISO 3166, such as "DE" or "GB"'),
+        ('wifi_country = "XX"', 'Use an ISO 3166 code, such as "DE" or "GB"'),
         ('time_zone = "Europe/Munich"', 'Write "Europe/Berlin"'),
         ('time_zone = "America/Buenos_Aires"', 'Write "America/Argentina/Buenos_Aires"'),
         ('time_zone = "Europe/Londn"', 'Write "Europe/London"'),

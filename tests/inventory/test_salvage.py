@@ -56,4 +56,4 @@ def test_only_verbs_that_look_go_on(words, code, tmp_path, capsys):
         assert main(words) == code
     warnings = capsys.readouterr().err
     assert warnings.count("home.toml:11: services.mail.stpo_s") == 1
-    assert ("continuing without the wrong lines" in warnings) == (code == 0)
+    assert ("skipping the invalid lines" in warnings) == (code == 0)

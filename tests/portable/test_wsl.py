@@ -36,7 +36,7 @@ def test_its_subnet_is_not_proposed_and_the_way_out_is_named():
     code, said = in_wsl("nat", "new", "home", "--dry-run")
     assert (code, "networkingMode=mirrored" in said, "172.27." in said) == (0, True, False), said
     code, said = in_wsl(None, "discover", "--seconds", "0.2")
-    assert (code, "WSL 2 has a network of its own" in said) == (2, True), said
+    assert (code, "WSL 2 has its own network" in said) == (2, True), said
     code, said = in_wsl("mirrored", "new", "home", "--dry-run")
     assert (code, "WSL" in said, "172.27.80.0/20" in said) == (0, False, True), said
 

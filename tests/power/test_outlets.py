@@ -156,7 +156,7 @@ def test_where_it_does_not_come_back_everybody_is_told_how() -> None:
     outlet.refuses = {True}
     with TemporaryPowerCut(outlet, "pi1", clock.told.append, clock.pace(insist_s=0.0)) as darkness:
         darkness.cut_power()
-    how = "Switch it on: picluster power pi1 on; or by hand, at outlet 3 of the strip"
+    how = "Switch it on: picluster power pi1 on; or manually, at outlet 3 of the strip"
     assert darkness.trouble == f"pi1 may have no power: the strip is busy. {how}"
     again = Played()
     again.refuses = {True}
@@ -204,7 +204,7 @@ def test_who_interrupts_even_that_has_to_wait_for_it(at_wait: int) -> None:
     with pytest.raises(KeyboardInterrupt):
         fallen(outlet, clock)
     assert outlet.on
-    assert clock.told == ["before this ends, pi1 gets its power back …", "pi1 has power"]
+    assert clock.told == ["restoring power to pi1 before exiting …", "pi1 has power"]
 
 
 def fallen(outlet: Played, clock: Clock) -> None:
@@ -304,7 +304,7 @@ def no_text(path: Path) -> None:
     [
         (lambda _path: None, r"which does not exist; create it: \(umask 077; mkdir -p .*; cat >.*plugs\)"),
         (opened_to_others, "others may read .*plugs; run: chmod 600"),
-        (no_text, "plugs:1: a character of this line is not in UTF-8.*Save the file again as UTF-8"),
+        (no_text, "plugs:1: this line .* other than UTF-8.*Save the file again as UTF-8"),
         (lambda path: path.mkdir(mode=0o700), "cannot be read"),
     ],
 )

@@ -92,7 +92,7 @@ def test_only_a_service_that_can_never_move_pauses():
         [],
     ]
     assert explain_why_node_is_needed(INVENTORY, cluster(), "pi1") == ""
-    assert explain_why_node_is_needed(INVENTORY, cluster(successors=()), "pi1") == "no other node can take dns over"
+    assert explain_why_node_is_needed(INVENTORY, cluster(successors=()), "pi1") == "no other node can take over dns"
     assert "pi2 cannot run dns" in explain_why_node_is_needed(
         INVENTORY, cluster(dns=(RUNNING, (ServiceState.FAILED, ""))), "pi1"
     )

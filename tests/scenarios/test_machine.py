@@ -115,7 +115,7 @@ def test_a_foreign_machine_has_the_address_before_anybody_takes_it(stage: Stage)
     stage.ledger.guests_count = False
     world.connect_guest(*FOREIGN, [f"{WEB}/24"])
     stage.everywhere(world.plug)
-    stage.until(lambda: any(stage.said(name, "foreign machine") for name in world.stack.names), "it is noticed and named")
+    stage.until(lambda: any(stage.said(name, "another machine") for name in world.stack.names), "it is noticed and named")
     stage.go_on(1.0)
     assert not stage.holder, "the address of a foreign machine was taken"
     assert any(stage.said(name, FOREIGN[1]) for name in world.stack.names), "its hardware address is not named"

@@ -79,7 +79,7 @@ check = { dns = "router.lan", every_s = 2 }
     [
         ("[services.x]\naddress = 'dns'\n", "services.x.unit", None, "Add a line"),
         ("[services.x]\nunit = 'a/b'\naddress = 'dns'\n", "services.x.unit", 11, "systemctl list-unit-files"),
-        ("[services.x]\nunit = 'picluster-agent'\naddress = 'dns'\n", "services.x.unit", 11, "that you want to run"),
+        ("[services.x]\nunit = 'picluster-agent'\naddress = 'dns'\n", "services.x.unit", 11, "the service to run"),
         ("[services.x]\nunit = 'x'\n", "services.x.address", None, "everywhere"),
         ("[services.x]\nunit = 'x'\naddress = 'dsn'\n", "services.x.address", 12, '"dns"'),
         ("[services.x]\nunit = 'x'\naddress = 'dns'\nafter = ['y']\n", "services.x.after", 13, '"x"'),

@@ -33,7 +33,7 @@ address = "web"
     ("addresses", "verdict", "says"),
     [
         (("192.168.1.50",), Verdict.GOOD, "nas.home → 192.168.1.50"),
-        ((), Verdict.WARNING, "finds no address for nas.home"),
+        ((), Verdict.WARNING, "cannot resolve nas.home"),
         (("192.168.1.20", "192.168.1.50"), Verdict.WARNING, "nas.home resolves to 192.168.1.20"),
     ],
 )

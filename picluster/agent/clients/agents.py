@@ -258,7 +258,7 @@ def _explain_unhealthy_service(node: str, report: ServiceNodeView | None) -> str
     """Return the reason why a service does not count as healthy on the node; `report` is None if the node sent none."""
     if report is None:
         return f"{node} does not report it"
-    return "it has not passed its check" if report.state is ServiceState.RUNNING else describe_state(report)
+    return "it has not passed its health check" if report.state is ServiceState.RUNNING else describe_state(report)
 
 
 def bring_address(agents: Agents, address: str, node: str) -> None:

@@ -464,5 +464,5 @@ def _find_takeover_obstacles(status: AgentStatus, inventory: Inventory, going: C
         if service.moving_volumes and service.name in running and service.address in successors:
             successor = next(iter(successors[service.address]), None)
             has_successor = successor is not None and successor not in going and not service.describe_missing_data(successor)
-            no_successor = f"no other node with a copy can take {service.name} over"
+            no_successor = f"no other node with a copy can take over {service.name}"
             yield service.name, describe_refusal(cluster, service.address, str(successor)) if has_successor else no_successor

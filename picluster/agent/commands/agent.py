@@ -117,9 +117,7 @@ def check_agent_support(path: Path) -> int:
         ]
         findings.append(kernel_support.examine_timing(settings.inventory.configuration.timing))
         if settings.mode is Mode.LOOPBACK:
-            configuration_problem = (
-                "✗ mode: floating addresses are ports of the loopback here; none of the above is used for them"
-            )
+            configuration_problem = "✗ mode: floating addresses are loopback ports here, so none of the above applies"
     except InventoryError as error:
         configuration_problem = f"✗ configuration: {error}"
     for finding in findings:

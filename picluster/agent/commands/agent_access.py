@@ -35,7 +35,7 @@ class RunDirOption(Options):
 class AgentOptions(InventoryOption, RunDirOption):
     """Says how to reach an agent, on this machine or on another node."""
 
-    inventory: Path | None = inventory_option("the inventory by which other nodes are reached")
+    inventory: Path | None = inventory_option("the inventory used to reach other nodes")
 
 
 def uses_local_agent(inventory_path: Path | None, run_dir: Path) -> bool:
@@ -74,7 +74,7 @@ def ask_node_agent(
         with connect_to_agent(inventory_path, node) as ask:
             return ask(request)
     if not _has_agent(run_dir):
-        raise PiclusterError("no agent runs on this machine. Name a node, such as pi3")
+        raise PiclusterError("no agent runs on this machine. Specify a node, such as pi3")
     return ask_local_agent(run_dir, request)
 
 

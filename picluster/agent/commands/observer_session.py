@@ -53,7 +53,9 @@ class ObserverOptions(InventoryOption):
     """Says which cluster to observe, and how."""
 
     key_file: Path | None = option(
-        "--key-file", parse=Path, help="the cluster's key (default: NAME.secrets/cluster.key, or NAME.key, beside NAME.toml)"
+        "--key-file",
+        parse=Path,
+        help="the cluster's key (default: NAME.secrets/cluster.key, or NAME.key, next to NAME.toml)",
     )
     hosts: tuple[str, ...] = repeated(
         "--host", parse=address, help="listen and announce only on this address of this machine (default: on all)"

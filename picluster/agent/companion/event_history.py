@@ -61,7 +61,7 @@ SAME_UNDERVOLTAGE_US = 600_000_000
 """An undervoltage within this time after the last one is not a new event."""
 UNDERVOLTAGE_EVENT = Event(EventKind.POWER, Severity.BAD, "its supply voltage was too low; run: picluster doctor")
 UNCLEAN_BOOT_EVENT = Event(
-    EventKind.POWER, Severity.WARNING, "it booted without having been shut down: power cut, crash or reset"
+    EventKind.POWER, Severity.WARNING, "it booted without a clean shutdown: power cut, crash or reset"
 )
 
 

@@ -113,7 +113,7 @@ class ServiceEvents:
         }.get(state, f"{name} does not run on {node} any more")
         severity = Severity.INFO if state in (ServiceState.STOPPING, ServiceState.STOPPED) else Severity.BAD
         cause = ("" if state.is_trouble else explain_stop()) or report.note
-        text = f"{headline}: {cause or 'its program has ended, or was restarted'}"
+        text = f"{headline}: {cause or 'its program exited, or was restarted'}"
         if not cause or report.find_reason(Code.KEEPS_CRASHING, Code.ENDED):
             text += f". See its log: picluster services logs {name}"
         return Event(EventKind.SERVICE_DOWN, severity, text, address, reason=state.value, service=name)

@@ -141,7 +141,7 @@ def _parse_address_names(text: str) -> Mapping[str, str]:
 def _describe_handover(context: NodeContext) -> str:
     """Return the plan's remark on the addresses that the agent hands over before a restart; empty if it holds none."""
     held = context.facts.agent.holds if context.facts.agent else ()
-    return f"hands {join_with_and(held)} over to another node first" if held else ""
+    return f"hands over {join_with_and(held)} to another node first" if held else ""
 
 
 def _explain_needed_reload(context: NodeContext) -> str:

@@ -114,7 +114,7 @@ class Observer:
         if self._listening.gap is Gap.HAS_SLEPT:
             self._beacon.announce_again()  # the agents forget an observer after some minutes
         if not earlier_gap:
-            self.warn("this computer cannot hear the Pis. For the events until it does: picluster events")
+            self.warn("this computer gets no heartbeats. To see the missed events: picluster events")
 
     def _collect_current_reports(self, now_ns: int) -> dict[str, PeerReport]:
         reports = collect_peer_reports(self.messenger, now_ns)

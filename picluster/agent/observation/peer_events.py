@@ -172,7 +172,7 @@ class PeerEvents:
             if reported_ns is None or now_ns - reported_ns >= TWIN_PAUSE_NS:
                 self._twin_reported_ns[name] = now_ns
                 verb = "run" if name in recent else "seem to run"
-                text = f"two machines {verb} under the name {name}: a copied card? Give one of them a name of its own"
+                text = f"two machines {verb} under the name {name}: a copied card? Rename one of them"
                 yield Event(EventKind.TWIN, Severity.BAD, text, node=name)
 
     def _is_observer(self, link: PeerLink) -> bool:

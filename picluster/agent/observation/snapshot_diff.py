@@ -157,5 +157,5 @@ def _describe_return(before: NodeView, node: NodeView) -> str:
         return "is here"
     if before.state is not NodeState.SILENT or before.heard_s is None or node.uptime_s is None:
         return "is back"
-    cause = "its agent kept running, cut off or hung" if node.uptime_s > before.heard_s else "its agent has restarted"
+    cause = "its agent was cut off or hung" if node.uptime_s > before.heard_s else "its agent has restarted"
     return f"is back after {format_duration(before.heard_s)}: {cause}"

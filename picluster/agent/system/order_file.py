@@ -83,7 +83,7 @@ class OrderFile:
                     self._write_entries(entries)
             except OSError as error:
                 if not self.problem:
-                    _LOG.warning("the orders for services cannot be stored in %s: %s", self._path, error.strerror)
+                    _LOG.warning("stop and start requests cannot be saved in %s: %s", self._path, error.strerror)
                 self.problem = error.strerror or str(error)
             else:
                 self.stored = entries

@@ -53,7 +53,7 @@ class BackupOptions(InventoryOption, PlaceOptions):
         "--sheet", exclusive="action", help="show the backup password and the steps to recover a lost cluster, for printing"
     )
     new_repository: bool = flag(
-        "--new-repository", exclusive="action", help="create an empty repository if the earlier one has vanished"
+        "--new-repository", exclusive="action", help="create an empty repository if the previous one is gone"
     )
     yes: bool = flag("-y", "--yes", help="with --repair: delete damaged versions without asking")
     step: str | None = option("--step", help="")
@@ -68,7 +68,7 @@ def run(options: BackupOptions) -> int:
     """Run `picluster backup`: back up, list, repair or print the recovery sheet, as the options say. Return the exit
     code."""
     if options.nightly and (not options.here or options.list or options.repair or options.sheet):
-        print("! --nightly is ignored, since it only applies to a backup that is made with --here", file=sys.stderr)
+        print("! --nightly is ignored, since it applies only with --here", file=sys.stderr)
     if options.sheet:
         from picluster.backup.commands.sheet import sheet  # noqa: PLC0415  the other options need none of it
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:  # the controller needs none of it
 class PlaceOptions(Options):
     """The options that choose the repository, and whether the command works on this node alone."""
 
-    also: bool = flag("--also", help="use only the second repository, which backup.also in the inventory names")
+    also: bool = flag("--also", help="use only the second repository, backup.also in the inventory")
     here: bool = flag("--here", help="work on this node alone, without SSH; needs root on a node")
 
 

@@ -39,10 +39,10 @@ def resolve_backup_services(inventory: Inventory, names: Sequence[str]) -> tuple
                 f"there is no service {name} in the inventory. {suggest_option(name, tuple(services_by_name))}"
             )
         if not services_by_name[name].volumes:
-            fix = f'Name its data: volumes = ["{name}"] in [services.{name}], and a section [volumes.{name}]'
+            fix = f'Define its data: volumes = ["{name}"] in [services.{name}], and a section [volumes.{name}]'
             raise BackupError(f"{name} has no volumes, so there is nothing to back up. {fix}")
         if inventory.backup and name in inventory.backup.without:
-            raise BackupError(f"{name} is left out of backups. Delete it from the line without in [backup]")
+            raise BackupError(f"{name} is excluded from backups. Remove it from `without` in [backup]")
     return tuple(
         add_group_volumes(inventory, services_by_name[name])
         for name in names or services_by_name

@@ -98,8 +98,8 @@ def select_version(
         fix = f"To restore it anyway, add --id {version.short_id}"
         if unmarked_versions := [other for other in service_versions if not other.marks]:
             unmarked = unmarked_versions[-1]
-            fix = f"For the last unmarked one, of {describe_version(unmarked)}, add --id {unmarked.short_id}. {fix}"
-        raise BackupError(f"the newest version of {name}, of {describe_version(version)}, may lack data. {fix}")
+            fix = f"For the last unmarked one, from {describe_version(unmarked)}, add --id {unmarked.short_id}. {fix}"
+        raise BackupError(f"the newest version of {name}, from {describe_version(version)}, may lack data. {fix}")
     return version
 
 

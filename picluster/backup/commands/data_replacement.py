@@ -130,7 +130,7 @@ class DataReplacement:
         keeps_present_data = self._has_data_worth_keeping()
         unreadable_note = ""
         if keeps_present_data:
-            print_progress("keeping its current data as a version")
+            print_progress("backing up its current data")
             unreadable_note = node.job.back_up_before_restore(service)
         if plan.beside:
             node.restoring.swap_in_version(service, plan)

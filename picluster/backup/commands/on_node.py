@@ -124,9 +124,9 @@ def open_node_backups(*, also: bool = False) -> NodeBackups:
     place = read_node_settings(AGENT_CONFIGURATION)
     backup = place.inventory.backup
     if backup is None:
-        raise BackupError("the inventory has no section [backup]; docs/guides/backup.md shows how to write one")
+        raise BackupError("the inventory has no [backup] section; docs/guides/backup.md shows how to write one")
     if also and not backup.also:
-        raise BackupError("the inventory names no second repository. Add the key also to [backup], then run picluster up")
+        raise BackupError("the inventory has no second repository. Add `also` to [backup], then run picluster up")
     # A URL among the credentials stands for the first server, whose password may not be in the inventory.
     has_url = not (backup.node or backup.path) or not backup.also or backup.also.startswith("/")
     backup, suffix = (replace(backup, to=backup.also), ALSO_SUFFIX) if also else (backup, "")

@@ -74,7 +74,7 @@ def rehearse_here(choice: VersionChoice, *, as_json: bool) -> int:
     choice = choice.resolve_app(node.place.inventory)
     services = node.list_local_services([choice.service])
     if not services:
-        raise BackupError(f"{choice.service} does not run here, so its data is in use elsewhere. See picluster services")
+        raise BackupError(f"{choice.service} is not running here, so its data is in use elsewhere. See picluster services")
     [service] = services
     version = select_version(node.job.list_versions(services), choice)
     began_s = time.time()

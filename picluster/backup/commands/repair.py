@@ -67,7 +67,7 @@ def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bo
     )
     still_damaged = lost_versions
     if lost_versions and failures:
-        show_message("no version is deleted, since data that was not stored again might fix it")
+        show_message("no version is deleted, since data that was not backed up again might fix it")
     elif lost_versions and confirm(question, yes=yes):
         run_step("forget")
         still_damaged = run_step("judge")

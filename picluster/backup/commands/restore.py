@@ -67,11 +67,9 @@ class RestoreOptions(VersionOptions):
         "--into",
         parse=_parse_path_and_volume,
         metavar="PATH=VOLUME",
-        help="restore this path of the backup into this volume, if volumes were renamed; PATH= leaves the path out",
+        help="restore this path of the backup into this volume, if volumes were renamed; PATH= skips the path",
     )
-    any_version: bool = flag(
-        "--any-version", help="restore even if a later version of the service than the installed one wrote the data"
-    )
+    any_version: bool = flag("--any-version", help="restore even if a newer version of the service wrote the data")
     yes: bool = flag("-y", "--yes", help="do not ask for confirmation")
     then_start: bool = flag("--then-start", help="")
 
@@ -91,7 +89,7 @@ class Destination:
 def run(options: RestoreOptions) -> int:
     """Run `picluster restore` on this node or over SSH, and return the exit code."""
     if options.to and not options.to.startswith("/"):
-        raise BackupError(f"--to {options.to} is not an absolute path. Write one such as /var/tmp/{options.service}")
+        raise BackupError(f"--to {options.to} is not an absolute path. Use one such as /var/tmp/{options.service}")
     choice = VersionChoice(options.service, options.at_s, options.id, options.source, options.node, options.also)
     destination = Destination(options.to, dict(options.into), options.any_version)
     if options.here:
@@ -206,9 +204,9 @@ def build_restore_question(service: Service, version: Version, node: str, into: 
     """
     whose = "that" if version.service == service.name else f"that of {version.service}"
     return (
-        f"Replace the data of {service.app_name} on {node} by {whose} of {describe_version(version)}?"
-        f"{describe_paths(service, version, into)} It stops for this. "
-        "Its current data is backed up first, as far as it can be read."
+        f"Replace the data of {service.app_name} on {node} with {whose} from {describe_version(version)}?"
+        f"{describe_paths(service, version, into)} It is stopped meanwhile. "
+        "Its readable data is backed up first."
     )
 
 
@@ -252,7 +250,7 @@ def restore_here(choice: VersionChoice, destination: Destination, *, then_start:
     service = find_service_to_restore(inventory, choice.service)
     into = dict(destination.volumes)
     if not node.list_local_services([service.name]):
-        raise BackupError(f"{service.app_name} does not run here, so its data is in use elsewhere. See picluster services")
+        raise BackupError(f"{service.app_name} is not running here, so its data is in use elsewhere. See picluster services")
     version = select_version(versions, choice, former_names, replaces=True)
     other_version_note = node.stamps.check_restore(service, version, is_agreed=destination.any_version)
     if not confirm(build_restore_question(service, version, node.name, into), yes=yes):
@@ -278,7 +276,7 @@ def extract_version(node: NodeBackups, version: Version, target: str) -> str:
     node.data.require_empty_directory(target)
     if not (file_count := node.restoring.extract(version, target)):
         problem = f"{version.service} of {describe_version(version)} has no files"
-        raise BackupError(f"{problem}. Choose another version with --id; picluster backup --list has them")
+        raise BackupError(f"{problem}. Choose another version with --id; picluster backup --list shows them")
     text = f"✓ {version.service} of {describe_version(version)} is in {target} on {node.name}: {file_count} file"
     text += "s" if file_count > 1 else ""
     if node.data.identify_file_system(target) == "tmpfs":

@@ -43,7 +43,7 @@ class DataStamps:
         """
         with _translate_mark_errors():
             if service.name in folders.list_awaiting_services(self._node):
-                raise BackupError(f"{service.name} awaits its recovery, so it is not backed up. Run picluster recover")
+                raise BackupError(f"{service.name} needs recovery, so it is not backed up. Run picluster recover")
             for volume in (volume for volume in service.volumes if not volume.is_copied):
                 if code := find_folder_refusal(self._node, volume.path):
                     raise BackupError(f"{volume.path} is not backed up ({Reason(code)}). Run picluster recover")

@@ -107,7 +107,9 @@ class Restic:
                     raise
             if (hosts := self._remove_stale_locks()) and hosts != announced_hosts:
                 announced_hosts = hosts
-                self._emit(f"waiting for {hosts}, which has locked the repository; a dead machine's lock ends in 30 minutes")
+                self._emit(
+                    f"waiting for {hosts}, which has locked the repository; a dead machine's lock expires in 30 minutes"
+                )
             time.sleep(LOCK_RETRY_S if hosts else pause_s)
             pause_s = LOCK_RETRY_S
 
@@ -295,7 +297,7 @@ class Restic:
             if unreadable_files := [*filter(None, (_describe_unreadable_file(line, bind_mounts or {}) for line in errors))]:
                 examples = "; ".join(unreadable_files[:3])
                 raise IncompleteVersionError(f"some files could not be read, and are not in the backup: {examples}")
-            raise FilesVanishedError("some files vanished while they were read")
+            raise FilesVanishedError("some files were deleted during the backup")
         if process.returncode != 0 or is_archive_broken:
             if guard and guard.is_full:
                 delete_partial_packs(repository)

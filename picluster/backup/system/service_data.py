@@ -85,7 +85,7 @@ class ServiceData:
             path = Path(volume.path)
             self.check_place(volume, mounts)
             if volume.is_copied and not path.is_mount():
-                problem = f"{path} is not mounted, since {service.name} does not run"
+                problem = f"{path} is not mounted, since {service.name} is not running"
                 raise BackupError(f"{problem}. Start it, then back it up; picluster services shows what it needs")
             if not path.exists():
                 raise BackupError(f"{path} is not there. Run picluster up")
@@ -157,7 +157,7 @@ class ServiceData:
             with _prepare_dump(service) as command_line:
                 _run(*command_line, most_s=DUMP_TIMEOUT_S, called="its dump")
         except (BackupError, Failure, OSError, ValueError) as error:
-            raise BackupError(f"{error}. Check the key dump of [services.{service.name}]; the service has to run") from error
+            raise BackupError(f"{error}. Check `dump` in [services.{service.name}]; the service must be running") from error
 
     @contextmanager
     def take_snapshots(self, volumes: Iterable[Volume]) -> Iterator[dict[str, str]]:
@@ -298,7 +298,7 @@ class ServiceData:
         try:
             Path(path).mkdir(mode=0o700, parents=True, exist_ok=True)
             if any(Path(path).iterdir()):
-                raise BackupError(f"{path} has files already. Name an empty or a new directory")
+                raise BackupError(f"{path} is not empty. Choose an empty or new directory")
         except OSError as error:
             raise BackupError(f"{path} cannot be written: {error.strerror}") from error
 

@@ -57,7 +57,7 @@ def _write_image_files(settings: ImageSettings, cluster: ClusterCards, paths_by_
     chosen = obtain_image(choose_image_name(settings.image, settings.board), settings.source)
     for path in paths_by_node.values():
         if path.exists() and path.samefile(chosen.image.path):
-            raise ImageError(f"{path} is the image itself, which stays as it is; name another output file")
+            raise ImageError(f"{path} is the source image; choose another output file")
     jobs = [CardJob(cluster.make_card(node), partial(ImageFile, paths_by_node[node.name]), check=False) for node in nodes]
     return flash_and_report(settings, chosen, nodes, jobs, {name: str(path) for name, path in paths_by_node.items()})
 
@@ -78,7 +78,7 @@ def flash_cards(cluster: ClusterCards, cards: Sequence[str], settings: ImageSett
         return _write_cards(settings, disk_settings, cluster, devices_by_node)
     if names_disks:
         raise ImageError(
-            f"Raspberry Pi Imager chooses the disk here. Name only nodes: picluster image flash {' '.join(devices_by_node)}"
+            f"Raspberry Pi Imager chooses the disk here. Give only nodes: picluster image flash {' '.join(devices_by_node)}"
         )
     return _flash_with_imager(settings, cluster, list(devices_by_node), dry_run=disk_settings.dry_run)
 
@@ -171,7 +171,7 @@ def _parse_card_arguments(arguments: Sequence[str], cluster: ClusterCards) -> di
     for argument in arguments:
         name, separator, disk = argument.partition("=")
         if cluster.require_node(name).name in devices_by_node:
-            raise ImageError(f"{name} is named twice; a node has one card")
+            raise ImageError(f"{name} is listed twice; a node has one card")
         devices_by_node[name] = disk if separator else None
     return devices_by_node
 
@@ -204,7 +204,7 @@ def _open_boot_partition(device_or_file: str) -> tuple[Path, BootPartitionFiles]
     if (file := Path(device_or_file)).is_file():
         return file, BootFat(file, locate_boot_partition(read_image_first_sector(file)).offset)
     if not LINUX:
-        raise ImageError(f"there is no file {device_or_file}. Cards can be verified only on Linux; name an image file")
+        raise ImageError(f"there is no file {device_or_file}. Cards can be verified only on Linux; give an image file")
     from picluster.cards.system.block_devices import read_device_first_sector, resolve_device_path  # noqa: PLC0415  only Linux has it
 
     card = Path(resolve_device_path(device_or_file))

@@ -110,5 +110,5 @@ def read_wifi_passphrase(path: Path) -> str:
     try:
         replace_file_without_backup(path, f"{stray.without}\n".encode())
     except OSError as error:
-        raise ImageError(f"{path} cannot be written: {error.strerror}; delete it by hand") from error
+        raise ImageError(f"{path} cannot be written: {error.strerror}; delete it manually") from error
     return stray.without

@@ -47,7 +47,7 @@ class DiskChooser:
         for node, device in devices_by_node.items():
             disk = self._choose_disk(node, device, [disk.path for disk in disks_by_node.values()])
             if disk in disks_by_node.values():
-                raise ImageError(f"{disk.path} is named twice; each node needs its own card")
+                raise ImageError(f"{disk.path} is listed twice; each node needs its own card")
             disks_by_node[node] = disk
         return disks_by_node
 
@@ -76,7 +76,7 @@ class DiskChooser:
         if len(matching_disks) != 1:
             subject = "no disk has" if not matching_disks else f"{' and '.join(disk.path for disk in matching_disks)} have"
             raise ImageError(
-                f"{subject} such a serial number: name the disk, {node}=DEVICE\n{_describe_disks(self._all_disks)}"
+                f"{subject} such a serial number: specify the disk, {node}=DEVICE\n{_describe_disks(self._all_disks)}"
             )
         disk = require_writable_disk(self._all_disks, matching_disks[0].path)
         if not self._yes:
@@ -92,13 +92,13 @@ class DiskChooser:
         show_message(_describe_disks(self._all_disks))
         device = _ask_user(f"All data on it will be lost. Type the name of the disk for the card of {node}: ")
         if not device:
-            raise ImageError("no disk was named; nothing was written")
+            raise ImageError("no disk was chosen; nothing was written")
         return require_writable_disk(self._all_disks, self._resolve_path(device))
 
     def _confirm_erasure(self, node: str, disk: Disk) -> None:
         """Show what is on the disk, and raise ImageError unless the user types its name."""
         show_message(f"{describe_disk(disk)}\n  on it: {disk.content}")
-        question = f"All of that will be lost. Type {disk.name} to write the card of {node}: "
+        question = f"All of it will be erased. Type {disk.name} to write the card for {node}: "
         if _ask_user(question) not in {disk.name, disk.path}:
             raise ImageError(f"{disk.name} was not typed; nothing was written")
 
@@ -115,7 +115,7 @@ def _describe_disks(disks: Sequence[Disk]) -> str:
     """Return a table of the disks that may be written, and of the reasons why the others may not."""
     writable_lines = [f"  {describe_disk(disk)}\n  {'':<12}on it: {disk.content}" for disk in disks if not disk.refusal]
     refused_lines = [f"  {disk.name:<12}{disk.refusal}" for disk in disks if disk.refusal]
-    heading = "These disks may be written:" if writable_lines else "No disk of this machine may be written."
+    heading = "These disks may be written:" if writable_lines else "No disk on this machine is safe to write."
     return "\n".join([heading, *writable_lines, *(["These may not:", *refused_lines] if refused_lines else [])])
 
 

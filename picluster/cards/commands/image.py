@@ -62,7 +62,7 @@ class FetchOptions(ListOptions):
         "IMAGE",
         default=DEFAULT_IMAGE,
         help=f"the image to download or check: a recipe ({', '.join(recipe.key for recipe in load_image_recipes())}), "
-        "or an .img file, which may be packed as .xz, .zst, .gz or .zip (default: %(default)s)",
+        "or an .img file, optionally compressed as .xz, .zst, .gz or .zip (default: %(default)s)",
     )
 
 

@@ -210,7 +210,7 @@ class CardWriter:
             if hash_block(memory[:length]) != digest:
                 raise ImageError(
                     f"{target.path} returned different data than was written, at {offset / 1_000_000:,.0f} MB: the card "
-                    "or its reader is broken, or its capacity is false. Try another card"
+                    "or its reader is broken, or its capacity is fake. Try another card"
                 )
             self.done += length
 

@@ -235,7 +235,7 @@ class ImageFetcher:
             if record.recipe == recipe.key:
                 self._say(f"{error}. Using the newest image in the cache, of {record.date}")
                 return FetchedImage(self._examine_image(self.cache.path(record.name), record), record, anew=False)
-        raise ImageError(f"{error}. The cache has no image of {recipe.key}; name an image file instead")
+        raise ImageError(f"{error}. The cache has no image of {recipe.key}; use an image file instead")
 
     def _check_existing_file(self, recipe: Recipe, release: Release) -> FetchedImage:
         """Check a file in the cache that was never checked or has changed since, record the result, and return the image.

@@ -53,7 +53,7 @@ def scan_disks(*, loops: bool = False) -> tuple[Disk, ...]:
     try:
         lsblk = capture(command, LSBLK_S)
     except FileNotFoundError as error:
-        raise ImageError(f"lsblk is missing, which lists the disks of this machine; {INSTALL_ADVICE}") from error
+        raise ImageError(f"lsblk is needed to list the disks, but is missing; {INSTALL_ADVICE}") from error
     except TimeoutError as error:
         raise ImageError(f"lsblk timed out after {LSBLK_S} s: a disk of this machine hangs; remove it") from error
     if not lsblk.output.strip():

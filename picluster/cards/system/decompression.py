@@ -86,7 +86,7 @@ class Container:
                 )
             case Format.ZSTANDARD:
                 if not (program := shutil.which("zstd")):
-                    raise ImageError(f"the program zstd is missing, which {self.path} needs. Run: sudo apt install zstd")
+                    raise ImageError(f"{self.path} needs zstd, which is missing. Run: sudo apt install zstd")
                 return resources.enter_context(_DecompressorProcess([program, *ZSTD_OPTIONS], file))
             case Format.GZIP:
                 return _MultiStreamReader(file, _GzipDecoder)

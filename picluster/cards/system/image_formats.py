@@ -71,7 +71,7 @@ def detect_image_format(path: Path) -> Format:
         (description for magic, description in UNSUPPORTED_FORMATS.items() if beginning.startswith(magic)),
         "has no partition table",
     )
-    raise ImageError(f"{path} is not an image of a card: it {problem}. Use an .img file, or one in .xz, .zst, .gz or .zip")
+    raise ImageError(f"{path} is not an SD card image: it {problem}. Use an .img file, or one in .xz, .zst, .gz or .zip")
 
 
 def read_content_size(path: Path, file_format: Format) -> int | None:

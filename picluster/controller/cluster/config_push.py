@@ -248,7 +248,7 @@ class _NodePush:
         if agent.epoch > inventory.configuration.epoch:
             raise ProvisionError(
                 f"its agent runs with epoch {agent.epoch}, and this inventory has {inventory.configuration.epoch}: "
-                "it is an older copy; use the newest one"
+                "this copy is older; use the newest one"
             )
 
     def _refuse_unsafe_edits(self, facts: Facts) -> None:

@@ -55,7 +55,7 @@ class InstalledServices:
             loaded = load_installed(text)
         except InventoryError as error:
             fix = "Run picluster up without a name" if self.edited else WITH_EDITS_ADVICE
-            raise PiclusterError(f"the services of the Pis do not fit this inventory:\n{error}\n{fix}") from error
+            raise PiclusterError(f"the services on the Pis do not match this inventory:\n{error}\n{fix}") from error
         settings = (*loaded.settings, *apps_of(inventory).values())
         return replace(loaded, settings=settings), text.encode(errors="surrogateescape")
 
@@ -76,7 +76,7 @@ class InstalledServices:
         if not self.text:
             return ()
         headings = ", ".join(f"[{name}]" for name in self.differences)
-        return (f"This inventory differs from what the Pis run, in {headings}. That is left to picluster up.",)
+        return (f"This inventory differs from what the Pis run, in {headings}. picluster up applies that.",)
 
 
 def find_installed_services(nodes: Iterable[Holdings], content: bytes) -> InstalledServices:

@@ -72,7 +72,7 @@ class KeyRotation:
         if failures:
             reasons = "\n".join(f"  {line}" for line in describe_failures_by_reason(failures))
             raise ProvisionError(
-                f"the key can only be changed if every node is reached, since the others would lose contact:\n{reasons}\n"
+                f"the key can only be changed if every node is reachable, or some would be cut off:\n{reasons}\n"
                 "Bring these back, or remove them from the inventory (picluster node remove), and run this again: it "
                 "continues here. Until then the cluster keeps running"
             )

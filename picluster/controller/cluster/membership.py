@@ -31,7 +31,7 @@ from picluster.inventory.loader import load_for_nodes
 from picluster.inventory.toml.editor import Setting, TomlEditor
 from picluster.provision.nodes.pool import Outcome
 
-UNFINISHED_ADVICE = "The step has not finished. Bring these back, and run this again: it continues here"
+UNFINISHED_ADVICE = "The step has not finished. Bring these back, and run this again to resume"
 
 
 @frozen_dataclass
@@ -102,7 +102,7 @@ class Membership:
         electorates = [before.electorate, after.electorate] if is_new_epoch else []
         # Checked before the file is written: during a step that cannot become final, no node may be able to hold an
         # address.
-        advice = "Bring these back first, and run this again. If they are gone for good: picluster recover"
+        advice = "Bring these back first, and run this again. If they are permanently lost: picluster recover"
         self._require_majorities(electorates, f"Nothing was changed. {advice}")
         self._write(text)
         self.edition = after
@@ -223,7 +223,7 @@ def remove_board_identity(text: str, source: str, name: str) -> str:
     editor = TomlEditor(text)
     for key in ("serial", "mac"):
         editor.remove_path(("nodes", name, key))
-    return _verify_edit(editor.text, source, expected, f"nodes.{name}.serial", "Delete this key by hand, and mac too")
+    return _verify_edit(editor.text, source, expected, f"nodes.{name}.serial", "Delete this key and mac manually")
 
 
 def remove_tie_breaker(text: str, source: str) -> str:
@@ -236,7 +236,7 @@ def remove_tie_breaker(text: str, source: str) -> str:
     editor.set(("quorum", "voters"), f"[{voters}]")
     editor.remove_path(("quorum", "two_node"))
     editor.set(("cluster", "epoch"), str(expected.configuration.epoch))
-    by_hand = f"Delete it by hand, write voters = [{voters}], and epoch = {expected.configuration.epoch} in [cluster]"
+    by_hand = f"Delete it manually, set voters = [{voters}], and epoch = {expected.configuration.epoch} in [cluster]"
     return _verify_edit(editor.text, source, expected, "quorum.two_node", by_hand)
 
 
@@ -247,4 +247,4 @@ def _verify_edit(text: str, source: str, expected: Inventory, key: str, by_hand:
             return text
     except InventoryError:
         pass
-    raise InventoryError([Mistake(source, None, key, "this is written in a way that cannot be edited safely", by_hand)])
+    raise InventoryError([Mistake(source, None, key, "this has a layout that cannot be edited safely", by_hand)])

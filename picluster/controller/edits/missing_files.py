@@ -48,7 +48,7 @@ def _explain_missing_files(app: AppSource, installed_name: str, asked: Inventory
     for file in sorted(app.optional_files.absent.intersection(files or ())):
         yield f"{app.name} was installed with the file {_locate_file(app, file)}, which is missing here"
     if files is None and ".env" in app.optional_files.absent and (names := _list_changed_variables(app, asked, text)):
-        yield f"{app.name} would get other values of {join_unique_names(names)}, and {_locate_file(app, '.env')} is missing"
+        yield f"{app.name} would get other values for {join_unique_names(names)}, and {_locate_file(app, '.env')} is missing"
 
 
 def _locate_file(app: AppSource, file: str) -> str:

@@ -27,13 +27,13 @@ def judge_origins(situation: EditSituation) -> Iterator[Refusal]:
         name = service.app_name
         mark = marks.get(name)
         if mark and mark.place.is_in_export:
-            advice = f"Remove the key from of [apps.{name}], and finish that: {advise_on_absence(mark)[1]}"
+            advice = f"Remove `from` in [apps.{name}], and finish that: {advise_on_absence(mark)[1]}"
             yield Refusal(RefusalCode.MOVED_IN, name, f"{name} {describe_absence(mark)}", advice)
         elif mark and not mark.place.admits_start:
             continue
         elif name in started_apps or any(removed_volumes & {volume.name, volume.was} for volume in service.volumes):
             reason = f"the Pis run {name} already, and its data there is newer than Docker's"
-            advice = f"Remove the key from of [apps.{name}]. To take Docker's data again, remove the app and run up first"
+            advice = f"Remove `from` in [apps.{name}]. To take Docker's data again, remove the app and run up first"
             yield Refusal(RefusalCode.MOVED_IN, name, reason, advice)
 
 

@@ -150,7 +150,7 @@ def _warn_of_unfilled_folders(situation: EditSituation, old: Service, new: Servi
         is_filled = any(is_within(mount.source, path) or is_within(path, mount.source) for path in filled_paths)
         if mount.target not in old_targets and is_in_volume and not is_filled:
             yield Notice(
-                f"{mount.target} of {new.name} is a private folder that nothing fills. If it is on a NAS, name it in shares"
+                f"{mount.target} of {new.name} is a private folder that nothing fills. If it is on a NAS, add it to shares"
             )
 
 
@@ -191,7 +191,7 @@ def _judge_legacy_node_folders(
         elif sources and sources[0] not in eligible:
             reason = f"{old.name} has its files of {target} on {sources[0]}, and they would stay behind"
             yield Refusal(
-                RefusalCode.DATA_ELSEWHERE, new.name, reason, f"Name {sources[0]} first in the nodes of [apps.{new.app}]"
+                RefusalCode.DATA_ELSEWHERE, new.name, reason, f"List {sources[0]} first in the nodes of [apps.{new.app}]"
             )
         elif sources:
             yield from (RequiredStop(part.name) for part in situation.installed_services if part.app == new.app)
@@ -249,7 +249,7 @@ def _find_obstacle(situation: EditSituation, service: Service, node: str) -> str
         (other.devices, other.memory_mb) for other in situation.installed_services if other.name == service.name
     } or {((), 0)}
     is_unknown = node not in situation.changeable and (service.devices, service.memory_mb) not in hardware
-    return "it is left out of this run" if is_unknown else ""
+    return "it is excluded from this run" if is_unknown else ""
 
 
 def judge_backups(situation: EditSituation) -> Iterator[Notice]:

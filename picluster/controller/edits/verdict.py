@@ -172,7 +172,7 @@ def _refuse_missing_nodes(
             advice = "Run picluster up without --limit and --only"
             if silent := [node for node in missing if node not in situation.seen]:
                 command = "picluster recover" if is_begun else f"picluster node replace {silent[0]}"
-                advice += f" when they all answer. If {silent[0]} is lost for good, first run: {command}"
+                advice += f" when they all answer. If {silent[0]} is permanently lost, first run: {command}"
                 advice += "" if is_begun else ". To do without it, undo this edit, and remove that Pi first"
             yield Refusal(
                 RefusalCode.NODES_MISSING,

@@ -39,7 +39,7 @@ def judge_incoming_folder(situation: EditSituation, place: MountedFolder, volume
         yield from missing
     elif home.nodes and not copiers:
         reason = f"the files of {old.path}{place.folder} are on {join_unique_names(home.nodes)}, and would stay behind"
-        advice = f"Name {home.nodes[0]} first in the nodes of {volume.name}"
+        advice = f"List {home.nodes[0]} first in the nodes of {volume.name}"
         address = next((service.address for service in list_installed_users(situation, old.name)), None)
         advice += (
             f", or first run: picluster move {address} --to {eligible[0]}" if home.kind and eligible[0] in old.nodes else ""
@@ -123,10 +123,8 @@ def _refuse_occupied_path(situation: EditSituation, carry: DataMigration, node: 
         return  # what is there is set aside
     if not carry.home.kind and (is_within(volume.path, old.path) or is_within(old.path, volume.path)):
         reason = f"{volume.name} cannot move from {old.path} to {volume.path}, since one is inside the other"
-        yield Refusal(
-            RefusalCode.PATH_IN_USE, volume.name, reason, "Write a path outside of both first, and run picluster up"
-        )
+        yield Refusal(RefusalCode.PATH_IN_USE, volume.name, reason, "Set a path outside of both first, and run picluster up")
     elif situation.seen[node].has_data(volume.path):
         reason = f"the data of {old.name} cannot go to {volume.path}, which is not empty on {node}"
-        advice = f"Move those files out of {volume.path}, or write another path"
+        advice = f"Move those files out of {volume.path}, or choose another path"
         yield Refusal(RefusalCode.PATH_IN_USE, volume.name, reason, advice)

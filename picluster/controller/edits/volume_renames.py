@@ -56,5 +56,5 @@ def refuse_unclear_rename(situation: EditSituation, volume: Volume, unclaimed: l
     elif volume.was and any(situation.list_inventories()):
         reason = f"{volume.name} would get the data of {volume.was}, which no node has"
         yield Refusal(
-            RefusalCode.UNCLEAR_RENAME, volume.name, reason, f'Correct was in {section}. To start empty, write was = ""'
+            RefusalCode.UNCLEAR_RENAME, volume.name, reason, f'Correct `was` in {section}. To start empty, write was = ""'
         )

@@ -41,9 +41,7 @@ from picluster.services.layers.places import LAYER_VOLUMES
 from picluster.volumes.install.volume_sizes import explain_resize_refusal
 from picluster.volumes.install.volume_space import COPIES
 
-START_EMPTY_ADVICE = (
-    "To discard that data, remove the service, run picluster up, and add it again with a volume of another name"
-)
+START_EMPTY_ADVICE = "To discard that data, remove the service, run picluster up, and add it again with another volume name"
 
 
 def judge_volumes(situation: EditSituation, successors: Mapping[Service, Service]) -> Iterator[Finding]:
@@ -118,7 +116,7 @@ def _refuse_foreign_mounts(situation: EditSituation, volume: Volume, home: DataL
             reason = (
                 f"{volume.name} cannot be copied at {volume.path}, since {node} mounts a disk of its own at {conflicts[0]}"
             )
-            advice = f"To use that disk, delete keep and name only {node} in nodes. For copies, write another path"
+            advice = f"To use that disk, delete keep and list only {node} in nodes. For copies, choose another path"
             if home is None:
                 advice += f", and first copy the files there on {node}: sudo cp -a {volume.path}/. NEW-PATH"
             yield Refusal(
@@ -198,7 +196,7 @@ def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: 
     keepers = tuple(node for node in home.nodes if node in (volume.nodes[:1] if volume.is_copied else volume.nodes))
     if home.nodes and not keepers:
         node = home.nodes[0]
-        advice = f"Name {node} first in nodes"
+        advice = f"List {node} first in nodes"
         if node not in volume.nodes:
             advice += ", and set keep; after picluster up, move the service and then drop that node"
         reason = f"the data of {old.name} is in {old.path} on {join_unique_names(home.nodes)}, and would stay behind"
@@ -254,7 +252,7 @@ def _judge_copied_volume_edit(
     leaves_disk = _is_on_disk(situation, home, source) and volume.disk_on(source) != old.disk_on(source)
     if begins_anew or not is_same or (leaves_disk and len(old.nodes) == 1):
         if source not in (volume.nodes[:1] if volume.is_copied else volume.nodes):
-            yield _refuse_leaving_data_behind(situation, home, volume, volume.nodes[:1], f"Name {source} first in nodes")
+            yield _refuse_leaving_data_behind(situation, home, volume, volume.nodes[:1], f"List {source} first in nodes")
         elif source in situation.seen and not present_mb and not old.disk_on(source):
             reason = f"the data of {old.name} was last on {source}, which no longer has it"
             advice = f"Bring that back first: picluster recover. {START_EMPTY_ADVICE}"
@@ -339,7 +337,7 @@ def _refuse_leaving_data_behind(
     else:
         move = f"picluster move {address} --to {successor} --force"
         accept = f"sudo picluster volumes accept {old.name}"
-        advice = f"Switch {source} on. If it is lost for good, first run {move}, and on {successor}: {accept}"
+        advice = f"Switch {source} on. If it is permanently lost, first run {move}, and on {successor}: {accept}"
     reason = f"the newest data of {old.name} is on {source}, and would stay behind"
     return Refusal(
         RefusalCode.DATA_ELSEWHERE,

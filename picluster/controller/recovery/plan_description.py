@@ -29,7 +29,7 @@ def describe_recovery_plan(state: SurvivingState, decision: RecoveryDecision) ->
     if state.fresh_nodes:
         yield f"New cards are in {join_with_and(state.fresh_nodes)}, which will be set up."
     if decision.voters and state.silent_nodes:
-        yield f"{join_with_and(state.silent_nodes)} will be given up, and {join_with_and(decision.voters)} will vote alone."
+        yield f"{join_with_and(state.silent_nodes)} will be dropped, and {join_with_and(decision.voters)} will vote alone."
     if state.outdated_nodes:
         yield f"{join_with_and(state.outdated_nodes)} missed a recovery, and will get the current inventory."
     yield from state.installed.notices
@@ -41,10 +41,10 @@ def describe_recovery_plan(state: SurvivingState, decision: RecoveryDecision) ->
             f"      {line}" for line in (*_describe_unused_sources(state, rescue), *_warn_of_unrestored_paths(state, rescue))
         )
     if state.left_stopped:
-        yield f"{join_with_and(sorted(state.left_stopped))} will be started, which an unfinished command has left stopped."
+        yield f"{join_with_and(sorted(state.left_stopped))} will be started: an unfinished command left it stopped."
     if state.former and any(rescue.source is not DataOrigin.CURRENT for rescue in decision.rescues):
         advice = f"picluster restore SERVICE --from {state.former[0]}"
-        yield f"There are also backups of {join_with_and(state.former)}. If that is another name of one of these: {advice}"
+        yield f"There are also backups of {join_with_and(state.former)}. If that is another name for one of these: {advice}"
     for volume, node in state.list_unknown_volumes() if decision.rescues_with_work else ():
         doubt = "If newer data was moved there, say no, and put the volume into the inventory first"
         yield f"A disk of {node} also has the volume {volume}, which this inventory lacks. {doubt}."
@@ -81,7 +81,7 @@ def _describe_interrupted_edit(state: SurvivingState) -> Iterator[str]:
         if state.silent_nodes or state.fresh_nodes
         else ""
     )
-    yield f"An edit{stopped and ' of '}{stopped} was interrupted. It will be ended{without}, as far as it reached the Pis."
+    yield f"An edit{stopped and ' of '}{stopped} was interrupted. It will be ended{without}, keeping what was applied."
     yield "The remaining steps are shown after that."
 
 
@@ -122,7 +122,7 @@ def _describe_rescue(state: SurvivingState, rescue: Rescue) -> str:
         case DataOrigin.NO_NODE:
             return f"it waits for a new {' or '.join(volumes[0].nodes)}, since no other node can have its data"
         case DataOrigin.NOTHING:
-            return "no copy and no backup of its data is left"
+            return "its data has no copy or backup left"
 
 
 def _describe_unused_sources(state: SurvivingState, rescue: Rescue) -> Iterator[str]:
@@ -171,7 +171,9 @@ def _describe_copy(state: SurvivingState, rescue: Rescue, node: str, noun: str =
         if changed_s - time_s > SAME_DATE_S
     )
     noun = noun if any(volume.is_copied for volume in rescue.service.volumes) else "folder"
-    doubt = ", which may be empty, since an earlier recovery did not end" * state.may_be_failed_restore(rescue.service, node)
+    doubt = ", which may be empty, since an earlier recovery did not finish" * state.may_be_failed_restore(
+        rescue.service, node
+    )
     return f"the {noun} on {node}{date}{older_dates}{doubt}"
 
 
@@ -194,7 +196,7 @@ def phrase_confirmation(state: SurvivingState) -> str:
     """Return the question before a recovery: whether the silent nodes are off for good, or "Go on?" if all answer."""
     if not state.silent_nodes:
         return "Continue?"
-    return f"{'Is' if len(state.silent_nodes) == 1 else 'Are'} {join_with_and(state.silent_nodes)} switched off for good?"
+    return f"{'Is' if len(state.silent_nodes) == 1 else 'Are'} {join_with_and(state.silent_nodes)} permanently off?"
 
 
 def describe_node_replacement(inventory: Inventory, node: str) -> Iterator[str]:
@@ -220,10 +222,10 @@ def describe_node_replacement(inventory: Inventory, node: str) -> Iterator[str]:
 
 def advise_on_silent_cluster(names: tuple[str, ...]) -> Iterator[str]:
     """Yield the instructions for the case that no Pi answers: write new cards, and recover again."""
-    yield "No Pi answers. If they are gone for good, write new cards, switch the Pis on, and recover again:"
+    yield "No Pi answers. If they are permanently lost, write new cards, switch the Pis on, and recover again:"
     yield from (f"    picluster image flash {name}" for name in names)
     yield "    picluster recover"
-    yield "If only their addresses have changed, such as from a new router, see: picluster docs lost"
+    yield "If only their addresses have changed, as with a new router, see: picluster docs lost"
 
 
 def describe_steps_after_recovery(state: SurvivingState, voters: tuple[str, ...], wanted_voters: int = 3) -> Iterator[str]:

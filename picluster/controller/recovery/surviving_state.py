@@ -272,7 +272,7 @@ def build_surviving_state(
     names = {service.name for service in inventory.services}
     services = tuple(add_group_volumes(inventory, service) for service in inventory.services if service.volumes)
     for name in choices.keys() - (app_names := {service.app_name for service in services}):
-        raise PiclusterError(f"--use names {name}, which has no data here. {suggest_option(name, sorted(app_names))}")
+        raise PiclusterError(f"--use lists {name}, which has no data here. {suggest_option(name, sorted(app_names))}")
     awaited = frozenset((service, node) for node, holdings in nodes.items() for service in holdings.awaited)
     unknown = tuple(service for service in owner_inventory.services if service.volumes and service.name not in names)
     return SurvivingState(inventory, services, nodes, awaited=awaited, choices=choices, installed=installed, unknown=unknown)

@@ -66,7 +66,7 @@ def propose_nodes(pis: Sequence[Host]) -> tuple[NewNode, ...]:
         if host.name in unique_names:
             nodes.append(NewNode(host.name, serial=host.serial))
         elif host.mac:
-            remark = f"finds it until it has this name; it was seen at {host.address}"
+            remark = f"identifies it until it is renamed; seen at {host.address}"
             nodes.append(NewNode(next(free_names), serial=host.serial, remark=remark, mac=host.mac))
         else:
             remark = "nothing else identifies it: reserve this address in your router"
@@ -109,7 +109,7 @@ def propose_draft(cluster: str, uplink: Uplink | None, hosts: Sequence[Host], ti
     draft = Draft(cluster, nodes=nodes, time_zone=time_zone)
     if uplink is None:
         return draft
-    ipv6_remark = "write its IPv4 address here; it has shown only"
+    ipv6_remark = "add its IPv4 address here; it was seen only at"
     nodes = tuple(
         replace(node, address="", remark=f"{ipv6_remark} {node.address}") if ":" in node.address else node for node in nodes
     )

@@ -185,7 +185,7 @@ QUESTIONS = (
     ),
     SetupQuestion(
         "--address",
-        "The floating address for names such as https://photos.home, free in your network",
+        "The floating address for names such as https://photos.home, unused in your network",
         ("addresses",),
         lambda draft: _format_answers(draft.addresses),
         lambda draft, line: replace(draft, addresses=_parse_entries(line, draft.addresses, parse_address_answer)),

@@ -107,7 +107,7 @@ def _check_majority(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     missing_voters = tuple(voter for voter in quorum.voters if voter not in quorum.alive)
     since_s = min((node.heard_s for node in snapshot.nodes if node.name in missing_voters and node.heard_s), default=None)
     text = f"No majority without {join_with_and(missing_voters)}"
-    advice = f"If {'it is' if len(missing_voters) == 1 else 'they are'} gone for good"
+    advice = f"If {'it is' if len(missing_voters) == 1 else 'they are'} permanently lost"
     # Without any voter, it is more likely that this machine is cut off, or that nothing is set up yet.
     yield make_condition(
         ConditionKind.NO_MAJORITY,
@@ -199,7 +199,7 @@ def _check_addresses(snapshot: ClusterSnapshot) -> Iterator[Condition]:
         if causes:
             network = next(iter(causes.values())).value(1)
             text = f"{name} ({address}) lies outside the network of {join_with_and(causes)}, {network}"
-            advice = f"Write an address of that network in [addresses.{name}] and run"
+            advice = f"Set an address of that network in [addresses.{name}] and run"
             reasons = tuple(dict.fromkeys(causes.values()))
             yield make_condition(
                 ConditionKind.ADDRESS_OUTSIDE, name, text, advice, UP_COMMAND, reasons=reasons, nodes=tuple(causes)

@@ -36,8 +36,8 @@ class OlderCopy:
     @property
     def advice(self) -> str:
         """A text that offers the owner to continue with this copy, or to bring back the nodes with newer data."""
-        wait = f"Bring {self.newest_on} back, or go" if self.newest_on else "Go"
-        return f"{self}. {wait} on with that copy, without the later changes"
+        wait = f"Bring {self.newest_on} back, or continue" if self.newest_on else "Continue"
+        return f"{self}. {wait} with that copy, without the later changes"
 
 
 def find_older_copy(snapshot: ClusterSnapshot, service: ServiceView) -> OlderCopy | None:

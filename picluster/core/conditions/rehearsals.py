@@ -91,9 +91,9 @@ def _judge_failure(service: ServiceView, failure: Rehearsal) -> RehearsalVerdict
     if control is None:
         return pending_verdict
     if control.outcome is RehearsalOutcome.FAILED:
-        text = f"not tried, since a copy without network also fails on {control.node}, where it works: {control.cause}"
+        text = f"not tried, since an offline copy also fails on {control.node}, where it works: {control.cause}"
         return RehearsalVerdict(Proof.NOT_TRIED, text, failure)
     if failure.blames_processor:
         return failed_verdict
-    text = f"not tried: in a copy without network {failure.cause}, and {control.node} cannot compare, since {control.cause}"
+    text = f"not tried: in an offline copy {failure.cause}, and {control.node} cannot compare, since {control.cause}"
     return RehearsalVerdict(Proof.NOT_TRIED, text, failure)

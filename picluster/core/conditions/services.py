@@ -186,7 +186,7 @@ def _explain_outage(service: ServiceView, snapshot: ClusterSnapshot, text: str) 
     elif absent_nodes and reports and len(reports_without_data) == len(reports):
         condition = replace(
             condition,
-            advice=f"If {join_with_and(absent_nodes)} {'is' if len(absent_nodes) == 1 else 'are'} gone for good",
+            advice=f"If {join_with_and(absent_nodes)} {'is' if len(absent_nodes) == 1 else 'are'} permanently lost",
             command=RECOVER_COMMAND,
         )
     if floating is not None and floating.holder is None and not condition.reasons:

@@ -35,7 +35,7 @@ class Command(Generic[Declared]):
     """Rewrites the words after a subcommand's name before they are parsed, to accept the syntax of another program."""
 
     def tolerates_mistakes(self, options: Declared) -> bool:
-        """Tell whether the command may run with these options although the inventory has mistakes."""
+        """Tell whether the command may run with these options although the inventory has errors."""
         return self.only_looks(options) if callable(self.only_looks) else self.only_looks
 
 

@@ -48,7 +48,7 @@ def refuse_option(program: str, name: str, advice: str = "") -> PiclusterError:
     `program` is the command, such as `picluster up`, and `name` the option. `advice` is added as a last sentence.
     """
     cause = f"{program.removeprefix('picluster ')} has no {name}, so nothing was done"
-    return PiclusterError(". ".join(filter(None, (cause, "To run it, leave that option out", advice))))
+    return PiclusterError(". ".join(filter(None, (cause, "To run it, omit that option", advice))))
 
 
 def extract_options(

@@ -43,7 +43,7 @@ def parse_past_time(text: str, now: datetime | None = None) -> datetime:
     if parsed_time is None:
         raise InvalidValueError(f'cannot read the time "{text}"; write {TIME_EXAMPLES}, or "2026-12-10 14:00"')
     if parsed_time > now:
-        raise InvalidValueError(f"{text} is in the future; name a past time")
+        raise InvalidValueError(f"{text} is in the future; give a past time")
     return parsed_time
 
 

@@ -24,7 +24,7 @@ IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 DEFAULT_PORT = 7654
-"""UDP port of the agents where the inventory names none."""
+"""UDP port of the agents where the inventory sets none."""
 DEFAULT_USER = "pi"
 DEFAULT_SSH_PORT = 22
 MAX_INVENTORY_BYTES = 1024 * 1024

@@ -19,7 +19,7 @@ BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
-ENCODING_ADVICE = 'Save the file again as UTF-8: editors offer it under "Save as", as encoding'
+ENCODING_ADVICE = 'Save the file again as UTF-8: choose the encoding under "Save as"'
 
 
 @frozen_dataclass
@@ -55,12 +55,10 @@ def decode(data: bytes, source: str, *, lenient: bool = False) -> Document:
             return Document(data.decode(errors="surrogateescape"))
         if encoding != "utf-8":
             raise _make_encoding_error(
-                source, None, f"this is not the {encoding[:6].upper()} text that its first bytes announce"
+                source, None, f"this is not the {encoding[:6].upper()} text that its first bytes indicate"
             ) from None
         line = body.count(b"\n", 0, error.start) + 1
-        raise _make_encoding_error(
-            source, line, "a character of this line is not in UTF-8, but in an older encoding"
-        ) from None
+        raise _make_encoding_error(source, line, "this line has a character in an encoding other than UTF-8") from None
 
 
 def _guess_encoding(data: bytes) -> str:

@@ -178,7 +178,7 @@ def _lock_run_directory(run_dir: Path, name: str) -> int:
         run_dir.mkdir(parents=True, exist_ok=True)
         descriptor = os.open(run_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
-        fix = f"start the {name} as root, or set run_dir to a directory of yours"
+        fix = f"start the {name} as root, or set run_dir to a directory you own"
         raise ControlError(f"{run_dir} cannot be the run directory ({error.strerror}); {fix}") from error
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

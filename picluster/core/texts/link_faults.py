@@ -69,7 +69,7 @@ def describe_link_faults(snapshot: ClusterSnapshot) -> tuple[str, ...]:
         if state is PathState.ONE_WAY
     ]
     two_way_faults = [
-        f"{names[listener]} and {names[speaker]} do not reach each other"
+        f"{names[listener]} and {names[speaker]} cannot reach each other"
         for listener, row in enumerate(path_states)
         for speaker, state in enumerate(row[:listener])
         if state is PathState.BROKEN

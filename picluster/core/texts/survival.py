@@ -59,7 +59,7 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
     if changing := [f"{workload.name} is {workload.state}" for workload in enabled_workloads if not workload.is_running]:
         return Outlook(Severity.WARNING, "WAIT", f"{join_with_and(changing)}.")
     if not enabled_workloads:
-        return Outlook(Severity.INFO, "SAFE", "Any one Pi can fail. Nothing is set to run.")
+        return Outlook(Severity.INFO, "SAFE", "Any one Pi can fail. Nothing is configured to run.")
     if untried := [
         workload.name
         for workload in enabled_workloads

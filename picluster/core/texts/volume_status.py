@@ -66,7 +66,7 @@ def advise_on_space(cause: Reason, section: str) -> tuple[str, str]:
     if limit in (SpaceLimit.CARD.value, SpaceLimit.DISK.value):
         return f"{usage_text}Its {limit} has little room left. Delete files, or see what else fills it", "picluster doctor"
     if limit == SpaceLimit.SIZE.value:
-        return f"{usage_text}To let it grow by itself, delete the size in [{section}] and run", "picluster up"
+        return f"{usage_text}To let it grow automatically, delete the size in [{section}] and run", "picluster up"
     return f"{usage_text}Delete files, or write a larger size in [{section}] and run", "picluster up"
 
 

@@ -68,7 +68,7 @@ MEMORY = Scale(
     "memory",
     "memory_percent",
     "{} % taken",
-    Level(90, "little is left, so files are read from the card again and again"),
+    Level(90, "little is left, so files are repeatedly read from the card"),
     Level(97, "the kernel is about to kill programs"),
     "see which programs use it: ps aux --sort -rss | head",
 )
@@ -110,7 +110,7 @@ DISK = Scale(
     "disk_percent",
     "{} % full",
     Level(90, "little room is left"),
-    Level(98, "programs cannot write any more, or soon cannot"),
+    Level(98, "writes fail, or soon will"),
     "see what uses the space, and how to free it: picluster doctor",
 )
 # JESD84-B51, DEVICE_LIFE_TIME_EST: the device's own estimate, in steps of a tenth.

@@ -87,7 +87,7 @@ def _judge_throttling(vitals: Vitals) -> Reading:
         return Reading("throttling", "slowed down now", Verdict.WARNING, "the firmware is throttling the CPU", fix)
     # A 3B+ reaches its soft limit from 60 °C on in normal operation, so that is not reported afterwards.
     if bits & (CAPPED | THROTTLED) << SINCE_START:
-        return Reading("throttling", "was slowed down", Verdict.WARNING, "the firmware has slowed it since its start", fix)
+        return Reading("throttling", "was slowed down", Verdict.WARNING, "the firmware has throttled it since boot", fix)
     return Reading("throttling", "none")
 
 
@@ -105,7 +105,7 @@ def _judge_fan(vitals: Vitals) -> Reading:
         return _make_unknown_reading("fan")
     if vitals.fan_rpm == 0 and (vitals.temperature_c or 0) >= FAN_NEEDED_C:
         reason = f"it should have started long before {FAN_NEEDED_C} °C"
-        return Reading("fan", "stands still", Verdict.BAD, reason, "see whether it is plugged in, and turns freely")
+        return Reading("fan", "stands still", Verdict.BAD, reason, "check that it is plugged in and spins freely")
     return Reading("fan", f"{vitals.fan_rpm} rpm" if vitals.fan_rpm else "off")
 
 

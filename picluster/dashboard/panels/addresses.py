@@ -112,7 +112,7 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     """Return the panel in at most `height` lines: each floating address with its holder, and its moves if there is room."""
     addresses = snapshot.addresses
     if not addresses:
-        return [frame.draw_heading("floating addresses"), frame.draw_row(("the inventory names none", QUIET))][:height]
+        return [frame.draw_heading("floating addresses"), frame.draw_row(("none in the inventory", QUIET))][:height]
     widths = _measure_columns(snapshot, frame)
     lines = [frame.draw_heading("floating addresses")] if height > min(len(addresses), 3) else []
     spare_lines = height - len(lines) - len(addresses)

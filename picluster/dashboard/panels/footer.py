@@ -28,7 +28,7 @@ TERM_CELLS = 13
 PERMANENT_KEYS = (Key("?", "help"), Key("q", "quit"))
 NAVIGATION_KEYS = (
     Key("up/down", "choose", "choose a service or a node"),
-    Key("Enter", "look into", "all its details; Esc goes back"),
+    Key("Enter", "details", "all its details; Esc goes back"),
     Key("Tab", "nodes", "all readings, the quorum, and the links between the nodes"),
     Key("!", "problems", "all problems and notices"),
     Key("/", "filter", "show only those with these words: a name, a state, a role"),
@@ -38,9 +38,9 @@ COLUMN_MEANINGS = (
     ("copy", "the age of the data that the successor has"),
     ("volume", "how full its fullest volume is"),
     ("backup", "the age of its last backup"),
-    ("links", "whether it receives from each node; Tab explains the signs"),
+    ("links", "whether it receives from each node; Tab explains the symbols"),
     ("trip", "the round trip between it and this dashboard"),
-    ("jitter", "how much its heartbeats come early or late"),
+    ("jitter", "how much its heartbeat timing varies"),
     ("loss", "on its worst link: of datagrams to it, and from it"),
     ("lease", "the remaining time as a bar, and the full length"),
 )

@@ -154,7 +154,7 @@ def save_offered_settings(path: Path, offers_to_save: Sequence[Offer], *, is_agr
     if text == document.text:
         return
     if read_document(path) != document:
-        raise PiclusterError(f"{path} has been edited meanwhile; nothing was written. Run this again")
+        raise PiclusterError(f"{path} changed in the meantime; nothing was written. Run this again")
     replace_file(path, document.encode(text))
 
 

@@ -35,7 +35,7 @@ def describe_contradictions(machines: Sequence[DiscoveredMachine], inventory: In
 def _describe_shared_serials(machines: Sequence[DiscoveredMachine]) -> Iterator[str]:
     for serial, group in _group_duplicates(machines, lambda machine: (machine.host.serial,)):
         names = _format_machines(group)
-        yield f"{names} announce one serial number, {serial}: it is unique, so a card was copied while in use"
+        yield f"{names} announce the same serial number, {serial}, so a card was copied while in use"
 
 
 def _describe_shared_nodes(machines: Sequence[DiscoveredMachine]) -> Iterator[str]:
@@ -49,7 +49,7 @@ def _describe_shared_nodes(machines: Sequence[DiscoveredMachine]) -> Iterator[st
 def _describe_shared_addresses(machines: Sequence[DiscoveredMachine]) -> Iterator[str]:
     for address, group in _group_duplicates(machines, lambda machine: machine.host.addresses):
         names = " and ".join(machine.display_name for machine in group)
-        yield f"{names} announce one address, {address}: either two machines use it, or one machine has two names"
+        yield f"{names} announce the same address, {address}: either two machines use it, or one machine has two names"
 
 
 def _describe_shared_names(machines: Sequence[DiscoveredMachine], inventory: Inventory | None) -> Iterator[str]:

@@ -23,7 +23,7 @@ FIREWALLS = {
     "Windows": "make this a private network in Settings, and allow Python through the Windows firewall",
 }
 BEHIND_WSL = (
-    "no Pi can be seen from here: WSL 2 has a network of its own, behind Windows. Install picluster in Windows itself, or "
+    "no Pi can be seen from here: WSL 2 has its own network, behind Windows. Install picluster in Windows itself, or "
     "write networkingMode=mirrored below [wsl2] in %USERPROFILE%\\.wslconfig, and run `wsl --shutdown`. "
     "See `picluster docs install`"
 )

@@ -28,7 +28,7 @@ TITLES = {
     Affiliation.FOREIGN: "of other clusters",
 }
 """The title of each group, in the order in which the groups are shown."""
-NO_PI_FOUND = "no Pi was found; a Pi needs a minute to start, and one on another network cannot be found"
+NO_PI_FOUND = "no Pi was found; a Pi needs a minute to boot, and must be on the same network"
 
 
 @frozen_dataclass

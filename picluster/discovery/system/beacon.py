@@ -70,7 +70,7 @@ class ZeroconfBeacon:
         self._orders.close()
         self._thread.join(CLOSING_S)
         if self._thread.is_alive():
-            log.warning("mDNS did not end in %.1f s; its goodbye may be missing", CLOSING_S)
+            log.warning("mDNS did not stop in %.1f s; its goodbye may be missing", CLOSING_S)
         self._mailbox.close()
 
     def _run_mdns(self) -> None:

@@ -95,7 +95,7 @@ def _probe_by_arp(
 
     own_address = _find_own_address(interface)
     if own_address is None:
-        raise KernelError(f"{interface} has no own IPv4 address as a source for ARP")
+        raise KernelError(f"{interface} has no IPv4 address to use as a source for ARP")
     answering: set[ipaddress.IPv4Address] = set()
     with closing(Neighbours()) as link:
         link.listen(interface, addresses)

@@ -371,7 +371,7 @@ class KernelAddressKeeper:
         if (taking or name in self._suspended_since_ns) and self._lacks_own_address(floating):
             if taking or now_ns - self._suspended_since_ns[name] >= OWN_ADDRESS_GRACE_NS:
                 raise KernelError(
-                    f"{floating.interface} has no own IPv{floating.address.version} address, so "
+                    f"{floating.interface} has no IPv{floating.address.version} address of its own, so "
                     f"{floating.address} has no route to any client. Check its network settings, or its DHCP server"
                 )
             return

@@ -172,7 +172,7 @@ def _bind_all(port: int, hosts: Sequence[str]) -> list[socket.socket]:
             except OSError as error:
                 if not hosts and error.errno in _NO_SUCH_FAMILY:
                     continue
-                fix = _ADVICE_BY_ERRNO.get(error.errno or 0, "`hosts` needs own IP addresses, not names")
+                fix = _ADVICE_BY_ERRNO.get(error.errno or 0, "`hosts` needs local IP addresses, not names")
                 raise KernelError(f"cannot listen on {Endpoint(host, port)}: {error.strerror or error}. {fix}") from error
             sockets.append(udp_socket)
             port = udp_socket.getsockname()[1]

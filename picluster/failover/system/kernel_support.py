@@ -108,7 +108,7 @@ def examine_timing(timing: Timing, tick: int | None = None) -> Finding:
     part = f"tick of {tick / NS_PER_MS:g} ms, lease of {timing.lease_ms} ms"
     why_not = f"the gate may close {holds_ms} ms after a renewal, but a lost one is repeated after {repeated_after_ms} ms"
     covers = f"the gate stays open when a renewal is lost: for at least {holds_ms} ms after the last one"
-    fix = "This is safe, but a lost renewal may cause an outage of some milliseconds: use a longer lease"
+    fix = "This is safe, but a lost renewal may cause an outage of a few milliseconds: use a longer lease"
     return Finding(part, covers, why_not if holds_ms < repeated_after_ms else "", fix)
 
 
@@ -172,11 +172,11 @@ def examine_gate() -> Iterator[Finding]:
     )
     outside_lease = load_meta(NFT_META_TIME_NS) + convert_to_network_order(TIME.size) + match_not_in_set("lease", 1)
     yield _examine_nftables_part(
-        "nftables for IPv4 and IPv6", "the kernel stops answering after the agent", inet, incoming, outgoing
+        "nftables for IPv4 and IPv6", "the kernel stops answering if the agent does", inet, incoming, outgoing
     )
     yield _examine_nftables_part("nftables for ARP", "it also stops answering ARP", arp, arp_outgoing)
     yield _examine_nftables_part(
-        "sets with timeouts", "that happens at the lease's end, by the kernel's tick", inet, lease, open_lease
+        "sets with timeouts", "that happens when the lease ends, by the kernel's tick", inet, lease, open_lease
     )
     yield _examine_nftables_part(
         "rules that know the time",

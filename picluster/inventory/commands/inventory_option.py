@@ -52,7 +52,7 @@ def inventory_option(description: str = "the inventory", default: str = ONLY_ONE
         help=f"{description}: {FORMS} (default: {default})",
         completes=Completion.INVENTORIES,
         also_word=also_word,
-        if_conflicting="two inventories are named; name one",
+        if_conflicting="two inventories were given; give one",
     )
 
 
@@ -81,8 +81,8 @@ def find_inventory(explicit_path: Path | None) -> Path:
     if len(candidates) == 1:
         return candidates[0]
     if candidates:
-        raise PiclusterError(f"which inventory? There are {', '.join(map(str, candidates))}; name one")
-    raise PiclusterError("no inventory is here or in inventory/; make one with `picluster new NAME`, or name its file")
+        raise PiclusterError(f"which inventory? There are {', '.join(map(str, candidates))}; specify one")
+    raise PiclusterError("no inventory is here or in inventory/; make one with `picluster new NAME`, or give its path")
 
 
 def format_up_command(path: Path) -> str:
@@ -111,7 +111,7 @@ def split_inventory_and_names(explicit_path: Path | None, arguments: Sequence[st
             raise
         return find_inventory(explicit_path), list(arguments)
     if explicit_path not in (None, named_path):
-        raise PiclusterError("two inventories are named; name one")
+        raise PiclusterError("two inventories were given; give one")
     return named_path, list(arguments[1:])
 
 

@@ -124,7 +124,7 @@ def run(options: SpreadOptions) -> int:
     settings = JobSettings(options.jobs, options.timeout, again=options.again, verbose=options.verbose, in_json=options.json)
     with interrupt_on_termination():
         if options.example and options.dry_run:
-            raise PiclusterError("--example has no --dry-run, so nothing was done. To run it, leave that option out")
+            raise PiclusterError("--example has no --dry-run, so nothing was done. To run it, omit that option")
         if options.example:
             return compute_example(
                 options.inventory, options.limit, options.example, options.build_parallel_arguments(), settings
@@ -139,7 +139,7 @@ def spread_task(
     """Connect to the nodes that `limit` selects and run the task on them, or with `dry_run` print their slots. Return the
     exit code. Raises PiclusterError if the task has no inputs."""
     if not task.count:
-        raise PiclusterError("there are no inputs; name them after the command, such as ::: *.mov")
+        raise PiclusterError("there are no inputs; list them after the command, such as ::: *.mov")
     path, inventory = open_inventory(inventory_path)
     nodes = start_connecting(path, inventory, select_nodes(inventory, limit), settings.jobs, task.template)
     try:
@@ -206,7 +206,7 @@ def read_task(arguments: Sequence[str], options: TaskOptions, working_dir: str) 
     sources = [*(Source(tuple(read_inputs(file))) for file in options.arg_file), *sources]
     if not sources:
         if sys.stdin is None or sys.stdin.isatty():
-            raise PiclusterError("there are no inputs; name them after the command, such as ::: *.mov")
+            raise PiclusterError("there are no inputs; list them after the command, such as ::: *.mov")
         sources = [Source(tuple(read_inputs("-")))]
     for value in (value for source in sources for value in source.values):
         if "*" in value and not Path(value).exists():

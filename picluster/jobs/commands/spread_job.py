@@ -135,7 +135,7 @@ class Job:
             for failure in list(runs.failed.values()):
                 show_message(f"✗ {failure.command}\n  {failure.node}{failure.node and ': '}{failure.reason}")
             for path in dict.fromkeys(runs.overwritten):
-                show_message(f"! more than one piece has made {path}; the last one is kept")
+                show_message(f"! more than one piece wrote {path}; the last one is kept")
             show_message(self._format_summary(speed_factor))
         if runs.done == self._piece_count:
             return 0

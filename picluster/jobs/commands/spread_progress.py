@@ -77,7 +77,7 @@ class LogView(View):
         for node in state.nodes:
             if node.note != CONNECTING and self._notes.get(node.name, "") != node.note:
                 self._notes[node.name] = node.note
-                self._emit(f"{node.name}: {node.note or 'well again'}")
+                self._emit(f"{node.name}: {node.note or 'healthy again'}")
         tenth = TENTHS * state.done // max(1, state.total)
         if tenth > self._tenth:
             self._tenth = tenth

@@ -40,7 +40,7 @@ SHELL_NAME = "picluster-piece"
 """The name of GNU parallel's shell. It is found by PATH, since in a whole path parallel may find the name of another
 shell."""
 LENGTH_BYTES = 10
-MISSING_MESSAGE = "GNU parallel is missing, which makes the pieces of the job; run: apt install parallel"
+MISSING_MESSAGE = "GNU parallel is needed to split the job, but is missing; run: apt install parallel"
 
 
 def find_parallel() -> str:

@@ -63,7 +63,7 @@ class Runs:
     """How often a piece began again, because its node was lost."""
     failed: dict[int, PieceFailure] = field(default_factory=dict)
     overwritten: list[str] = field(default_factory=list)
-    """Files that more than one piece has made."""
+    """Files that more than one piece wrote."""
     _made: dict[str, int] = field(default_factory=dict)
     """The number of the piece that made each result file, by path."""
     _lock: threading.Lock = field(default_factory=threading.Lock)

@@ -132,7 +132,7 @@ def _wait_until_healthy(stack: Stack) -> Mapping[str, Any]:
     """Wait until all Pis are healthy and one answers at the floating address, and return the lab's status."""
     return _wait_for_status(
         lambda status: bool(status["answering"]) and all(pi["state"] in HEALTHY_STATES for pi in status["pis"]),
-        f"not all of {', '.join(stack.names)} were well",
+        f"not all of {', '.join(stack.names)} were healthy",
     )
 
 

@@ -129,7 +129,7 @@ def lab_system(debian: int) -> System:
     if debian not in RELEASES:
         raise LabError(f"a virtual Pi cannot boot Debian {debian}. Choose one of: {', '.join(map(str, RELEASES))}")
     if debian != DEBIAN and not _has_debian_mirrors():
-        raise LabError("this machine does not run Debian, so its mirrors have only its own release. Leave out --debian")
+        raise LabError("this machine does not run Debian, so its mirrors have only its own release. Omit --debian")
     return replace(LAB, debian=debian)
 
 
@@ -180,7 +180,7 @@ def _build_root_system(target: Path, system: System, emit: Callable[[str], None]
     """Build the root system and its apt repository with mmdebstrap, and rename them to `target` when complete. Raises
     LabError."""
     if shutil.which("mmdebstrap") is None:
-        raise LabError("mmdebstrap is missing, which builds the Pis' root file system. Run: apt install mmdebstrap")
+        raise LabError("mmdebstrap is needed to build the Pis' root file system. Run: apt install mmdebstrap")
     sources = _read_apt_sources(system)
     unfinished = target.with_name(f"{target.name}.part")
     _remove_unfinished(unfinished)

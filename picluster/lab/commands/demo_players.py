@@ -182,7 +182,7 @@ def save_picture(file: Path, picture: str) -> None:
     try:
         file.write_text(picture, encoding="utf-8")
     except OSError as error:
-        raise LabError(f"{file} cannot be written: {error.strerror}. Name another file") from error
+        raise LabError(f"{file} cannot be written: {error.strerror}. Choose another file") from error
 
 
 def play_script(world: World, choice: ModeChoice, *, as_json: bool, picture: Path | None = None) -> int:

@@ -159,7 +159,7 @@ def run_plugs(_options: Options) -> int:
 def run_power_action(action: str, options: CableOptions) -> int:
     """Cut or restore the power of one Pi or of all, and print the outage. `action` is `cut` or `plug`."""
     if not (options.pi or options.all):
-        raise LabError(f"which Pi? Name one, or all: picluster lab {action} --all")
+        raise LabError(f"which Pi? Specify one, or all: picluster lab {action} --all")
     return ask_and_show({"do": f"{action}-all"} if options.all else {"do": action, "pi": options.pi}, in_json=options.json)
 
 
@@ -346,7 +346,7 @@ COMMAND = CommandGroup(
         "stall",
         "block the reads and writes of a virtual Pi's card for some seconds",
         Command(StallOptions, run_stall),
-        "    picluster lab stall pi1 5    block the card of pi1 for 5 seconds, and return at once",
+        "    picluster lab stall pi1 5    block the card of pi1 for 5 seconds, in the background",
     ),
     Subcommand(
         "switch",

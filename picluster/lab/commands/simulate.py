@@ -56,7 +56,7 @@ def run(options: SimulateOptions) -> int:
     """Run the simulations, or only that of `--seed`, and print their report. Return 1 if any of them violated a guarantee,
     else 0. Raises PiclusterError for `--transcript` without `--seed`."""
     if options.transcript and options.seed is None:
-        raise PiclusterError("--transcript needs one simulation; name it with --seed")
+        raise PiclusterError("--transcript needs one simulation; choose it with --seed")
     report = simulation.Report()
     kind = simulation.SimulationKind(services=options.services, gateway=options.gateway, recovery=options.recovery)
     if options.seed is not None:

@@ -53,7 +53,7 @@ def describe_blinking(name: str, seconds: float, answer: Mapping[str, Plain]) ->
     """Return what the board does, by its agent's answer. Agents before 0.8.0 do not tell."""
     if answer.get("companion") is None:
         why = "its companion does not report" if "companion" in answer else "its agent is too old to tell"
-        return f"{name} was told to blink for {seconds:g} s. Whether it does is unknown: {why}"
+        return f"{name} was told to blink for {seconds:g} s. This is unconfirmed: {why}"
     companion = from_plain(CompanionStatus, answer["companion"])
     failure = next((failure for failure in companion.failures if failure.part == LEDS_PART), None)
     if LEDS_PART in companion.working:

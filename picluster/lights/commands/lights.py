@@ -1,4 +1,4 @@
-"""Explain the status LEDs, or show how each board is lit now.
+"""Explain the status LEDs, or show each board's LEDs now.
 
     picluster lights                  explain what the colours, patterns and button mean
     picluster lights home --show      draw every board's LEDs once
@@ -87,7 +87,7 @@ def describe_lights_and_button() -> Iterator[str]:
     yield ""
     yield "Red in the pattern of a state: a sensor reading of the board is bad; `picluster watch` shows which."
     yield "Without amber, red and green are lit together; for another missing colour all are, and red blinks fast."
-    yield from ("", "The button, by how long it is held:")
+    yield from ("", "Button presses, by duration:")
     yield from format_table((stage.length_label, stage.meaning) for stage in STAGES)
 
 

@@ -36,7 +36,7 @@ def open_pins(run_dir: Path) -> Factory:
 
         return LGPIOFactory(chip=number)
     except ImportError as error:
-        raise PinError("the library lgpio is missing, which controls the pins: apt install python3-lgpio") from error
+        raise PinError("the GPIO library lgpio is missing: apt install python3-lgpio") from error
     except Exception as error:  # lgpio's errors have no common class
         raise PinError(f"the pins of gpiochip{number} cannot be used: {error}") from error
 

@@ -59,7 +59,7 @@ class AvailabilityOptions(InventoryWord):
     )
     services: bool = flag("--services", help="show the services instead of the addresses")
     svg: Path | None = option("--svg", parse=Path, metavar="FILE", help="also save the timelines as an SVG picture")
-    json: bool = flag("--json", help="print the figures and each span of time as JSON")
+    json: bool = flag("--json", help="print the figures and each interval as JSON")
 
 
 def run(options: AvailabilityOptions) -> int:

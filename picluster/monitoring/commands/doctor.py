@@ -44,7 +44,7 @@ class DoctorOptions(InventoryOption):
     report: bool = flag(
         "--report", exclusive="output", help="write a file for a bug report, with versions, boards, events and crashes"
     )
-    yes: bool = flag("-y", "--yes", help="save the file of --report without asking")
+    yes: bool = flag("-y", "--yes", help="save the --report file without asking")
 
 
 def run(options: DoctorOptions) -> int:

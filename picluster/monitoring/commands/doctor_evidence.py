@@ -41,7 +41,7 @@ def gather_cluster_evidence(
     """Examine the named nodes (all if none is named) over SSH, the network and the secrets, and return the evidence. `quiet`
     hides the progress. If the secrets are unusable, no login is tried, and these nodes count as unreached.
 
-    `scan_network` scans this machine's network. Raises PiclusterError if the inventory has mistakes, or no such node.
+    `scan_network` scans this machine's network. Raises PiclusterError if the inventory has errors, or no such node.
     """
     inventory, content = read_for_nodes(inventory_path)
     nodes = select_nodes(inventory, node_names)

@@ -117,7 +117,7 @@ def _is_valid_inventory(path: Path) -> bool:
 
 def _omit_sentence(_sentence: str) -> str:
     """Return a note that replaces the whole sentence, since the secrets of an app that cannot be read are unknown."""
-    return "left out, since the inventory has a mistake"
+    return "omitted, since the inventory has an error"
 
 
 def _describe_node(examined: ExaminedNode) -> str:

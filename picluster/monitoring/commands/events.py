@@ -64,7 +64,7 @@ class EventsOptions(InventoryWord, LimitOption):
         help="show the last N events, or with -f the last N of each node (default: 50, or all with --since)",
     )
     all: bool = flag("--all", help="also show other nodes' reports of the same events")
-    json: bool = flag("--json", help="print all events, one JSON object a line")
+    json: bool = flag("--json", help="print all events, one JSON object per line")
 
 
 def run(options: EventsOptions) -> int:

@@ -36,17 +36,15 @@ class Checks:
 GROUPS = ("nodes", "boards", "time", "network", "floating addresses", "services", "cluster")
 CHECKS: Sequence[Check] = (
     # ── nodes ───────────────────────────────────────────────────────────────────────────────────────────────────────────
-    Check("reached", "nodes", "picluster can neither examine nor change it", cluster_checks.check_nodes_reached),
+    Check("reached", "nodes", "picluster cannot inspect or change an unreachable node", cluster_checks.check_nodes_reached),
     Check(
         "host key",
         "nodes",
-        "a different key means a different machine, or a card that was flashed again",
+        "a different key means a different machine, or a reflashed card",
         cluster_checks.check_host_keys,
     ),
     Check("agent", "nodes", "a node without an agent neither votes nor takes over", cluster_checks.check_agent),
-    Check(
-        "versions", "nodes", "agents of the same version are sure to understand each other", cluster_checks.check_versions
-    ),
+    Check("versions", "nodes", "agents of the same version are always compatible", cluster_checks.check_versions),
     Check(
         "security updates",
         "nodes",
@@ -79,7 +77,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "boot on power",
         "boards",
-        "a Pi that waits for its button is not brought back by a smart plug",
+        "a smart plug cannot boot a Pi that waits for its button",
         system_checks.check_boot_on_power,
     ),
     # ── time ────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -106,7 +104,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "Wi-Fi power saving",
         "network",
-        "a Pi that saves power misses multicast, and answers late",
+        "with power saving, a Pi misses multicast, and answers late",
         system_checks.check_wifi_power_saving,
     ),
     Check(
@@ -142,7 +140,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "nftables",
         "floating addresses",
-        "with it the kernel stops answering when a lease ends, even if the agent hangs",
+        "nftables blocks an address when its lease ends, even if the agent hangs",
         system_checks.check_kernel_gate,
     ),
     Check(
@@ -160,7 +158,7 @@ CHECKS: Sequence[Check] = (
     # ── the cluster ─────────────────────────────────────────────────────────────────────────────────────────────────────
     Check("epoch", "cluster", "agents of two epochs may count different voters", cluster_checks.check_epochs),
     Check("inventory", "cluster", "all nodes have to run with the same inventory", cluster_checks.check_inventory_copy),
-    Check("common fate", "cluster", "one failed device must not cost the majority", cluster_checks.check_shared_devices),
+    Check("common fate", "cluster", "one failed device must not break quorum", cluster_checks.check_shared_devices),
     Check(
         "secrets closed", "cluster", "with the secrets anybody can control the cluster", secret_checks.check_secrets_private
     ),

@@ -61,7 +61,7 @@ def check_host_keys(evidence: Evidence) -> Iterator[Finding]:
     distrusted = {name: absence for name, absence in evidence.unreached.items() if absence.distrusted}
     for name, absence in distrusted.items():
         command = f"picluster forget-host {name} -i {evidence.place}"
-        yield bad(absence.why, "Only if you flashed its card again", command, name)
+        yield bad(absence.why, "Only if you reflashed its card", command, name)
     if evidence.place and evidence.patients and not distrusted:
         yield good("are the known ones")
 
@@ -149,7 +149,7 @@ def check_inventory_copy(examined: ExaminedNode, evidence: Evidence) -> Iterator
         yield warning("its copy of the inventory differs from this one", command=evidence.build_up_command())
     elif examined.facts.agent.configuration != hashlib.sha256("".join(digests).encode()).hexdigest():
         command = evidence.build_root_command("picluster reload")
-        yield warning("its agent runs with outdated files", "Reload them; the command reports mistakes", command)
+        yield warning("its agent runs with outdated files", "Reload them; the command reports errors", command)
     else:
         yield good("runs with this inventory")
 
@@ -216,4 +216,4 @@ def check_shared_devices(evidence: Evidence) -> Iterator[Finding]:
         )
         yield warning(observation, f"Connect {node_names[-1]} to another one, or add a voter that is")
     if voters_by_device and not critical_devices:
-        yield good("no single switch or power strip can cost the majority")
+        yield good("no single switch or power strip can break quorum")

@@ -51,7 +51,7 @@ def check_duplicate_addresses(evidence: Evidence) -> Iterator[Finding]:
 def _report_missing_arp_rights(evidence: Evidence) -> Iterator[Finding]:
     """Yield a "could not be checked" finding if a node lacked the right to send ARP."""
     if any(examined.signs.answers is None for examined in evidence.patients):
-        yield unknown("no node may send ARP as this user", "Run it as root", f"sudo {evidence.program} doctor")
+        yield unknown("this user may not send ARP on any node", "Run it as root", f"sudo {evidence.program} doctor")
 
 
 def _collect_macs_by_address(evidence: Evidence) -> Mapping[str, set[str]]:
@@ -75,7 +75,7 @@ def _report_duplicate_address(evidence: Evidence, address: str, macs: set[str]) 
     if foreign_macs:
         machines = " and ".join([*nodes, *(f"a machine with the MAC {mac}" for mac in foreign_macs)])
         observation = f"{machines} answer for {address}"
-        return bad(observation, "Find that machine (your router lists MACs) and change its address, or the range of DHCP")
+        return bad(observation, "Find that machine (your router lists MACs) and change its address, or the DHCP range")
     if len(nodes) == 1:
         observation = f"two interfaces of {nodes[0]} answer for {address}, so its neighbours alternate between them"
         return warning(observation, command=evidence.build_up_command("--only", "network", nodes=nodes[0]))
@@ -83,7 +83,7 @@ def _report_duplicate_address(evidence: Evidence, address: str, macs: set[str]) 
     if _is_floating_address(evidence, address):
         fix = "If it has not just moved, one of them has it permanently: find out which (ip address), and remove it there"
     else:
-        fix = "Give each of them an address of its own"
+        fix = "Give each of them its own address"
     return bad(observation, fix)
 
 
@@ -107,7 +107,7 @@ def check_own_address(examined: ExaminedNode, evidence: Evidence) -> Iterator[Fi
         yield warning(f"it is on Wi-Fi, at {present[0]} instead of {node.address}: {port} has no link", "Check its cable")
     elif present:
         fix = f'Reserve that in your router, and write address = "{present[0]}" in [nodes.{node.name}]. Or delete that key'
-        yield warning(f"it has {present[0]} now, and no longer {node.address}", fix)
+        yield warning(f"it now has {present[0]} instead of {node.address}", fix)
 
 
 def _find_unplugged_port(examined: ExaminedNode, address: str) -> str:
@@ -123,15 +123,13 @@ def check_dhcp_range(evidence: Evidence) -> Iterator[Finding]:
     a good one, also if no server answers. The finding is unknown if no node was allowed to ask."""
     probes_per_node = [examined.signs.wishes for examined in evidence.patients]
     if probes_per_node and not any(probes_per_node) and None in probes_per_node:
-        yield unknown("no node may ask the DHCP server as this user", "Run it as root", f"sudo {evidence.program} doctor")
+        yield unknown("this user may not query DHCP on any node", "Run it as root", f"sudo {evidence.program} doctor")
     for probe in (probe for probes in probes_per_node for probe in probes or ()):
         if not any(probe.offered):
             yield good(f"no DHCP server answers in the network of {probe.address}")
         elif probe.offered == probe.wished:
-            observation = (
-                f"{probe.address} is in the range of the DHCP server: it offered {' and '.join(probe.offered)} at once"
-            )
-            fix = "End the DHCP range of your router before it, or choose a floating address outside"
+            observation = f"{probe.address} is in the DHCP range: the server offered {' and '.join(probe.offered)}"
+            fix = "Exclude it from your router's DHCP range, or choose another floating address"
             yield warning(observation, fix)
         else:
             yield good(f"DHCP does not hand out {probe.address}")
@@ -267,7 +265,7 @@ def check_firewall(evidence: Evidence) -> Iterator[Finding]:
 
 def _report_unheard_peers(evidence: Evidence, examined: ExaminedNode, others: list[str]) -> Finding:
     """Return the finding for a node whose agent receives nothing from `others`, with the fix for the likely cause."""
-    observation = f"its agent receives nothing from {' and '.join(others)}, whose agents run"
+    observation = f"its agent receives nothing from {' and '.join(others)}, whose agents are up"
     if dropped := filter_notices(Code.DATAGRAMS_DROPPED, examined.snapshot.notices if examined.snapshot else ()):
         return bad(f"{observation}: {dropped[0]}", command=evidence.build_up_command(), about=examined.node)
     inventory = evidence.inventory

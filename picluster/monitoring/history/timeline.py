@@ -61,7 +61,7 @@ def summarise_availability(availability: Availability) -> Iterator[str]:
         return
     known_us = availability.total_us(State.HELD) + availability.total_us(State.DARK)
     unknown_us = availability.total_us(State.UNKNOWN)
-    unknown_note = f"; there are no records for another {_format_duration(unknown_us)}" if unknown_us >= US_PER_S else ""
+    unknown_note = f"; another {_format_duration(unknown_us)} has no records" if unknown_us >= US_PER_S else ""
     yield f"available {format_availability(ratio)} of {_format_duration(known_us)}{unknown_note}"
     if worst is not None:
         dark_us = availability.total_us(State.DARK)

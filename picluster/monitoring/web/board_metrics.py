@@ -43,14 +43,14 @@ class Measure:
 
 
 MEASURES = (
-    Measure("temperature_celsius", "temperature_c", "Temperature of the processor."),
+    Measure("temperature_celsius", "temperature_c", "CPU temperature."),
     Measure("undervoltage", "throttled", "Whether the supply voltage is too low right now.", bit=0x1),
     Measure("frequency_capped", "throttled", "Whether the firmware caps the CPU frequency right now.", bit=0x2),
     Measure("throttled", "throttled", "Whether the firmware throttles the CPU right now.", bit=0x4),
     Measure("soft_temperature_limit", "throttled", "Whether the soft temperature limit is reached.", bit=0x8),
     Measure("undervoltage_since_boot", "throttled", "Whether the voltage was too low since the board started.", bit=0x10000),
     Measure("throttled_since_boot", "throttled", "Whether the CPU was throttled since the board started.", bit=0x40000),
-    Measure("clock_hertz", "clock_mhz", "Clock speed of the processor.", MEGA),
+    Measure("clock_hertz", "clock_mhz", "CPU clock speed.", MEGA),
     Measure("clock_limit_hertz", "clock_limit_mhz", "The CPU's maximum frequency.", MEGA),
     Measure("load_ratio", "load_percent", "One-minute load average per core; 1 is full load.", PERCENT),
     Measure("memory_used_ratio", "memory_percent", "Share of the memory that is not available to programs.", PERCENT),
@@ -105,7 +105,7 @@ def build_board_metrics(nodes: Sequence[NodeView], slack_ms: float, make_labels:
         for reading in judge(node.vitals, slack_ms)
         if reading.verdict in VERDICTS
     )
-    help_text = "How a reading of this board is judged: 0 good, 1 worth a look, 2 bad."
+    help_text = "The state of a board reading: 0 good, 1 warning, 2 bad."
     yield Family("picluster_board_verdict", Kind.GAUGE, help_text, verdicts)
     boards = [(make_labels(node=node.name), node.vitals) for node in nodes if node.vitals is not None]
     for measure in MEASURES:

@@ -83,7 +83,7 @@ PANELS = (
     ),
     Panel("Temperature", "timeseries", 12, 8, [(_max_by("node", "picluster_board_temperature_celsius"), NODE)], "celsius"),
     Panel(
-        "Problems of the boards (1: look at it, 2: bad)",
+        "Board problems (1: warning, 2: bad)",
         "timeseries",
         12,
         8,
@@ -115,7 +115,7 @@ PANELS = (
         "percentunit",
     ),
     Panel(
-        "Agents late, beside the lease",
+        "Agent delay and lease",
         "timeseries",
         6,
         7,

@@ -46,7 +46,7 @@ def create_receiver(kind: Kind, cluster: str, taken_names: Collection[str], opti
     Raises PiclusterError if the options or answers are invalid.
     """
     if options.server and (kind is not Kind.NTFY or options.secret_file):
-        raise PiclusterError("--server is for a new ntfy topic. Leave it out, or give neither a kind nor --secret-file")
+        raise PiclusterError("--server is for a new ntfy topic. Omit it, or give neither a kind nor --secret-file")
     if options.name and (options.name in taken_names or not NAME.fullmatch(options.name)):
         raise PiclusterError(f"the name {options.name!r} is taken or invalid. Use only letters a-z, digits and -")
     default_names = (f"{kind.value}-{number}" if number > 1 else kind.value for number in itertools.count(1))
@@ -66,7 +66,7 @@ def _read_url_and_token(file: str) -> tuple[str, str]:
     content = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
     lines = [unquote_secret_value(line) for _, line in list_significant_lines(decode(content, file).text)]
     if len(lines) not in (1, 2):
-        raise PiclusterError(f"{file} has {len(lines)} lines. Write the URL into the first, and a token into the second")
+        raise PiclusterError(f"{file} has {len(lines)} lines. Put the URL on the first, and a token on the second")
     return lines[0], "".join(lines[1:])
 
 
@@ -111,7 +111,7 @@ def show_subscription(receiver: Receiver) -> None:
     server, topic, link = subscription_link(receiver)
     show_qr_code(link)
     show_lines(
-        "Install the app ntfy on your phone. On Android, scan this code; on an iPhone, tap + and enter:",
+        "Install the ntfy app on your phone. On Android, scan this code; on an iPhone, tap + and enter:",
         f"  server  {server}",
         f"  topic   {topic}",
     )

@@ -37,7 +37,7 @@ class NotifierOptions(Options):
         parse=Path,
         default=Path(STATE),
         metavar="DIR",
-        help="the folder in which waiting messages survive a reboot (default: %(default)s)",
+        help="the folder in which queued messages survive a reboot (default: %(default)s)",
     )
     run_dir: Path = option(
         "--run-dir",

@@ -185,7 +185,7 @@ def select_receiver(settings: Settings, name: str | None) -> Receiver:
     ambiguous."""
     receivers = {receiver.name: receiver for receiver in settings.receivers}
     if name is None and len(receivers) > 1:
-        raise PiclusterError(f"the cluster has several receivers. Name one of them: {', '.join(receivers)}")
+        raise PiclusterError(f"the cluster has several receivers. Choose one of them: {', '.join(receivers)}")
     if name is not None and name not in receivers:
         raise PiclusterError(f"there is no such receiver. {suggest_option(name, list(receivers))}")
     return receivers[name] if name else settings.receivers[0]

@@ -59,7 +59,7 @@ class StateWriter(Generic[State]):
             self._write(state)
         except OSError as error:
             if not is_logged:
-                self._log(f"cannot save its state ({error}). Waiting messages survive a reboot only on other nodes")
+                self._log(f"cannot save its state ({error}). Queued messages survive a reboot only on other nodes")
             return False
         with self._changed:
             if self._waiting is state:

@@ -67,7 +67,7 @@ class Announcer:
         """Close these problems with one message, since the inventory no longer has what they are about."""
         if keys:
             names = join_with_and(dict.fromkeys(subject_of(key) or key for key in keys))
-            title = f"The fault of {names} is no longer watched"
+            title = f"The fault of {names} is no longer monitored"
             text = "The inventory has changed."
             self._queue_message(
                 keys[0], Message(keys[0], title, text, Severity.INFO, self._moment.wall_s, tuple(keys), resolved=True)
@@ -118,7 +118,8 @@ class Announcer:
         if times:
             title = f"{title}, again and again"
             details.insert(
-                0, f"{times} times within an hour. The next message comes after {format_duration(STABLE_S)} without it"
+                0,
+                f"{times} times within an hour. The next message comes once it has stopped for {format_duration(STABLE_S)}",
             )
         new_entries = self._make_open_entries([timed, *siblings, *explained])
         new_entries[0] = replace(new_entries[0], begins_s=begins_s[-FLAPPING_TIMES:], flapping=bool(times))

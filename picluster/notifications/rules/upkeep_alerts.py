@@ -188,7 +188,7 @@ def judge_certificate_expiries(expiries: Iterable[Expiry], wall_s: float) -> Ite
             )
             severity = Severity.BAD if left_s < URGENT_S else Severity.WARNING
             advice = "If it is your own, first put a new one in the secrets folder. Renew it: picluster up"
-            yield Alert(key, title, CLOCK_S, severity, "Browsers refuse a site whose certificate has expired", advice)
+            yield Alert(key, title, CLOCK_S, severity, "Browsers reject a site whose certificate has expired", advice)
         else:
             yield Alert(key, f"The certificate of {expiry.site} is valid until {format_utc_date(expiry.ends_s)}", CLOCK_S)
 

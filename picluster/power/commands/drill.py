@@ -146,7 +146,7 @@ def resolve_inventory_and_service(inventory_path: Path | None, arguments: Sequen
             inventory_path = resolve_inventory_name(remaining[0])
             del remaining[0]
     if len(remaining) > 1:
-        raise PiclusterError(f"a drill measures one service at a time. Name either {remaining[0]} or {remaining[1]}")
+        raise PiclusterError(f"a drill measures one service at a time. Choose either {remaining[0]} or {remaining[1]}")
     return find_inventory(inventory_path), remaining[0] if remaining else None
 
 
@@ -205,7 +205,7 @@ def find_measurable_service(inventory: Inventory, name: str) -> Service:
             f"there is no service {name}. {suggest_option(name, names) if names else 'The inventory has none'}"
         )
     if service.address is None:
-        raise PiclusterError(f"{name} has no floating address, so it does not move; name a service with one")
+        raise PiclusterError(f"{name} has no floating address, so it does not move; choose a service with one")
     find_client_port(service)
     if is_behind_door(service):
         find_site(inventory, service)
@@ -247,7 +247,7 @@ class DrillRun:
         self._print_lines(drill_text.describe_drill_plan(plan, self._service))
         if plan.troubles and not force:
             troubles = "; ".join(plan.troubles)
-            raise PiclusterError(f"the cluster has problems, so a drill shows little: {troubles}. --force runs it anyway")
+            raise PiclusterError(f"the cluster has problems, so a drill is unreliable: {troubles}. --force runs it anyway")
         if dry_run:
             if self._in_json:
                 print(json.dumps(drill_text.drill_plan_as_json(plan), indent=2))
@@ -264,7 +264,7 @@ class DrillRun:
         try:
             return ask_at_terminal(f"Type {name} to cut it: ", secret=False) == name
         except AccessError as error:
-            raise PiclusterError(f"there is no terminal to confirm that {name} is cut. Confirm with --yes") from error
+            raise PiclusterError(f"there is no terminal to confirm crashing {name}. Confirm with --yes") from error
 
     def _measure_and_report(self, plan: DrillPlan) -> int:
         """Cut the holder, measure, record and print the outage, and wait for the node's return. Return the exit code."""

@@ -102,7 +102,7 @@ def select_switchable_nodes(inventory: Inventory, node_names: Sequence[str]) -> 
     unswitchable = list_nodes_without_outlet(nodes)
     if len(unswitchable) == len(nodes) or (unswitchable and tuple(node_names) != (ALL,)):
         subject = "any node" if tuple(node_names) == (ALL,) else " and ".join(unswitchable)
-        raise PiclusterError(f"the inventory names no outlet for {subject}; docs/guides/power.md says how to add one")
+        raise PiclusterError(f"the inventory has no outlet for {subject}; docs/guides/power.md says how to add one")
     return [node for node in nodes if node.power is not None]
 
 

@@ -31,7 +31,7 @@ def format_confirmation(_inventory: Inventory, nodes: Sequence[Node]) -> str:
     names = ",".join(node.name for node in nodes)
     switchable = all(node.power is not None for node in nodes)
     restart_hint = (
-        f"`picluster power {names} cycle` brings them back." if switchable else "They have to be switched on by hand."
+        f"`picluster power {names} cycle` brings them back." if switchable else "You must switch them on manually."
     )
     return f"Shut down {names.replace(',', ', ')}? {restart_hint}"
 

@@ -128,7 +128,7 @@ def exclude_non_pi_witnesses(session: Session, nodes: Sequence[Node]) -> list[No
     )
     guests = [name for name, outcome in boards.items() if outcome.value is False]
     for name in guests:
-        show_message(f"{name} is left out, since it is not a Pi and only votes. To update it: --limit {name}")
+        show_message(f"{name} is skipped, since it is not a Pi and only votes. To update it: --limit {name}")
     return [node for node in nodes if node.name not in guests]
 
 

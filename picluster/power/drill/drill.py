@@ -99,7 +99,7 @@ class Drill:
         health = judge_cluster_health(self._inventory, accounts)
         name = health.holders[floating.name]
         if name is None:
-            raise ProvisionError(f"no node holds {floating.name}, so there is none to cut; see picluster status")
+            raise ProvisionError(f"no node holds {floating.name}, so there is none to crash; see picluster status")
         holder = self._inventory.node(name)
         assert holder is not None, f"{name} came from the inventory"
         outlet = self._choose_outlet(holder, by)
@@ -121,7 +121,7 @@ class Drill:
         troubles = (*describe_failures_by_reason(failures), *health.describe_problems())
         boot_id = self._fetch_boot_id(holder)
         if boot_id == self._own_boot_id:
-            raise ProvisionError(f"this machine is {name}, and cannot measure while it is cut; use another machine")
+            raise ProvisionError(f"this machine is {name}, and cannot measure its own crash; use another machine")
         longest_ms = self._timing_of(floating).longest_outage_ms()
         if outlet is not None:
             _require_outlet_on(outlet, holder)
@@ -138,7 +138,7 @@ class Drill:
             return None
         outlet = self._outlet_of(holder)
         if outlet is None and by == POWER:
-            raise PowerError(f"the inventory names no outlet for {holder.name}; add one, or use --by {SYSRQ}")
+            raise PowerError(f"the inventory has no outlet for {holder.name}; add one, or use --by {SYSRQ}")
         return outlet
 
     def _fetch_snapshots(self, nodes: Iterable[Node]) -> tuple[dict[str, ClusterSnapshot], dict[str, str]]:
@@ -204,7 +204,7 @@ class Drill:
         if trip_ms is None:
             raise ProvisionError(
                 f"{plan.floating.name} ({plan.floating.address}) does not answer this machine, though "
-                f"{plan.holder.name} holds it; if a firewall is in between, name a port that it allows: --port"
+                f"{plan.holder.name} holds it; if a firewall is in between, give a port that it allows: --port"
             )
         return trip_ms
 

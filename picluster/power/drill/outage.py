@@ -112,11 +112,11 @@ def _explain_long_outage(move: MoveView | None, longest_ms: float) -> str:
         return "picluster events shows what the agents did meanwhile"
     if move.outage_ms <= longest_ms:
         return (
-            f"{move.holder} took it {move.outage_ms:.1f} ms after the last sign of {move.previous}: "
+            f"{move.holder} took it {move.outage_ms:.1f} ms after last hearing from {move.previous}: "
             "the network switch, or this machine, was slow to learn its new location"
         )
     return (
-        f"{move.holder} took it only {move.outage_ms:.1f} ms after the last sign of {move.previous}: "
+        f"{move.holder} took it only {move.outage_ms:.1f} ms after last hearing from {move.previous}: "
         "picluster events shows what else happened, picluster docs events explains it"
     )
 

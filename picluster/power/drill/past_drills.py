@@ -1,4 +1,4 @@
-"""The results of past drills: one JSON object a line, in `NAME.secrets/history.jsonl`.
+"""The results of past drills: one JSON object per line, in `NAME.secrets/history.jsonl`.
 
 Lines are only appended, in the file's encoding. Malformed ones, such as half a line after a power cut, are counted and
 skipped.

@@ -106,7 +106,7 @@ def find_client_port(service: Service) -> int:
     if service.app and service.tcp_port and (check is None or check.kind is CheckKind.COMMAND):
         return service.tcp_port
     if check is None or check.kind is CheckKind.COMMAND:
-        fix = 'give it a check by tcp, http or dns in the inventory, such as check = { http = "http://localhost/" }'
+        fix = 'give it a tcp, http or dns check in the inventory, such as check = { http = "http://localhost/" }'
         raise ProvisionError(f"the port of {service.name} is unknown: {fix}")
     if check.kind is CheckKind.DNS:
         return DNS_PORT
@@ -128,7 +128,7 @@ def adjust_verdict_for_port(port: int, services: Iterable[Service], verdict: Ver
     if service is None or verdict.met is not False or move is None or move.outage_ms > verdict.longest_ms:
         return verdict
     explanation = f"connections to port {port} may wait until {service.name} has started"
-    return replace(verdict, met=None, reason=f"{move.holder} took it in time, but {explanation}; name another --port")
+    return replace(verdict, met=None, reason=f"{move.holder} took it in time, but {explanation}; try another --port")
 
 
 def _list_tcp_ports(service: Service) -> Iterator[int]:

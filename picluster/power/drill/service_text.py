@@ -66,7 +66,7 @@ class ServiceResult:
         if not outage.reached:
             target = f"{self.floating.address}, port {find_client_port(self.service)}"
             target = "the reverse proxy, which may need picluster up" if is_behind_door(self.service) else target
-            text = f"? {name} was not timed: even before the cut it accepted no connection from this machine at {target}"
+            text = f"? {name} was not timed: even before the crash it accepted no connection from this machine at {target}"
             return _wrap_with_command(text, width)
         if outage.away_ms is None:
             return [f"✗ {name} does not answer yet: picluster services logs {name}"]
@@ -150,10 +150,10 @@ class ServiceResult:
                 "That time is spent in Podman. A faster Pi or card shortens it; a service from a package needs none."
             ),
             OutagePhase.PROGRAM: Advice(
-                "A faster Pi or disk may shorten it, as may loading less at the start. See what it does", logs
+                "A faster Pi or disk may shorten it, as may loading less at startup. See what it does", logs
             ),
             OutagePhase.NETWORK: Advice(
-                "Your switch or this machine was slow to learn the address's new location. Try from a cable."
+                "Your switch or this machine was slow to learn the address's new location. Try it over Ethernet."
             ),
             OutagePhase.UNKNOWN: Advice(f"Look for what happened meanwhile in picluster events and {logs}"),
         }[phase]
@@ -163,7 +163,7 @@ class ServiceResult:
         floating = self.floating
         lease_ms = self.timing.lease_ms
         if self.away.parts_ms.get(OutagePhase.ADDRESS, 0.0) > self.timing.longest_outage_ms() + LATE_MS:
-            return Advice(f"It took longer than the lease of {lease_ms / 1_000:g} s explains: see picluster events")
+            return Advice(f"The lease of {lease_ms / 1_000:g} s does not explain this delay: see picluster events")
         if not floating.once:
             return Advice(f"A lease below {lease_ms} ms shortens it. Find the shortest safe one", "picluster docs tune")
         if floating.fence and self.away.parts_ms.get(OutagePhase.ADDRESS, 0.0) < self.timing.slack_ms:

@@ -23,9 +23,9 @@ def describe_drill_plan(plan: DrillPlan, service: Service | None = None) -> list
     expected = f"an outage of at most {plan.longest_ms:.0f} ms is expected"
     consequence = "services are not stopped, and all connections to it are lost"
     if plan.outlet is None:
-        method = f"{holder} reboots at once, as if its plug was pulled: {consequence}"
+        method = f"{holder} reboots instantly, as if its plug was pulled: {consequence}"
     else:
-        method = f"{holder} loses its power for some seconds, by {plan.outlet}: {consequence}"
+        method = f"{holder} loses power for a few seconds, by {plan.outlet}: {consequence}"
     return [
         f"{floating.name} ({floating.address}) is held by {holder}; {' or '.join(plan.successors)} could take over",
         method,
@@ -80,7 +80,7 @@ def describe_timeline(plan: DrillPlan, measurement: DrillMeasurement, *, with_le
 def _describe_cut(plan: DrillPlan) -> str:
     holder = plan.holder.name
     if plan.outlet is None:
-        return f"{holder} is told to reboot at once, in {CUT_DELAY_S * 1_000:.0f} ms"
+        return f"{holder} is told to reboot, in {CUT_DELAY_S * 1_000:.0f} ms"
     return f"the power of {holder} is switched off, by {plan.outlet}"
 
 

@@ -119,7 +119,7 @@ class HttpDevice:
         try:
             return build_digest_header(challenge, self.user, self.password, path, secrets.token_urlsafe(24))
         except ValueError as error:
-            raise PowerError(f"{self} requires an unknown authentication when asked {purpose}: {error}") from None
+            raise PowerError(f"{self} requires unsupported authentication when asked {purpose}: {error}") from None
 
     def format_excerpt(self, body: bytes) -> str:
         """Return the beginning of a response for a message: printable, and without the password, which some devices

@@ -21,7 +21,7 @@ DNS_PORT = 53
 MAC = re.compile(r"\b(?:[0-9a-f]{2}:){5}[0-9a-f]{2}\b")
 LOCAL_SERVERS = ("127.0.0.1", "::1")
 """The addresses of the node's own copy of the service. 127.0.0.53 is systemd-resolved, which asks others."""
-IPV6_DNS_FIX = 'In your router, switch off "announce DNS server by IPv6"; it may be called DNSv6 or RDNSS'
+IPV6_DNS_FIX = 'In your router, turn off "announce DNS server by IPv6"; it may be called DNSv6 or RDNSS'
 
 
 def check_dns_clients(evidence: Evidence) -> Iterator[Finding]:
@@ -56,7 +56,7 @@ def check_ipv6_dns_servers(evidence: Evidence) -> Iterator[Finding]:
                 nodes_by_server[server].append(examined.node)
     for server, nodes in nodes_by_server.items():
         announcer = (
-            "your router announces itself" if _is_on_local_network(server, evidence) else "a router or a setting names"
+            "your router announces itself" if _is_on_local_network(server, evidence) else "a router or a setting lists"
         )
         problem = (
             f"{announcer} as a DNS server by IPv6 ({server}, seen by {' and '.join(nodes)}); "

@@ -80,7 +80,9 @@ def parse_copy_order(options: CopyFilesOptions) -> tuple[str, CopyOrder]:
     destination = CONTAINER_PATH.fullmatch(options.destination)
     remote = source or destination
     if source and destination:
-        raise PiclusterError("both paths name a container. Copy in two steps, or write ./ before a local name with a colon")
+        raise PiclusterError(
+            "both paths are in a container. Copy in two steps, or write ./ before a local name with a colon"
+        )
     if remote is None or not all((remote[2], options.source, options.destination)):
         raise PiclusterError(f"one path has to be APP:PATH, and the other one on this computer. {EXAMPLES}")
     return remote[1], CopyOrder(

@@ -68,7 +68,7 @@ def swap_data(
     ]
     try:
         if not all(view.stopped and not view.active_on for view in control_services(cluster, "stop", running_names)):
-            raise PiclusterError(f"{name} does not stop, so its data is as it was. See picluster services")
+            raise PiclusterError(f"{name} did not stop, so its data is unchanged. See picluster services")
         node = bring_address_to_volume(cluster, volume, str(volume_user.address), node) if volume.is_copied else node
         [outcome] = session.pool.run_on_each(
             [candidate for candidate in inventory.nodes if candidate.name == node], stage_and_swap, math.inf, quietly=True
@@ -80,7 +80,7 @@ def swap_data(
         )
         show_lines(
             f"✓ {name} has its data on {node}{copies_hint}",
-            f"  What it had before is in {volume.path}/{replaced_folder}, until you delete that: picluster services kept",
+            f"  Its previous data is in {volume.path}/{replaced_folder}, until you delete it: picluster services kept",
         )
     finally:
         views = control_services(cluster, "start", running_names)

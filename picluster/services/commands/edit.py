@@ -87,7 +87,7 @@ def run(options: EditOptions) -> int:
             show_lines(f"{'✓' if view.runs_on else '✗'} {name} {describe_place(view)}")
             return 0 if view.runs_on else 1
         else:
-            show_message(f"If {name} reads it only at its start: picluster services restart {name}")
+            show_message(f"If {name} reads it only at startup: picluster services restart {name}")
     return 0
 
 

@@ -77,7 +77,7 @@ def _require_local_container(service: Service) -> None:
     if capture(["systemctl", "is-active", service.unit], None).output.strip() not in ("active", "activating"):
         raise PiclusterError(
             f"{service.name} does not run on this node. Run this on the computer with the inventory, or on the node that "
-            "picluster services names. In place of a cron job, write a timer; see picluster docs timers"
+            "picluster services shows. Instead of a cron job, use a timer; see picluster docs timers"
         )
 
 

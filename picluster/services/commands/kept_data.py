@@ -48,7 +48,7 @@ KIND_DESCRIPTIONS = {
     "rolled-back": "from before a rollback",
     "not-copied": "what the other Pis never got",
     "before-edit": "from before an edit",
-    "in-the-way": "what was in the way of an edit",
+    "in-the-way": "data displaced by an edit",
     "replaced": "what other data has replaced",
     "removed": "of a volume that was removed",
     "outside-volumes": "what a container had outside its mounts",
@@ -103,7 +103,7 @@ def run(options: KeptOptions) -> int:
             )
         if piece.kind == "before-restore":
             raise PiclusterError(
-                f"that is a backup, which expires. To bring it back: picluster restore {piece.volume} --id {piece.id}"
+                f"that is a backup, which expires. To restore it: picluster restore {piece.volume} --id {piece.id}"
             )
         if piece.kind == "removed" and options.delete:
             raise PiclusterError(
@@ -126,7 +126,7 @@ def describe_kept_data(pieces: Sequence[KeptPiece], warnings: Sequence[str], now
         yield f"          {piece.place} on {piece.node}"
     yield from (f"! {warning}" for warning in warnings)
     if pieces:
-        yield "To bring one back: picluster services kept --restore ID. To delete one: --delete ID"
+        yield "To restore one: picluster services kept --restore ID. To delete one: --delete ID"
     elif not warnings:
         yield "no data is set aside on the Pis"
 
@@ -186,7 +186,7 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
     volumes = (volume for service in session.inventory.services for volume in service.volumes)
     for volume in {volume for volume in volumes if volume.is_copied and not volume.disk_on(piece.node)}:
         if is_within(piece.place, volume.path) or is_within(piece.place, f"{COPIES}/{volume.name}"):
-            effect = "later gives the card what it can spare" if volume.grows else "keeps its configured size on the card"
+            effect = "returns unused space to the card later" if volume.grows else "keeps its configured size on the card"
             show_lines(f"  It was inside the volume {volume.name}, which {effect}")
     return 0
 
@@ -208,7 +208,7 @@ def _restore_piece(
             ", ".join(candidate.name for candidate in services_by_volume if piece.node in candidate.nodes) or "it has none"
         )
         raise PiclusterError(
-            f"it is not known to which volume on {piece.node} this data belongs. Name one with --into: {volume_names}"
+            f"picluster cannot tell this data's volume on {piece.node}. Choose one with --into: {volume_names}"
         )
     service = services_by_volume[volume]
     stamp = stamp_name(services_by_volume[volume].name)
@@ -244,7 +244,7 @@ def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str]
     volume = service.locate_layer_files()[0]
     directory = posixpath.normpath(into) if into and into.startswith("/") else "/"
     if into and not into.startswith("/") and into not in (volume.name, service.name, service.app):
-        raise PiclusterError(f"the files of {service.name} are in the volume {volume.name}. Name that, or a directory")
+        raise PiclusterError(f"the files of {service.name} are in the volume {volume.name}. Give that, or a directory")
     destinations = map_layer_destinations(service)
     innermost = max((target for target in destinations if is_within(directory, target)), key=len)
     wanted = {folder for target, folder in destinations.items() if target == innermost or is_within(target, directory)}

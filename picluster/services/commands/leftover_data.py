@@ -157,7 +157,7 @@ def _fetch_volume_traces(pool: NodePool, inventory: Inventory, paths: list[str])
     """
     outcomes = send_quietly(pool, inventory.nodes, GetVolumeTraces(paths), ANSWER_S)
     if failures := [f"{node}: {outcome.failure}" for node, outcome in outcomes.items() if not outcome.value]:
-        raise ProvisionError(f"all nodes have to answer, so nothing was done. {'; '.join(failures)}")
+        raise ProvisionError(f"all nodes must respond, so nothing was done. {'; '.join(failures)}")
     return {node: outcome.value for node, outcome in outcomes.items() if outcome.value}
 
 

@@ -46,7 +46,7 @@ class LogsOptions(InventoryOption, LogOptions):
     names: tuple[str, ...] = words(
         "NAME",
         completes=Completion.NODES,
-        help="the app or service whose log is shown, or the nodes whose agents' logs are (default: all nodes)",
+        help="the app or service to show logs for, or nodes for their agents' logs (default: all nodes)",
     )
 
 
@@ -86,7 +86,7 @@ def run(options: LogsOptions) -> int:
         return show_agent_logs(path, inventory, options.names, options)
     if set(options.names) - {platform.node()}:
         raise PiclusterError(
-            f"name one app or service, or nothing for this node's agent. For other nodes, {CONTROLLER_HINT}"
+            f"give one app or service, or nothing for this node's agent. For other nodes, {CONTROLLER_HINT}"
         )
     return _print_local_logs(_build_query(["picluster.service"], options))
 
@@ -150,7 +150,7 @@ def _find_silent_nodes_and_holders(cluster: Cluster, query: Query) -> tuple[set[
 
 def _print_local_logs(query: Query) -> int:
     """Print this node's log lines that match the query, and return 0. Raises PiclusterError if they cannot be read."""
-    show_message(f"These are the lines of this node. For those of all nodes, {CONTROLLER_HINT}")
+    show_message(f"This is only this node's log. For all nodes, {CONTROLLER_HINT}")
     node = platform.node()
     log = MergedLog([node], query, lambda _node, text: print(clean_log_line(text), flush=True), _show_note)
     try:

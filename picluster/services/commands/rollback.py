@@ -116,7 +116,7 @@ def run(options: RollbackOptions) -> int:
                 rollout, group.name, last_update, [name for name in rollout.cluster.fetch_statuses() if name not in updates]
             )
             ending.notes += [*warnings, _pin_earlier_images(rollout, path, group, node, updates[node])]
-            ending.notes += ["backups name the newer version until you run picluster up"] if inventory.backup else []
+            ending.notes += ["backups record the newer version until you run picluster up"] if inventory.backup else []
         session.watcher.clear_display()
     _print_result(ending, as_json=options.json)
     return 1 if ending.failure else 0
@@ -280,7 +280,7 @@ def _pin_earlier_images(rollout: Rollout, path: Path, group: ServiceGroup, node:
         images.pin_earlier_image(references.get(name, ""), image_id, facts) for name, image_id in previous.images.items()
     ]
     if are_pinned and all(are_pinned) and not previous.has_files:
-        return "picluster up stays with the earlier image, until the next picluster services update"
+        return "picluster up keeps the earlier image, until the next picluster services update"
     return "undo the change in the inventory too, or the next picluster up reapplies it"
 
 

@@ -22,7 +22,7 @@ def choose_container(inventory: Inventory, name: str, path: Path) -> Service:
         [service] = client_facing
     if service is None:
         choices = ", ".join(f"{name}/{part.name.removeprefix(f'{name}-')}" for part in parts)
-        raise PiclusterError(f"{name} has several containers. Name one of {choices}")
+        raise PiclusterError(f"{name} has several containers. Choose one of {choices}")
     if service.container is None:
         raise PiclusterError(f"{name} is not a container. Log in to its node: picluster ssh NODE")
     return service

@@ -172,10 +172,10 @@ def _select_services(inventory: Inventory, path: Path, name: str | None, target_
     if target_tag in (None, NEWEST):
         return services
     if not TAG.fullmatch(target_tag):
-        raise PiclusterError(f"--to {quote_value(target_tag)} is not a tag. Write one such as 2.14.3, or {NEWEST}")
+        raise PiclusterError(f"--to {quote_value(target_tag)} is not a tag. Use one such as 2.14.3, or {NEWEST}")
     exact_matches = [service for service in services if service.name == name]
     if name is None or not (exact_matches or len(set(images.values())) == 1):
-        raise PiclusterError(f"--to {target_tag} is for one image. Name one of these services: {', '.join(images)}")
+        raise PiclusterError(f"--to {target_tag} is for one image. Choose one of these services: {', '.join(images)}")
     return exact_matches or services
 
 
@@ -232,9 +232,7 @@ def _describe_finding(finding: ImageUpdates, *, asks: bool) -> Iterator[str]:
     update_command = f"picluster services update {name} --to"
     if finding.is_held_back:
         advice = (
-            DATABASE_WARNING
-            if is_database(finding.image)
-            else "First update through each major version in between, by its tag"
+            DATABASE_WARNING if is_database(finding.image) else "First update to each intermediate major version, by tag"
         )
         yield f"! {prefix} has a new version{change}, which is skipped. {advice}. Then: {update_command} {finding.tag}"
     elif finding.has_moved:

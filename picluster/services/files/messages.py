@@ -8,7 +8,7 @@ DATA = "="
 """A line that begins with this has a piece of the tar file, in Base64."""
 FIXES = {
     errno.EROFS: "If it comes from the app's folder, change it there and run picluster up",
-    errno.ENOENT: "Check the path; one in a container begins at its root",
+    errno.ENOENT: "Check the path; container paths start at /",
 }
 
 

@@ -106,12 +106,12 @@ def _find_dhcp_problems(
     if address_range is None or not subnet[0] < address_range[0] <= address_range[1] < subnet[-1]:
         yield (
             f"{quote_value(range_text)} is not a range in {subnet}",
-            f"Write one such as {quote_value(propose_dhcp_range(inventory))}",
+            f"Use one such as {quote_value(propose_dhcp_range(inventory))}",
         )
     elif isinstance(inventory.gateway, IPv4Address) and address_range[0] <= inventory.gateway <= address_range[1]:
         yield f"the range contains the router, {inventory.gateway}", "Choose one without it"
     if dns is None:
-        yield "no service of the cluster can be named as DNS server", "First run picluster services add dns, or pihole"
+        yield "no service in the cluster is a DNS server", "First run picluster services add dns, or pihole"
     elif server.run is not RunMode.ONCE or server.address == dns.address:
         yield "DHCP needs a service that runs once, at an address of its own", "See picluster services add dhcp --dry-run"
     for floating in inventory.configuration.addresses:

@@ -49,7 +49,7 @@ class OwnAddress:
         try:
             change = parse_record(file_text_of(facts, RECORD))
         except (ValueError, TypeError) as error:
-            fix = "Delete it. To get the old address back later, set that by hand"
+            fix = "Delete it. To get the old address back later, set it manually"
             raise ProvisionError(f"{RECORD}, which has its earlier network settings, is damaged. {fix}") from error
         if self.floating == change.old:
             if change.has_old:

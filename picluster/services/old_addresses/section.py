@@ -51,7 +51,7 @@ def read_old_addresses(root: Table) -> OldAddresses | None:
     ports: list[ListedPorts] = []
     for address, keys in root.read_table(KEY, f"Give each address a section, {example}").items():
         if not _is_ipv4_address(address) or not isinstance(keys, dict):
-            root.findings.add((KEY, address), "expected a section for an IPv4 address", f"Write one such as {example}")
+            root.findings.add((KEY, address), "expected a section for an IPv4 address", f"Use one such as {example}")
             continue
         addresses.append(address)
         section = Table(root.findings, keys, (KEY, address), f"{KEY}.*")
@@ -86,12 +86,12 @@ def _read_ports(section: Table, address: str) -> Iterator[ListedPorts]:
 
 def _read_senders(findings: Findings, path: KeyPath, senders: object) -> tuple[str, ...] | None:
     if not isinstance(senders, list) or not all(isinstance(sender, str) for sender in senders):
-        findings.add(path, "expected a list of senders in quotes", f"Write a line such as {EXAMPLE}")
+        findings.add(path, "expected a list of sources in quotes", f"Write a line such as {EXAMPLE}")
         return ()
     if senders == [EVERYONE]:
         return None
     if not senders:
-        fix = f'List the senders, such as ["192.168.1.0/24"] or ["{EVERYONE}"]. To keep the port closed, delete the line'
+        fix = f'List the sources, such as ["192.168.1.0/24"] or ["{EVERYONE}"]. To keep the port closed, delete the line'
         findings.warn(path, f"no device can use this port at {path[1]}", fix)
     networks = []
     for sender in senders:

@@ -54,7 +54,7 @@ def judge_success(blank: Rehearsal, ending: CopyResult, works_on_holder: Mapping
     if comparison.works and not ending.gaps:
         return replace(rehearsal, outcome=RehearsalOutcome.PASSED, cause="")
     gap = ending.gaps[0] if ending.gaps else f"{comparison.unobserved[0]} was left out"
-    cause = redact_line(f"{gap}; apart from that, a copy has worked there", ())
+    cause = redact_line(f"{gap}; otherwise, the rehearsal passed there", ())
     return replace(rehearsal, outcome=RehearsalOutcome.SKIPPED, cause=cause, answered=ending.answered[:MOST_PARTS])
 
 

@@ -27,7 +27,7 @@ RESULTS = {
     "timeout": "did not start or stop in time",
     "watchdog": "stopped answering its watchdog",
     "start-limit-hit": "keeps crashing",
-    "resources": "lacks a file or a user that its unit names",
+    "resources": "lacks a file or a user that its unit needs",
     "protocol": "ended before it was ready",
 }
 """The phrase for each value of a service's property Result (man 5 systemd.exec, $SERVICE_RESULT)."""

@@ -15,7 +15,7 @@ from picluster.core.frozen import frozen_dataclass
 
 LEAST_MB = 32
 """The smallest size of a process that is taken for a victim. Smaller ones come and go all the time."""
-UNKNOWN = "the kernel killed a program for lack of memory; `journalctl -k` on the node names it"
+UNKNOWN = "the kernel killed a program for lack of memory; `journalctl -k` on the node shows which"
 
 
 class OomCounts(NamedTuple):
@@ -91,7 +91,7 @@ class MemoryKills:
             # The kernel counts the limit before the kill, so a sample may lie between them.
             if counts.at_limit > self._second_last.counts.get(service, OomCounts()).at_limit:
                 kill = MemoryKill(
-                    service, "limit", f"{service} reached its memory limit, so the kernel killed a process of it"
+                    service, "limit", f"{service} reached its memory limit, so the kernel killed one of its processes"
                 )
             else:
                 kill = MemoryKill(service, "node", f"the Pi ran out of memory, so the kernel killed a process of {service}")

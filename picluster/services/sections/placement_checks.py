@@ -42,11 +42,11 @@ def _check_volumes(section: Table, service: Service, candidates: Sequence[str]) 
             continue  # The volume's own section reports this.
         if not set(volume.nodes) & set(candidates):
             problem = f"{service.name} can run on {', '.join(candidates)}, but its data is on {', '.join(volume.nodes)}"
-            section.add("volumes", problem, f"Name a candidate of its address in [volumes.{volume.name}]")
+            section.add("volumes", problem, f"List a candidate of its address in [volumes.{volume.name}]")
         elif service.run is RunMode.ONCE and len(volume.nodes) > 1 and not volume.is_copied:
             problem = f"{service.name} runs once, and would find different data on each of {', '.join(volume.nodes)}"
             section.add(
-                "volumes", problem, f'Add keep = "10 s" to [volumes.{volume.name}] for copies, or name one node there'
+                "volumes", problem, f'Add keep = "10 s" to [volumes.{volume.name}] for copies, or list one node there'
             )
         elif service.run is RunMode.EVERYWHERE and volume.is_copied:
             problem = f"{service.name} runs everywhere, but only one node at a time can change a copied volume"
@@ -94,5 +94,5 @@ def _check_ports(sections: Mapping[str, Table], possible_nodes: Mapping[Service,
                 if port.at != other_port.at:
                     unbound_service = other if port.at else service
                     fix = f'Choose another port, or add ports_at = "address" to [services.{unbound_service.name}]'
-                sections[service.name].add("ports", f"{service.name} and {other.name} both want port {port} on {node}", fix)
+                sections[service.name].add("ports", f"{service.name} and {other.name} both need port {port} on {node}", fix)
             owners.setdefault(str(port), []).append((service, port))

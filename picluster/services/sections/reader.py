@@ -37,7 +37,7 @@ HOST = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?")
 IMAGE_EXAMPLE = '"eclipse-mosquitto:2"'
 DEVICES_EXAMPLE = '["/dev/serial/by-id/usb-ITead_Sonoff-if00"]'
 FILES_EXAMPLE = '{ "/etc/dnsmasq.d/home.conf" = "names/home.conf" }'
-MOUNT_ADVICE = 'Write the volume and the path in the container, "home:/config", and :ro after it for reading only'
+MOUNT_ADVICE = 'Write the volume and the path in the container, "home:/config", and append :ro for read-only'
 
 
 def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
@@ -101,7 +101,7 @@ def _read_unit(section: Table, service: str) -> str:
     if "." not in unit:
         unit += ".service"
     if OUR_UNITS.fullmatch(unit):
-        section.add("unit", f"{unit} is a part of picluster itself", "Name the service that you want to run")
+        section.add("unit", f"{unit} is a part of picluster itself", "Specify the service to run")
         return ""
     if not UNIT.fullmatch(unit) or unit.endswith("@.service"):
         problem = f"{quote_value(unit)} is not a systemd service"

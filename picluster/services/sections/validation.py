@@ -61,11 +61,11 @@ def _check_container(section: Table, spec: ServiceSpec, container: Container) ->
             section.add("environment", f"{quote_value(name)} is not a variable name", "Use letters, digits and underscores")
         if set(text) & set("\r\0"):
             section.add(
-                "environment", f"the value of {name} has control characters", "Put it into a file, with the key files"
+                "environment", f"the value of {name} has control characters", "Put it in a file, and list that in `files`"
             )
     for path in container.shares:
         if not is_path(path):
-            section.add("shares", f"{quote_value(path)} is not a path", 'Write one such as "/mnt/nas"')
+            section.add("shares", f"{quote_value(path)} is not a path", 'Use one such as "/mnt/nas"')
 
 
 def _check_ports(section: Table, spec: ServiceSpec, held_address: str) -> None:
@@ -75,14 +75,14 @@ def _check_ports(section: Table, spec: ServiceSpec, held_address: str) -> None:
     """
     is_mapped = spec.container is not None and not spec.container.uses_host_network
     if spec.has_ports_at_address and not (is_mapped and held_address):
-        problem = "only a container that runs once, with a network of its own and an IPv4 address, can choose this"
+        problem = "only a container that runs once, with its own network and an IPv4 address, can choose this"
         section.add("ports_at", problem, "Delete the line")
     for port in spec.ports:
         if port.number != port.inside and not is_mapped:
             problem = f'"{port.number}:{port.inside}" names two ports, but the service uses the node\'s network'
             section.add("ports", problem, f'Write "{port.inside}"')
     if spec.container and not all(is_mapped and held_address and 0 < number < 65_536 for number in spec.door_ports):
-        problem = "these have to be numbers of a container that runs once, with a network of its own and an IPv4 address"
+        problem = "these must be ports of a container that runs once, with its own network and an IPv4 address"
         section.add("door_ports", problem, 'Write ["3000"], or delete the line')
 
 
@@ -98,7 +98,7 @@ def _check_data(section: Table, spec: ServiceSpec, volumes: Collection[str]) -> 
                 if volumes
                 else f"Add a section [volumes.{mount.volume or 'data'}]"
             )
-            section.add("volumes", f"{quote_value(mount.volume)} names no volume", fix)
+            section.add("volumes", f"{quote_value(mount.volume)} lists no volume", fix)
         elif not is_path(f"/{mount.path}"):
             section.add("volumes", f"{quote_value(mount.path)} is not a folder", PATH_ADVICE)
         if mount.target and not is_path(mount.target):
@@ -107,7 +107,7 @@ def _check_data(section: Table, spec: ServiceSpec, volumes: Collection[str]) -> 
     for seed in spec.seeds:
         if seed.volume not in used_volumes or not seed.path or not is_path(f"/{seed.path}") or not seed.source:
             problem = f"{quote_value(f'{seed.volume}/{seed.path}')} is not a folder in one of its volumes"
-            section.add("seeds", problem, 'Write one such as "home/config"')
+            section.add("seeds", problem, 'Use one such as "home/config"')
     if spec.dump and not used_volumes:
         section.add(
             "dump", "the service has no volume to write it to", 'Add one, such as volumes = ["home"], or delete dump'
@@ -126,7 +126,7 @@ def _check_files(section: Table, spec: ServiceSpec) -> None:
         _check_file_path(section, "secrets", path)
         if not SECRET.fullmatch(secret):
             problem = f"{quote_value(secret)} is not the name of a file in the cluster's secrets"
-            section.add("secrets", problem, "Write letters, digits, dots, hyphens and underscores")
+            section.add("secrets", problem, "Use letters, digits, dots, hyphens and underscores")
     for path in dict(spec.node_files).keys() & dict((*spec.files, *spec.secrets)).keys():
         section.add("node_files", f"{quote_value(path)} is also in files or secrets", "Delete one of the two")
 
@@ -134,4 +134,4 @@ def _check_files(section: Table, spec: ServiceSpec) -> None:
 def _check_file_path(section: Table, key: str, path: str) -> None:
     """Record a mistake at `key` unless `path` is a plain absolute path of a file."""
     if not path.startswith("/") or ".." in path.split("/") or path.endswith("/") or not path.isprintable():
-        section.add(key, f"{quote_value(path)} is not an absolute file path", 'Write one such as "/etc/dnsmasq.d/home.conf"')
+        section.add(key, f"{quote_value(path)} is not an absolute file path", 'Use one such as "/etc/dnsmasq.d/home.conf"')

@@ -79,7 +79,7 @@ def enter_container(service: str) -> ContainerEntry:
     for container in list_containers(node):
         if container.name == service and (pid := find_first_process(node, container)):
             return ContainerEntry(container, pid, tuple(_list_group_files(pid)))
-    raise Failure(f"the container {service} does not run here. See picluster ps")
+    raise Failure(f"the container {service} is not running here. See picluster ps")
 
 
 def refuse_paused_service(service: str) -> None:

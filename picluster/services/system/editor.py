@@ -24,7 +24,7 @@ def edit_in_editor(name: str, content: bytes) -> Iterator[bytes]:
     """
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or next(filter(shutil.which, EDITORS), "")
     if not editor:
-        raise PiclusterError("no editor was found. Name one in the variable EDITOR, or use --from FILE")
+        raise PiclusterError("no editor was found. Set the EDITOR variable, or use --from FILE")
     file = Path(tempfile.mkdtemp(prefix="picluster-")) / name
     keeps_file = False
     try:
@@ -33,7 +33,7 @@ def edit_in_editor(name: str, content: bytes) -> Iterator[bytes]:
             command = [editor] if shutil.which(editor) else shlex.split(editor)
             code = run_interactively([shutil.which(command[0]) or command[0], *command[1:], str(file)])
         except (OSError, ValueError, IndexError) as error:
-            raise PiclusterError(f"the editor {editor!r} cannot be started ({error}). Check the variable EDITOR") from error
+            raise PiclusterError(f"the editor {editor!r} cannot be started ({error}). Check the EDITOR variable") from error
         if code:
             raise PiclusterError(f"{editor} exited with code {code}, so nothing was changed")
         keeps_file = True

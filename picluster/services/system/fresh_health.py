@@ -46,7 +46,7 @@ def check_now(service: Service) -> str:
     began_s = time.monotonic()
     while (waited_s := time.monotonic() - began_s) < renew_health(service.name, waited_s):
         if waited_s > service.check.timeout_s + MARGIN_S:
-            return "its health check does not end"
+            return "its health check hangs"
         time.sleep(POLL_S)
     return run_health_check(service.check)
 

@@ -46,7 +46,7 @@ def _warn_of_shell_syntax(section: Table, command: Sequence[str]) -> None:
     if len(command) == 1 and " " in command[0].strip():
         problem = f"no program is called {quote_value(command[0])}"
     elif (operators := [word for word in command if word in SHELL_OPERATORS]) and command[0] != "find":
-        problem = f"no shell reads it, so the program gets {operators[0]} as an argument"
+        problem = f"it is not run in a shell, so the program gets {operators[0]} as an argument"
     else:
         return
     section.warn("command", problem, f'Write ["sh", "-c", {quote_value(" ".join(command))}]')
@@ -55,7 +55,7 @@ def _warn_of_shell_syntax(section: Table, command: Sequence[str]) -> None:
 def _warn_of_skipped_time(section: Table, schedule: str, zone: str) -> None:
     with suppress(ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):  # these are mistakes of their own keys
         if zone and (moment := parse_schedule(schedule).find_skipped_run(zoneinfo.ZoneInfo(zone))):
-            problem = f"daylight saving time skips {moment:%H:%M} in {zone}, so one run a year is left out"
+            problem = f"daylight saving time skips {moment:%H:%M} in {zone}, so one run a year is missed"
             section.warn("schedule", problem, "Choose another hour")
 
 
@@ -72,7 +72,7 @@ def _read_service(section: Table, parts: Mapping[str, ServiceSpec]) -> str:
         return ""
     container = parts[part].container
     if container and container.oneshot and "service" in section:
-        section.add("service", f"{part} exits after its work, so nothing can run in it", "Name a service that keeps running")
+        section.add("service", f"{part} exits after its work, so nothing can run in it", "Use a service that keeps running")
     return parts[part].name
 
 
@@ -92,7 +92,7 @@ def _read_workdir(section: Table) -> str:
     """Return the key `workdir` or an empty string, and record a mistake if it is no absolute path."""
     folder = section.read_string("workdir", '"/var/www/html"') or ""
     if folder and not folder.startswith("/"):
-        section.add("workdir", f"{quote_value(folder)} is not an absolute path", 'Write one such as "/var/www/html"')
+        section.add("workdir", f"{quote_value(folder)} is not an absolute path", 'Use one such as "/var/www/html"')
     return folder
 
 
@@ -100,7 +100,7 @@ def _read_time_zone(section: Table) -> str:
     """Return the key `time_zone` or an empty string, and record a mistake if it names no time zone."""
     zone = section.read_string("time_zone", '"Europe/Berlin"') or ""
     if zone and not (TIME_ZONE.fullmatch(zone) and _may_be_time_zone(zone)):
-        section.add("time_zone", f"{quote_value(zone)} is not a time zone", 'Write one such as "Europe/Berlin"')
+        section.add("time_zone", f"{quote_value(zone)} is not a time zone", 'Use one such as "Europe/Berlin"')
     return zone
 
 

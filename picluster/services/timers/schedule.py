@@ -108,7 +108,7 @@ def _parse_field(text: str, unit: str, allowed: range, names: Sequence[str] = ()
         first = parse_number(span["first"]) if span["first"] else allowed[0]
         last = parse_number(span["last"]) if span["last"] else allowed[-1]
         if last < first:
-            raise ValueError(f"the range {part} ends before it begins")
+            raise ValueError(f"the range {part} ends before it starts")
         numbers.update(range(first, last + 1, int(span["step"] or 1)))
     return frozenset(numbers)
 

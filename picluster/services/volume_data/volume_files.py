@@ -45,7 +45,9 @@ def locate_volume_file(service: Service, typed_path: str) -> VolumeFile:
     `typed_path` is a path as the service sees it, or one below its first volume.
     """
     if not service.mounted_volumes:
-        raise PiclusterError(f"{service.name} has no volume. Its files are beside the inventory; `picluster up` copies them")
+        raise PiclusterError(
+            f"{service.name} has no volume. Its files are next to the inventory; `picluster up` copies them"
+        )
     if source := dict((*service.files, *service.secrets)).get(typed_path):
         raise PiclusterError(f"{typed_path} is a copy of {source}. Change that, and run picluster up")
     mounts = (

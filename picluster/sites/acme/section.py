@@ -90,7 +90,7 @@ def read_domains(root: Table, sites: Sequence[str]) -> tuple[Domain, ...]:
     for name, section in sections.items():
         domain = _read_domain(name, section, [site for site in sites if domain_by_site[site] == name])
         if "." not in name or private_domain_of(f"site.{name}"):
-            fix = "Delete the section: picluster itself certifies sites in private domains"
+            fix = "Delete the section: picluster issues certificates for private domains"
             section.findings.add(section.path, f"{name} is not a public domain", fix)
         elif domain.names:
             domains.append(domain)
@@ -147,7 +147,7 @@ def _read_validated_text(section: Table, key: str, default: str | None) -> str:
     pattern, example, problem = TEXT_KEYS[key]
     value = section.read_string(key, quote_value(example), required=default is None)
     if value is not None and not (value.isprintable() and re.fullmatch(pattern, value)):
-        section.add(key, f"{quote_value(value)} {problem}", f"Write one such as {quote_value(example)}")
+        section.add(key, f"{quote_value(value)} {problem}", f"Use one such as {quote_value(example)}")
     return value or default or ""
 
 

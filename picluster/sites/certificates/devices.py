@@ -72,7 +72,7 @@ INSTALLATION_GUIDES = (
     InstallationGuide(
         "Firefox",
         (
-            "On Windows, macOS and Android it takes the system's certificates (since version 120).",
+            "On Windows, macOS and Android it uses the system's certificates (since version 120).",
             "On Linux: Settings → Privacy & Security → Certificates → View Certificates → Authorities → Import {file}, and "
             "tick “Trust this CA to identify websites”.",
         ),

@@ -92,7 +92,7 @@ class SiteCertificates:
                 try:
                     roots[domain] = read_root(content)
                 except ValueError as error:
-                    raise PiclusterError(f"{path} is not an authority: {error}. Restore it from a backup") from error
+                    raise PiclusterError(f"{path} is not a valid CA: {error}. Restore it from a backup") from error
         return roots
 
     def read_root_pem(self, domain: str) -> str:

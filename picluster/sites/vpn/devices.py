@@ -70,18 +70,18 @@ def find_free_tunnel_address(server_text: str, template: str, source: str) -> IP
             for network in value.split(",")
         ]
     except ValueError as error:
-        raise PiclusterError(f"a line AllowedIPs of the server's configuration is wrong: {error}") from None
+        raise PiclusterError(f"an AllowedIPs line in the server's configuration is invalid: {error}") from None
     for address in network.hosts():
         if not any(address in peer_network for peer_network in peer_networks):
             return address
-    raise PiclusterError(f"all addresses of {network} are in use. Remove a device, or write a larger network in {source}")
+    raise PiclusterError(f"all addresses of {network} are in use. Remove a device, or set a larger network in {source}")
 
 
 def add_device_section(server_text: str, device: Device, keys: DeviceKeys) -> str:
     """Return the server's configuration with a `[Peer]` for the device. Raises PiclusterError for a bad or used name."""
     if not DEVICE_NAME.fullmatch(device.name):
         raise PiclusterError(
-            f"{device.name!r} is not a name for a device. Use up to 32 letters, digits and hyphens: my-phone"
+            f"{device.name!r} is not a valid device name. Use up to 32 letters, digits and hyphens: my-phone"
         )
     if device.name in (existing.name for existing in list_vpn_devices(server_text)):
         raise PiclusterError(f"{device.name} exists. For a new key, first run: picluster vpn remove {device.name}")

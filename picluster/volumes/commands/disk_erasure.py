@@ -77,7 +77,7 @@ def _resolve_erase_argument(argument: str, inventory: Inventory) -> list[NodeDis
     ]
     if not node_name and len(nodes) > 1:
         problem = f"the disks of {' and '.join(nodes)} have the same serial number"
-        raise PiclusterError(f"--erase {serial} is ambiguous, since {problem}. Name the node: --erase {nodes[0]}={serial}")
+        raise PiclusterError(f"--erase {serial} is ambiguous, since {problem}. Add the node: --erase {nodes[0]}={serial}")
     return [(node, serial) for node in nodes if node_name in ("", node)]
 
 

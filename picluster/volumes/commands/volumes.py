@@ -3,7 +3,7 @@
     picluster volumes                           show the copies on all nodes
     picluster volumes check pages --node pi2    look for damage in pi2's copy of the volume pages
 
-Each subcommand acts on one node's copy. Run it there as root, or name the node with --node.
+Each subcommand acts on one node's copy. Run it there as root, or choose the node with --node.
 See docs/guides/volumes.md.
 
 The exit code is 0 on success, and 1 if the command was refused or the copy is damaged.
@@ -172,7 +172,7 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "move",
-        "move a node's copy from its card to the disk that the inventory names",
+        "move a node's copy from its card to the disk set in the inventory",
         "Stop the service first, or move it to another node. A mirror cannot be moved.\n\n"
         "    picluster volumes move pages --node pi1    move pi1's copy to its SSD",
     ),

@@ -233,7 +233,7 @@ class Replicator:
         self._node.log(f"{name} starts empty, as a user requested")
 
     def move(self, name: str) -> None:
-        """Move this node's data from the card to the disk that the inventory names. Raises VolumeError."""
+        """Move this node's data from the card to the disk set in the inventory. Raises VolumeError."""
         volume = self._get_local_volume(name)
         if volume.mirrored:
             raise VolumeError("a volume with keep = “every write” stays on the card if it began there")

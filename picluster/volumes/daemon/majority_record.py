@@ -94,7 +94,7 @@ class MajorityRecord:
         answers = self._ask_voters(WriteRecord(volume.name, record), has_majority_stored_record)
         self._check_lease(volume)
         if stray := writer.overtake({**self._differing_answers.pop(volume.name, {}), **answers}):
-            self._node.log(f"{volume.name}: warning: {stray.writer} began turn {stray.turn} in vain; a new one begins")
+            self._node.log(f"{volume.name}: warning: {stray.writer} abandoned turn {stray.turn}; starting a new one")
             return self.write(volume, writer, current, floor)
         if not has_majority_stored_record(answers):
             raise VolumeWaitsError(NO_MAJORITY)

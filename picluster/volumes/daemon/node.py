@@ -111,7 +111,7 @@ class SnapshotStorage(Protocol):
         """Unmount the file system, unless a service uses it."""
 
     def move(self, volume: Volume) -> None:
-        """Bring the data from the file on the card to the disk that the inventory names."""
+        """Bring the data from the file on the card to the disk set in the inventory."""
 
     def has_changes_since(self, volume: Volume, name: str) -> bool:
         """Return whether a service has written anything here that the snapshot `name` lacks. With an empty name, return

@@ -245,13 +245,13 @@ class VolumeFiles:
         self._shares[volume.name].set_limited(is_limited)
 
     def move(self, volume: Volume) -> None:
-        """Bring the data, and what was set aside, from the file on the card to the disk that the inventory names. No service
+        """Bring the data, and what was set aside, from the file on the card to the disk set in the inventory. No service
         may use it."""
         top = self._get_mount_point(volume)
         file = self._place / f"{volume.name}.btrfs"
         serial = volume.disk_on(self._node)
         if not serial:
-            raise VolumeError(f"the inventory names no disk for it on this node: disks in [volumes.{volume.name}]")
+            raise VolumeError(f"the inventory has no disk for it on this node: disks in [volumes.{volume.name}]")
         if not file.exists():
             raise VolumeError("it is not on the card")
         self.prepare(volume)

@@ -13,7 +13,7 @@ from picluster.volumes.system.data_versions import check_version
 DRBD_MAJOR = 147
 EXT4_MAGIC = b"\x53\xef"
 EXT4_MAGIC_AT = 1080
-OTHER_KIND = "its data was stored with another kind of keep, in {}. Run picluster up"
+OTHER_KIND = "its data was stored with a different `keep` mode, in {}. Run picluster up"
 
 
 def is_mounted_from(path: Path, top: Path) -> bool:

@@ -163,7 +163,7 @@ class ReplicationServer:
             _set_tcp_options(channel)
             try:
                 if (addressee := request.pop(ADDRESSEE, self._node)) != self._node:
-                    raise VolumeError(f"{self._node} has the address at which {addressee} was called")
+                    raise VolumeError(f"{self._node} has the address at which {addressee} was expected")
                 answer = self._handle(request, pieces)
             except PiclusterError as error:
                 answer = {"error": str(error)}

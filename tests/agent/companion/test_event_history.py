@@ -159,7 +159,7 @@ def test_a_boot_without_a_shutdown_before_it_is_noted(board: Board, last: EventK
     board.begin()
     board.reboot()
     board.wait(400)
-    assert sum("without having been shut down" in line["MESSAGE"] for line in board.lines()) == told
+    assert sum("without a clean shutdown" in line["MESSAGE"] for line in board.lines()) == told
 
 
 def test_writes_by_a_clock_that_was_ahead_count_as_those_of_today() -> None:

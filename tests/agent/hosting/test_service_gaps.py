@@ -20,7 +20,7 @@ def test_each_gap_of_a_service_has_its_reason():
         return bench.told(EventKind.SERVICE_DOWN)[-1].text.partition(": ")[2]
 
     log = "See its log: picluster services logs home"
-    assert after(ServiceState.STARTING) == f"its program has ended, or was restarted. {log}"
+    assert after(ServiceState.STARTING) == f"its program exited, or was restarted. {log}"
     assert after(ServiceState.FAILED, Reason(Code.KEEPS_CRASHING)) == f"keeps crashing. {log}"
     bench.executor.say(ServiceReport("home", ServiceState.RUNNING, 60))
     bench.step()

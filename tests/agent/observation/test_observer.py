@@ -162,7 +162,7 @@ def watch(table, duration_s, speakers=()):
 
 
 ALL = ("pi1", "pi2", "pi3")
-GAP = "this computer cannot hear the Pis. For the events until it does: picluster events"
+GAP = "this computer gets no heartbeats. To see the missed events: picluster events"
 
 
 @pytest.mark.parametrize(

@@ -254,7 +254,7 @@ def test_nothing_happened() -> None:
     ("before", "after", "text"),
     [
         (well(), silent("pi2"), "pi2 fell silent: no power, no network, or hung"),
-        (silent("pi2"), well(), "pi2 is back after 9 s: its agent kept running, cut off or hung"),
+        (silent("pi2"), well(), "pi2 is back after 9 s: its agent was cut off or hung"),
         (silent("pi2"), changed("pi2", uptime_us=5_000_000), "pi2 is back after 9 s: its agent has restarted"),
         (well(), changed("pi2", leaving=True), "pi2 was stopped"),
         (well(), changed("pi2", standby=True), "pi2 is on standby"),

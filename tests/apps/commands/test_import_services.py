@@ -71,7 +71,7 @@ def test_a_second_file_gets_other_names_and_addresses(home, capsys):
     assert "the services of blog have their data on pi1, and new ones" in capsys.readouterr().err
     words += ["--set", "node=pi1"]
     assert main(words) == 2
-    assert "shop-web and blog-web both want port 8080 on pi1" in capsys.readouterr().err
+    assert "shop-web and blog-web both need port 8080 on pi1" in capsys.readouterr().err
     (home.parent.parent / "blog/compose.yml").write_text(BLOG.replace("8080", "8081"))
     assert main(words) == 0
     inventory = read_inventory(home)

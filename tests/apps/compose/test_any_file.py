@@ -105,7 +105,7 @@ WORDS = (
         "\\",
     ),
 )
-CONFLICTS = {"both want port", "waits for itself"}
+CONFLICTS = {"both need port", "waits for itself"}
 NAMES = (
     "test",
     "source",

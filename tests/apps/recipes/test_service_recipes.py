@@ -78,7 +78,7 @@ def test_all_of_them_fit_into_one_home(home, capsys):
 def test_two_servers_of_names_do_not_share_a_pi(home, capsys):
     add("dns")
     assert main(["services", "add", "pihole", "--yes"]) == 2
-    assert "pihole and dns both want port 53 on pi1" in capsys.readouterr().err
+    assert "pihole and dns both need port 53 on pi1" in capsys.readouterr().err
     home.write_text(HOME)
     add("pihole")
     service, _sync = read_inventory(home).services

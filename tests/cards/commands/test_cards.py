@@ -276,7 +276,7 @@ def test_what_differs_is_told_without_secrets(
 @pytest.mark.parametrize(
     ("nodes", "output", "complaint"),
     [
-        (["pi1"], "lite.img", "is the image itself, which stays as it is"),
+        (["pi1"], "lite.img", "is the source image"),
         (["pi1", "pi2"], "both.img", "is not a directory; 2 images need one"),
         (["pi1"], "nowhere/pi1.img", "cannot be created: No such file"),
         (["pi1"], "/dev/null", "is not a file"),

@@ -134,7 +134,7 @@ def test_what_is_wrong_is_told_and_ends_with_2(place: Path, server: Server) -> N
         (["fetch", "own.toml", "--from", "ftp://example.com/list.json"], "expected an address that begins with https://"),
         (["fetch", "own.toml", "--from", "list.json"], "expected an address that begins with https://"),
         (["fetch", "broken.toml"], "broken.toml: "),
-        (["fetch", "empty.img"], "empty.img is not an image of a card: it has no partition table"),
+        (["fetch", "empty.img"], "empty.img is not an SD card image: it has no partition table"),
         (["fetch", "cache"], "cache cannot be read: Is a directory"),
         (["list", "--from", "x"], "expected an address that begins with https://"),
     ],

@@ -313,7 +313,7 @@ def test_an_agent_that_is_ahead_is_never_brought_an_older_file() -> None:
     prompts.agents.set_up("pi2", ahead)
     members = prompts.run()
     members.finish_interrupted_step()
-    assert "it is an older copy" in members.missed["pi2"]
+    assert "this copy is older" in members.missed["pi2"]
     assert prompts.agents.epochs()["pi2"] == 7
 
 
@@ -344,7 +344,7 @@ def test_a_board_is_forgotten_and_all_else_stays() -> None:
 
 def test_what_cannot_be_edited_is_said_to_a_person() -> None:
     text = 'nodes = { pi1 = { serial = "10000000abcdef01" } }\ncluster = { name = "home" }\n'
-    with pytest.raises(InventoryError, match=r"nodes.pi1.serial: .* Delete this key by hand"):
+    with pytest.raises(InventoryError, match=r"nodes.pi1.serial: .* Delete this key and mac manually"):
         remove_board_identity(text, "home.toml", "pi1")
 
 

@@ -118,7 +118,7 @@ def test_a_key_is_not_changed_where_a_node_is_not_reached(home: Path) -> None:
     before = key.read_text()
     done = picluster(home, "key", "rotate", "--yes")
     assert done.returncode == 2
-    assert "the others would lose contact" in done.stderr
+    assert "some would be cut off" in done.stderr
     assert key.read_text() == before
     assert before.splitlines()[1] not in done.stderr
 

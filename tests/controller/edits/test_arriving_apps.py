@@ -54,7 +54,7 @@ def test_an_exported_app_comes_only_from_the_machine_that_has_got_it(tmp_path):
 
 def test_a_dead_machine_leaves_a_way_out_and_a_true_last_line(tmp_path):
     report = prepare(tmp_path, stay_silent, AppMark("news", AppPlace.AWAITED, "me@127.0.0.9", 1))
-    assert "lost for good: picluster services accept news" in report
+    assert "permanently lost: picluster services accept news" in report
     assert report.splitlines()[-1] == "migrated 0 of 1 app in 1.0 s, but problems remain"
 
 

@@ -41,7 +41,7 @@ def verdict_of(old, new, having=(), running="", off=""):
         "a new volume begins elsewhere": (
             "services: {web: {image: 'example/web:1', read_only: true}}",
             {"having": ["pi2"]},
-            "Name pi2 first",
+            "List pi2 first",
         ),
         "there are no files": (COMPOSE, {}, ""),
     },

@@ -153,4 +153,4 @@ def test_the_values_tell_where_an_earlier_release_has_recorded_no_files(desk, ea
     lines = install(desk.write({"news/.env": earlier_variables})).splitlines(keepends=True)
     earlier = "".join(line for line in lines if "has the files" not in line)
     copy = clone(desk, without="news/.env").write({"news/compose.yml": COMPOSE.replace("PLAIN: text", f"PLAIN: {edit}")})
-    assert "".join(reason.partition("values of ")[2].partition(", and")[0] for reason in refuse(copy, earlier)) == expected
+    assert "".join(reason.partition("values for ")[2].partition(", and")[0] for reason in refuse(copy, earlier)) == expected

@@ -144,7 +144,7 @@ def test_a_copied_volume_cannot_be_on_the_owners_mount_point(house_with, file, l
     house = house_with(replace(PLAIN, path="/mnt/my usb"))
     house.pis["pi1"].at(file).parent.mkdir(parents=True, exist_ok=True)
     house.pis["pi1"].at(file).write_text(line)
-    assert "write another path" in refused(house, RefusalCode.MOUNT_POINT, keep="10 s", nodes=("pi1", "pi2"))
+    assert "choose another path" in refused(house, RefusalCode.MOUNT_POINT, keep="10 s", nodes=("pi1", "pi2"))
     applied(house, keep="10 s", nodes=("pi1", "pi2"), path="")
 
 

@@ -84,7 +84,7 @@ def test_whoever_is_to_answer_is_ready_before_the_other_lets_go(world):
 def test_a_login_at_the_old_address_confirms_nothing(world):
     world.login_address = OLD
     text = world.path.read_text()
-    with pytest.raises(PiclusterError, match="reverts the change by itself"):
+    with pytest.raises(PiclusterError, match="reverts the change"):
         world.begin().take_from_node(world.inventory.node("pi1"))
     assert (world.steps, world.path.read_text()) == (["check", "try"], text)
 
@@ -92,7 +92,7 @@ def test_a_login_at_the_old_address_confirms_nothing(world):
 @pytest.mark.parametrize("way", [handover.Handover.give_back, handover.Handover.give_back_alone])
 def test_the_way_back_is_kept_only_after_a_login_at_the_old_address(world, way):
     world.begin().take_from_node(world.inventory.node("pi1"))
-    with pytest.raises(PiclusterError, match="reverts the change by itself"):
+    with pytest.raises(PiclusterError, match="reverts the change"):
         way(world.begin(), world.inventory.configuration.find_address("house"))
     assert world.steps[-1] == "return"
 

@@ -62,7 +62,7 @@ def test_the_newest_files_come_back_from_a_disk_and_a_wrong_word_is_named(path, 
         "RESTIC_REPOSITORY": str(disk / "picluster"),
         "RESTIC_PASSWORD": word,
     }
-    with pytest.raises(BackupError, match="no backup by picluster"):
+    with pytest.raises(BackupError, match="no picluster backup"):
         fetched_archive(str(disk), line_of(path))
     back_up(first, environment)
     path.write_text(f"# Edited.\n{path.read_text()}")

@@ -238,16 +238,16 @@ def test_several_services_or_places(text, copies, rescues):
         "a mirror loses nothing": (
             MIRRORED,
             {"pi2": HALF, "pi3": None},
-            ["Only pi2 and pi3 answer.", "  diary: pi2 has its data", "Is pi1 switched off for good?"],
+            ["Only pi2 and pi3 answer.", "  diary: pi2 has its data", "Is pi1 permanently off?"],
         ),
         "one survivor": (
             MIRRORED,
             {"pi3": None},
             [
                 "Only pi3 answers.",
-                "pi1 and pi2 will be given up, and pi3 will vote alone.",
+                "pi1 and pi2 will be dropped, and pi3 will vote alone.",
                 "  diary: it waits for a new pi1 or pi2, since no other node can have its data",
-                "Are pi1 and pi2 switched off for good?",
+                "Are pi1 and pi2 permanently off?",
             ],
         ),
         "new cards": (

@@ -199,10 +199,13 @@ def test_the_youngest_older_copy_is_offered_only_while_the_newest_is_away(first,
 
 def test_recover_is_the_cure_where_the_majority_or_the_newest_copy_is_gone():
     [lost] = list_conditions_of_kind(without(SAFE, "pi1", "pi2"), ConditionKind.NO_MAJORITY)
-    assert (str(lost), lost.since_s) == ("No majority without pi1 and pi2. If they are gone for good: picluster recover", 60)
+    assert (str(lost), lost.since_s) == (
+        "No majority without pi1 and pi2. If they are permanently lost: picluster recover",
+        60,
+    )
     behind = (MISSING, make_reason(Code.DATA_ELSEWHERE, "pi3"))
     [down] = list_conditions_of_kind(without(house(photos(pi1=behind, pi2=behind)), "pi3"), ConditionKind.SERVICE_DOWN)[-1:]
-    assert str(down) == "photos runs nowhere: its newest data is on pi3. If pi3 is gone for good: picluster recover"
+    assert str(down) == "photos runs nowhere: its newest data is on pi3. If pi3 is permanently lost: picluster recover"
     gone = (MISSING, make_reason(Code.DATA_LOST, "photos"))
     assert list_cluster_problems(house(photos(pi1=gone, pi2=gone, pi3=gone)))[0].command == "picluster recover"
 

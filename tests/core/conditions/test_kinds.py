@@ -55,7 +55,7 @@ def backup(state, **fields):
 # The cluster, the severity of the condition, the health of the cluster, and how the condition's line ends.
 KINDS = {
     ConditionKind.NO_MAJORITY: [
-        (cluster(pi2=SILENT, pi3=SILENT), BAD, DOWN, "If they are gone for good: picluster recover")
+        (cluster(pi2=SILENT, pi3=SILENT), BAD, DOWN, "If they are permanently lost: picluster recover")
     ],
     ConditionKind.MAINTENANCE: [
         (pi3(maintenance_s=0), INFO, HEALTHY, "picluster maintenance off"),
@@ -99,7 +99,7 @@ KINDS = {
         (cluster(once(UNWELL, STARTING)), BAD, DEGRADED, LOG),
         (cluster(once(STOPPED), holder=None), BAD, DOWN, "wiki is down: nobody answers for 192.0.2.50"),
         (cluster(once(FULL), holder=None), BAD, DOWN, "Delete files on that card."),
-        (cluster(once(BEHIND, BEHIND, None), pi3=SILENT), BAD, DEGRADED, "If pi3 is gone for good: picluster recover"),
+        (cluster(once(BEHIND, BEHIND, None), pi3=SILENT), BAD, DEGRADED, "If pi3 is permanently lost: picluster recover"),
         (cluster(once(BEHIND, BEHIND, None), pi3=SILENT, candidates=NAMES[:2]), BAD, DEGRADED, LOG),
         (cluster(once(FAILED, BEHIND, None), pi3=SILENT), BAD, DEGRADED, LOG),
         (cluster(once(None, None, None), pi3=SILENT), BAD, DEGRADED, LOG),

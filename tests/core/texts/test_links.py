@@ -22,7 +22,7 @@ def test_a_fault_that_goes_one_way_is_told_apart_from_one_that_goes_both() -> No
     assert (judged[2][4], judged[4][2]) == (PathState.BROKEN, PathState.BROKEN)
     assert describe_link_faults(snapshot) == (
         "pi2 does not reach pi1, though pi1 reaches pi2",
-        "nas and pi3 do not reach each other",
+        "nas and pi3 cannot reach each other",
     )
 
 

@@ -39,8 +39,8 @@ def test_what_is_as_it_should_be_raises_no_doubt() -> None:
     [
         (
             [fresh("pi4", 24, "pi4", "4"), fresh("attic", 25, "pi5", "4")],
-            "attic (192.168.1.25) and pi4 (192.168.1.24) announce one serial number, 4: "
-            "it is unique, so a card was copied while in use",
+            "attic (192.168.1.25) and pi4 (192.168.1.24) announce the same serial number, 4, "
+            "so a card was copied while in use",
         ),
         (
             [fresh("pi4", 24, "pi4", "4"), fresh("raspberrypi", 25, "pi4", "5")],
@@ -52,7 +52,7 @@ def test_what_is_as_it_should_be_raises_no_doubt() -> None:
         ),
         (
             [workstation("attic", "192.168.1.29", "dc:a6:32:00:00:01"), heard("raspberrypi", "192.168.1.29")],
-            "attic and raspberrypi announce one address, 192.168.1.29: "
+            "attic and raspberrypi announce the same address, 192.168.1.29: "
             "either two machines use it, or one machine has two names",
         ),
         (

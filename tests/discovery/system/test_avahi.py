@@ -130,7 +130,7 @@ def test_a_copied_card_is_noticed_by_the_name_that_avahi_gives_it() -> None:
             until(lambda: {"pi4.local", "pi4-2.local"} <= {one.host for one in browse(KINDS, 2.0)}, "the second is renamed")
             told = json.loads(discover("--json", directory=place).stdout)
     doubts = "\n".join(told["doubts"])
-    assert f"announce one serial number, {CARD.serial}" in doubts
+    assert f"announce the same serial number, {CARD.serial}" in doubts
     assert "both claim to be pi4, by its card" in doubts
     assert re.search(
         r"pi4-2 \(10\.77\.0\.1[12]\) was renamed by avahi: another machine is called pi4$", doubts, re.MULTILINE

@@ -232,7 +232,7 @@ def test_an_address_that_is_without_an_own_one_beside_it_for_long_is_given_up_an
             goes_too(scene, keeper, floating)
             until_ns = clock.forward(1_000) + 60_000 * MS
             for _ in range(2):
-                with pytest.raises(KernelError, match=r"has no own IPv. address"):
+                with pytest.raises(KernelError, match=r"has no IPv. address of its own"):
                     keeper.hold(floating, until_ns)
                 assert host_route(floating) not in scene.configured()
             assert keeper.observations() == []

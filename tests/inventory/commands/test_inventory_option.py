@@ -97,7 +97,7 @@ def test_a_word_and_the_option_mean_the_same(capsys: pytest.CaptureFixture[str])
         assert main(["check", *words]) == 0
     capsys.readouterr()
     assert main(["check", "home", "-i", "cabin"]) == 2
-    assert "two inventories are named" in capsys.readouterr().err
+    assert "two inventories were given" in capsys.readouterr().err
     assert main(["logs", "cabin", "-i", "home"]) == 2
     assert "cabin is an inventory, not a node; name it with -i cabin" in capsys.readouterr().err
 
@@ -111,7 +111,9 @@ def test_where_none_is_named_it_is_the_only_one_with_secrets() -> None:
     put("inventory/home.toml", secrets=True)
     assert find_inventory(None) == Path("inventory/home.toml")
     put("second.toml", secrets=True)
-    with pytest.raises(PiclusterError, match=r"^which inventory\? There are second\.toml, inventory/home\.toml; name one$"):
+    with pytest.raises(
+        PiclusterError, match=r"^which inventory\? There are second\.toml, inventory/home\.toml; specify one$"
+    ):
         find_inventory(None)
     assert find_inventory(Path("any.toml")) == Path("any.toml")
 
@@ -124,7 +126,7 @@ def test_where_none_has_secrets_it_is_the_only_one_there_is() -> None:
     put("inventory/home.toml")
     assert find_inventory(None) == Path("inventory/home.toml")
     put("inventory/cabin.toml")
-    with pytest.raises(PiclusterError, match=r"There are inventory/cabin\.toml, inventory/home\.toml; name one"):
+    with pytest.raises(PiclusterError, match=r"There are inventory/cabin\.toml, inventory/home\.toml; specify one"):
         find_inventory(None)
 
 
@@ -141,7 +143,7 @@ def test_verbs_that_ask_the_agent_of_this_machine_find_the_only_inventory_where_
         assert main([*words, "--run-dir=run"]) == 2
         assert "inventory/home." in capsys.readouterr().err, "which has neither key nor address"
     assert main(["standby", "--run-dir=run"]) == 2
-    assert "Name a node, such as pi3" in capsys.readouterr().err
+    assert "Specify a node, such as pi3" in capsys.readouterr().err
     Path("run").mkdir()
     for words in (["status"], ["move", "web", "--to", "pi2"], ["standby"]):
         assert main([*words, "--run-dir=run"]) == 2

@@ -199,7 +199,7 @@ def test_the_animation_shows_the_service_before_and_after_the_takeover(tmp_path)
 
 
 def test_a_picture_that_cannot_be_written_is_said(tmp_path: Path) -> None:
-    with pytest.raises(LabError, match="Name another file"):
+    with pytest.raises(LabError, match="Choose another file"):
         save_picture(tmp_path / "nowhere" / "dashboard.svg", "<svg/>")
 
 

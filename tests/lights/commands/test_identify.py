@@ -23,8 +23,8 @@ def answer(*working, failures=()):
             answer("built-in LEDs", failures=TAKEN),
             "pi3 blinks for 10 s with its built-in LEDs. Its wired LEDs failed: GPIO 17 is in use",
         ),
-        ({"companion": None}, "pi3 was told to blink for 10 s. Whether it does is unknown: its companion does not report"),
-        ({}, "pi3 was told to blink for 10 s. Whether it does is unknown: its agent is too old to tell"),
+        ({"companion": None}, "pi3 was told to blink for 10 s. This is unconfirmed: its companion does not report"),
+        ({}, "pi3 was told to blink for 10 s. This is unconfirmed: its agent is too old to tell"),
     ],
 )
 def test_what_it_says(told, text):

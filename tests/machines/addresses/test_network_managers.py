@@ -136,7 +136,7 @@ def play(stage):
     )
     for name in ("pi2", "pi3"):
         stage.pi(name).run(*PROGRAM, "try", OLD[name], NEW[name])
-    assert "reverts the change by itself" in " ".join(stage.picluster("up", "--yes", code=1, most_s=200.0).text.split())
+    assert "reverts the change" in " ".join(stage.picluster("up", "--yes", code=1, most_s=200.0).text.split())
     await_addresses(stage, OLD, TRIAL_S)
     filter_controller(stage, "delete table ip test")
 
@@ -192,7 +192,7 @@ def test_the_way_back_keeps_later_edits_and_is_on_trial(stage):
         drop = f"ip daddr {OLD['pi1']} tcp dport 22 drop"
         filter_controller(stage, f"table ip test {{ chain out {{ type filter hook output priority 0; {drop}; }}; }}")
         said = stage.picluster("float", OLD["pi1"], "--undo", "--yes", code=2, most_s=300.0).text
-        assert "reverts the change by itself" in " ".join(said.split())
+        assert "reverts the change" in " ".join(said.split())
         await_addresses(stage, NEW, TRIAL_S)
         filter_controller(stage, "delete table ip test")
         assert f"pi1 has {OLD['pi1']} again" in stage.picluster("up", "--yes", most_s=300.0).text

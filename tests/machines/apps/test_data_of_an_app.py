@@ -113,7 +113,7 @@ def test_a_service_waits_for_its_folder_until_the_owner_gives_that_up(stage):
         assert "its data is not in its folder" in owner.asks("services", 1)
         starts = stage.pi("pi1").run("journalctl", "--unit=diary", "--grep=does not start", "--quiet").splitlines()
         assert 0 < len(starts) < 20, "a refusal is not tried again at once"
-        assert "no copy and no backup of its data is left" in owner.types("recover", 1)
+        assert "its data has no copy or backup left" in owner.types("recover", 1)
         owner.types("recover --use diary=empty")
         stage.pi("pi1").run("sh", "-c", "echo anew >/srv/diary/note")
         owner.until_served(diary="anew")

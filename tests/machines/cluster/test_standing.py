@@ -151,7 +151,7 @@ def test_a_lab_of_fresh_cards_and_the_way_into_its_network(tmp_path: Path) -> No
     answer("flash", "pi1")
     assert host_key_of("10.77.0.11") != key
     assert states() == dict.fromkeys(("pi1", "pi2", "pi3"), "fresh")
-    assert "Name the secrets folder" in lab("flash", "pi1", "--secrets", str(tmp_path)).stderr
+    assert "Give the secrets folder" in lab("flash", "pi1", "--secrets", str(tmp_path)).stderr
     assert lab("run", "--", "picluster", "--version").returncode == 0
     check_plugs(tmp_path / "home.toml")
     assert answer("cut", "pi2")["lost"] == 0, "an address that nobody has is not watched"

@@ -1,4 +1,4 @@
-"""Two clusters live through the days of "When things are lost". After the set-up, only commands are typed that picluster has
+"""Two clusters live through the days of "Disaster recovery". After the set-up, only commands are typed that picluster has
 named. Each day ends with the data served and a successor ready."""
 
 import re
@@ -147,7 +147,7 @@ def two_pis_die(owner):
     owner.writes("diary", "february", "pi1", "pi3")
     world.cut("pi1")
     owner.stage.pi("pi2").run("systemctl", "stop", "ssh.socket", "ssh", check=False)
-    assert "pi2 is not gone, since pi3 can hear it" in owner.asks("recover --yes", 2)
+    assert "pi2 is still up: pi3 gets its heartbeats" in owner.asks("recover --yes", 2)
     world.cut("pi2")
     owner.until_status_names("recover")
     before = inventory.read_text()

@@ -64,7 +64,7 @@ def test_a_copy_that_has_become_old_changes_nothing(stage: FreshStage) -> None:
         said = stage.picluster("up", "--yes", "--limit", "pi1,pi2", code=2).text
         assert said.count("failed: it runs with epoch 2 of the inventory, but this one has epoch 1") == 2
         said = stage.picluster("node", "remove", "pi2", "--yes", code=2).text
-        assert "it is an older copy; use the newest one" in said
+        assert "this copy is older; use the newest one" in said
     assert files == {name: stage.pi(name).run("cat", "/etc/picluster/cluster.toml") for name in ("pi1", "pi2")}
 
 

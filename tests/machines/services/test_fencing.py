@@ -81,7 +81,7 @@ def taken_after_ms(stage):
 
 def last_outage_ms(stage, holder):
     log = stage.pi(holder).run("journalctl", "--unit=picluster", "--output=cat")
-    return float(re.findall(r"web .* taken from \w+ \(silence\), ([\d.]+) ms after its last sign", log)[-1])
+    return float(re.findall(r"web .* taken from \w+ \(silence\), ([\d.]+) ms after it was last heard", log)[-1])
 
 
 @pytest.mark.timed

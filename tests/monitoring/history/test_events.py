@@ -21,7 +21,7 @@ from picluster.monitoring.history.events import (
 TOOK = Event(
     EventKind.TOOK,
     Severity.INFO,
-    "web (10.77.0.100) taken from pi1 (silence), 152.4 ms after its last sign",
+    "web (10.77.0.100) taken from pi1 (silence), 152.4 ms after it was last heard",
     address="web",
     node="pi1",
     reason="silence",
@@ -90,7 +90,7 @@ def test_of_one_node_at_one_time_the_order_of_its_journal_counts() -> None:
 
 def test_an_event_is_a_line_for_people_and_an_object_for_programs() -> None:
     line = format_event_record(EventRecord(AT_US, "pi2", TOOK), width=4)
-    assert line.endswith(".123  pi2   · web (10.77.0.100) taken from pi1 (silence), 152.4 ms after its last sign")
+    assert line.endswith(".123  pi2   · web (10.77.0.100) taken from pi1 (silence), 152.4 ms after it was last heard")
     assert "✗ too few" in format_event_record(EventRecord(AT_US, "pi2", PLAIN), width=4)
     words = as_json(EventRecord(AT_US, "pi2", TOOK))
     assert json.loads(json.dumps(words)) == words

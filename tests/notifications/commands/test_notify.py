@@ -125,7 +125,7 @@ def test_the_overview_names_waiting_messages_and_nodes_that_do_not_hear_each_oth
         "✗ phone  nas.test  1 message waits, pi1: nas.test does not answer",
         "✗ pi2    its notifier cannot reach pi1, so messages come more than onc",
         "✗ pi3    no answer on port 22",
-        "! reported faults that have not ended: node:pi3",
+        "! reported faults that are unresolved: node:pi3",
     ]
 
 

@@ -188,5 +188,5 @@ def test_the_fault_of_what_was_removed_ends():
     announcer = after({0: [DOWN]})
     announcer.forget([DOWN.key])
     last = announcer.ledger.messages[-1]
-    assert (last.id, last.title, last.resolved) == ("node:pi2#2", "The fault of pi2 is no longer watched", True)
+    assert (last.id, last.title, last.resolved) == ("node:pi2#2", "The fault of pi2 is no longer monitored", True)
     assert not announcer.ledger.entry(DOWN.key).is_open

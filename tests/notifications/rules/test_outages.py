@@ -301,7 +301,7 @@ def test_a_fault_of_a_service_that_is_removed_has_an_end():
         start = Start(pi.name, "anew", house.now_s)
         pi.notifier = Notifier(replace(INVENTORY, services=()), house.settings, pi.notifier.memory, start)
     house.run(60)
-    assert house.titles == ["assistant is down", "The fault of assistant is no longer watched"]
+    assert house.titles == ["assistant is down", "The fault of assistant is no longer monitored"]
     assert house.received[-1][2].resolved
 
 

@@ -30,7 +30,7 @@ def test_failures_are_told_once_and_end_with_a_success_elsewhere_or_with_the_tim
     assert house.texts[0].startswith("It ended with exit code 7. See its output: picluster logs cloud")
     install_timers(house)
     finish_run(house, "pi1", 5, 1)
-    assert house.titles[3:] == ["The fault of cloud.cron is no longer watched"]
+    assert house.titles[3:] == ["The fault of cloud.cron is no longer monitored"]
 
 
 def test_a_missed_run_is_a_problem_unless_another_node_has_made_it():

@@ -114,8 +114,8 @@ def test_nothing_is_taken_unless_somebody_says_so(home: Path) -> None:
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (("pi3", "status"), "names no outlet for pi3"),
-        (("pi1,pi3", "status"), "names no outlet for pi3"),
+        (("pi3", "status"), "has no outlet for pi3"),
+        (("pi1,pi3", "status"), "has no outlet for pi3"),
         (("pi4", "status"), "there is no node pi4"),
         (("pi1", "toggle"), "invalid choice"),
     ],
@@ -159,7 +159,7 @@ def test_a_shutdown_says_what_brings_the_nodes_back(home: Path) -> None:
         return call("shutdown", "--limit", ",".join(nodes), cwd=home.parent, HOME=str(home.parent)).stderr
 
     assert "Shut down pi1, pi2? `picluster power pi1,pi2 cycle` brings them back." in asked("pi1", "pi2")
-    assert "Shut down pi1, pi3? They have to be switched on by hand." in asked("pi1", "pi3")
+    assert "Shut down pi1, pi3? You must switch them on manually." in asked("pi1", "pi3")
 
 
 @pytest.mark.scenario
@@ -182,7 +182,7 @@ def test_a_cycle_that_is_broken_off_gives_the_power_back(home: Path, number: sig
         process.kill()
         process.wait()
     assert (process.returncode, orders(home, "pi1")) == (130, ["off", "on"]), said
-    assert said == "waiting until the commands that have begun are complete …\n"
+    assert said == "waiting for running commands to finish …\n"
 
 
 @pytest.mark.scenario

@@ -105,9 +105,9 @@ def test_a_slow_network_has_a_longer_promise() -> None:
     [
         (
             moved(151.2),
-            "pi2 took it 151.2 ms after the last sign of pi1: the network switch, or this machine, was slow to learn",
+            "pi2 took it 151.2 ms after last hearing from pi1: the network switch, or this machine, was slow to learn",
         ),
-        (moved(420.0), "pi2 took it only 420.0 ms after the last sign of pi1"),
+        (moved(420.0), "pi2 took it only 420.0 ms after last hearing from pi1"),
         (None, "picluster events"),
     ],
 )

@@ -41,7 +41,7 @@ def test_a_person_may_choose_the_way() -> None:
     stack.drill().measure(prospect, stack)
     assert CUT in stack.commands
     assert plug.orders == []
-    with pytest.raises(PowerError, match="names no outlet for pi1"):
+    with pytest.raises(PowerError, match="has no outlet for pi1"):
         Stack().drill().survey(WEB, "power")
 
 

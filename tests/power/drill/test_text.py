@@ -14,7 +14,7 @@ def test_the_timeline_and_the_verdict_are_told() -> None:
     drill = stack.drill()
     prospect, seen = measured(stack, drill)
     assert text.describe_timeline(prospect, seen) == [
-        "     0.0 ms  pi1 is told to reboot at once, in 300 ms",
+        "     0.0 ms  pi1 is told to reboot, in 300 ms",
         "   298.5 ms  the last answer",
         "   300.0 ms  the first request without an answer",
         "   446.5 ms  the next answer: 146.5 ms without an answer, 73 requests unanswered of 500 a second",
@@ -36,7 +36,7 @@ def test_the_timeline_and_the_verdict_are_told() -> None:
 
 def test_the_timeline_of_a_power_cut() -> None:
     prospect, seen = measured(plugged()[0])
-    assert text.describe_drill_plan(prospect)[1].startswith("pi1 loses its power for some seconds, by the plug, outlet 0: ")
+    assert text.describe_drill_plan(prospect)[1].startswith("pi1 loses power for a few seconds, by the plug, outlet 0: ")
     lines = text.describe_timeline(prospect, seen)
     assert lines[:6] == [
         "     0.0 ms  the power of pi1 is switched off, by the plug, outlet 0",

@@ -200,7 +200,7 @@ def test_a_digest_is_that_of_the_standard() -> None:
 def test_a_challenge_of_another_kind_is_told(challenge: str, said: str) -> None:
     with served(lambda _target, _headers: (401, {"WWW-Authenticate": challenge}, b"")) as port:
         device = HttpDevice("127.0.0.1", port, "admin", "sesame")
-        with pytest.raises(PowerError, match=f"an unknown authentication.*{said}"):
+        with pytest.raises(PowerError, match=f"unsupported authentication.*{said}"):
             device.get_json("/", "something")
 
 

@@ -25,7 +25,7 @@ def found(inventory=INVENTORY, **signs):
             {"dns_by_ipv6": "IP6.DNS[1]:fe80::1\n\nIP6.DNS[1]:fe80::1\n"},
             "your router announces itself as a DNS server by IPv6 (fe80::1, ",
         ),
-        ({"dns_by_ipv6": "IP6.DNS[1]:2001:db8::53"}, "a router or a setting names as a DNS server by IPv6 (2001:db8::53, "),
+        ({"dns_by_ipv6": "IP6.DNS[1]:2001:db8::53"}, "a router or a setting lists as a DNS server by IPv6 (2001:db8::53, "),
         (
             {"resolver": "nameserver 192.168.1.1\nnameserver fe80::1%eth0", "dns_by_ipv6": None},
             "itself as a DNS server by IPv6 (fe80::1, ",
@@ -37,7 +37,7 @@ def test_another_server_by_ipv6_is_named_with_its_mend(signs, said):
     assert finding.verdict is Verdict.WARNING
     assert said in finding.seen
     assert "seen by pi2" in finding.seen
-    assert "In your router, switch off" in finding.mend
+    assert "In your router, turn off" in finding.mend
 
 
 def test_a_server_that_a_node_has_by_its_own_settings_was_not_announced():

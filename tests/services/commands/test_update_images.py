@@ -197,7 +197,7 @@ def test_an_apps_tag_is_written_where_it_stands(home, notes, worker, variables, 
     for name, text in files.items():
         (folder / name).write_bytes(text.encode())
     home.file.write_text(f'{HOME}[apps.book]\ncompose = "compose.yml"\naddress = "web"\n')
-    assert "Name one of these services" in home.update("--to", "1.10.1", code=2)
+    assert "Choose one of these services" in home.update("--to", "1.10.1", code=2)
     home.update("book/notes", "--to", "1.10.1")
     assert [image.partition(":")[2] for image in home.images] == ["1.10.1", "1.10.1" if worker_follows else "1.9.0"]
     now = {name: (folder / name).read_bytes().decode() for name in files}

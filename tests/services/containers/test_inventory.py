@@ -155,7 +155,7 @@ ports = ["53/udp", "80"]
 """
     [(key, words)] = mistakes(text)
     assert key == "services.names.ports"
-    assert "names and door both want port 80 on pi1" in words
+    assert "names and door both need port 80 on pi1" in words
     assert len(services(text.replace('"80"]', '"8080:80"]'))) == 2
 
 

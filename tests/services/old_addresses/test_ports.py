@@ -114,7 +114,7 @@ def test_the_old_address_stays_when_its_pi_is_removed(tmp_path):
 @pytest.mark.parametrize(
     ("text", "mistake"),
     [
-        (f'{HOME}new_address = "192.168.1.21"', "beside the key address"),
+        (f'{HOME}new_address = "192.168.1.21"', "needs `address` too"),
         (HOME.replace("[nodes.pi1]", '[nodes.pi1]\nnew_address = "192.168.1.50"'), "belongs to floating address web"),
         (HOME.replace('.50"', '.50"\nwas = "pi1"') + APP.replace("192.168.1.61", "web"), "app cannot have this address"),
         (HOME.replace('"192.168.1.50"', '"2001:db8::5"\nsites = true'), "only the ports of an IPv4 address"),
@@ -123,7 +123,7 @@ def test_the_old_address_stays_when_its_pi_is_removed(tmp_path):
         (f'{HOME}{LIST}"90-80" = []', "is not a port"),
         (f'{HOME}{LIST}70000 = ["everyone"]', "is not a port"),
         (f'{HOME}{LIST}80 = []\n"70-90/tcp" = []', 'it overlaps with "80"'),
-        (f'{HOME}{LIST}80 = "everyone"', "expected a list of senders"),
+        (f'{HOME}{LIST}80 = "everyone"', "expected a list of sources"),
         (f'{HOME}{LIST}80 = ["192.168.1.7/24"]', "neither an IPv4 address nor a network"),
         (f'{HOME}{LIST}80 = ["everyone", "1.2.3.4 accept"]', "neither an IPv4 address nor a network"),
     ],

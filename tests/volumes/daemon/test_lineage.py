@@ -269,7 +269,7 @@ def test_a_mount_of_the_owner_is_neither_used_nor_unmounted(house, last):
 def test_data_of_the_other_kind_is_not_passed_over(house):
     first, second = house.pis["pi1"], house.pis["pi2"]
     run("mke2fs", "-q", "-t", "ext4", str(first.place / "diary.drbd"), "4M")
-    assert "another kind of keep, in diary.drbd" in house.note("pi1")
+    assert "a different `keep` mode, in diary.drbd" in house.note("pi1")
     with pytest.raises(DataMisplacedError):
         house.start("pi1")
     assert not (first.place / "diary.btrfs").exists()

@@ -53,7 +53,7 @@ def test_a_step_down_moves_at_most_one_chunk_and_leaves_the_app_room(end, used, 
         (
             SpaceLimit.SIZE,
             370 * MB,
-            "files take 370 MB. To let it grow by itself, delete the size in [apps.camera]",
+            "files take 370 MB. To let it grow automatically, delete the size in [apps.camera]",
             "Snapshots",
         ),
         (SpaceLimit.SIZE, 147 * MB, "(picluster services kept) take about 230 MB", "Delete files"),

@@ -55,7 +55,7 @@ def test_a_kernel_without_ipv6_is_served_too(key, monkeypatch):
 def test_a_node_does_not_answer_for_another_whose_address_it_has_got(key):
     handled = []
     with serving(key, lambda request, _pieces: handled.append(request) or {}, "pi2") as place:
-        with pytest.raises(VolumeError, match="pi2 has the address at which pi3 was called"):
+        with pytest.raises(VolumeError, match="pi2 has the address at which pi3 was expected"):
             call(place, key, {"do": "vote"}, [b"x" * 100_000], node="pi3")
         call(place, key, {"do": "named"}, node="pi2")
         call(place, key, {"do": "of an earlier release"})

@@ -72,7 +72,7 @@ def unpack_firmware_answer(message: bytes | bytearray) -> str:
     """Return the text that the firmware has written into the mailbox message. Raises LookupError for an unknown command."""
     *_, error, text, _ = MESSAGE.unpack(message)
     if error:
-        raise LookupError("the firmware does not know this command")
+        raise LookupError("the firmware does not support this command")
     return bytes(text).partition(b"\0")[0].decode("ascii", errors="replace")
 
 
@@ -95,7 +95,7 @@ def fastest_mbps(interface: str) -> int:
     for bits, speed_mbps in SPEEDS_MBPS.items():
         if modes & bits:
             return speed_mbps
-    raise LookupError(f"{interface} names no speeds")
+    raise LookupError(f"{interface} lists no speeds")
 
 
 @frozen_dataclass

@@ -46,7 +46,7 @@ def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Repo
             floated=(*report.floated, *last.updates),
             tasks=(
                 *report.tasks,
-                f"In your router, keep {node.address} and {node.new_address} from being given to other devices",
+                f"Make sure that your router gives neither {node.address} nor {node.new_address} to other devices",
             ),
             warnings=last.warnings,
             troubles=tuple(dict.fromkeys((*report.troubles, *last.troubles))),

@@ -196,7 +196,7 @@ class Handover:
                 if self._run_on(node, lambda shell: send(shell, GetLoginAddress())) == str(node.address):
                     return
         raise PiclusterError(
-            f"this machine cannot log in to {node.name} at {node.address}, so that Pi reverts the change by itself. "
+            f"this machine cannot log in to {node.name} at {node.address}, so that Pi reverts the change. "
             f"Look for a firewall, or for a ListenAddress of its SSH server"
         )
 

@@ -98,7 +98,7 @@ def parse_backup_host(place: str) -> tuple[str, int] | None:
         return None
     if match := HOST.fullmatch(place):
         return match["name"] or match["bracketed"] or match["bare"], int(match["port"] or DEFAULT_SSH_PORT)
-    fix = "Name the address of the Pi, a folder that exists, or a restic repository such as sftp:me@nas:/backup"
+    fix = "Give the Pi's address, an existing folder, or a restic repository such as sftp:me@nas:/backup"
     raise BackupError(f"--from {place} is not a backup location. {fix}")
 
 

@@ -62,7 +62,7 @@ from picluster.services.orders.control import change_service_state
 from picluster.volumes.node_requests import GiveUpNewerData
 
 RETRY_ADVICE = "Then run picluster recover again"
-MISSING_IMAGE_ADVICE = "If an image has left its registry, run picluster services update or name another, then: picluster up"
+MISSING_IMAGE_ADVICE = "If a registry lacks an image, run picluster services update or set another, then: picluster up"
 NOT_SERVING = (
     ConditionKind.NO_MAJORITY,
     ConditionKind.ADDRESS_VACANT,

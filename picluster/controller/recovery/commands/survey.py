@@ -86,7 +86,7 @@ def _query_nodes(
         ]:
             fix = "Fix that, or switch it off, and run this again"
             raise PiclusterError(
-                f"{node.name} is not gone, since {join_with_and(hearing)} can hear it. Its login fails: {failure}\n{fix}"
+                f"{node.name} is still up: {join_with_and(hearing)} gets its heartbeats. Login failed: {failure}\n{fix}"
             )
         is_reachable = node.address is not None and probe_host_by_tcp(node.address, node.access.port, PROBE_S)
         if is_reachable or isinstance(failure, TrustError) or not isinstance(failure, AccessError):

@@ -41,7 +41,7 @@ def archive_in_repository(place: str, password: str) -> bytes:
                 output, errors = restic.communicate()
         except FileNotFoundError as error:
             fix = "Install it, for example with apt, brew or winget, and run this again"
-            raise BackupError(f"this machine has no restic, which reads the repository. {fix}") from error
+            raise BackupError(f"reading the repository needs restic on this machine. {fix}") from error
         if restic.returncode != 0:
             message = "; ".join(errors.decode(errors="replace").split("\n")[:2])
             fix = "Check the location, the password, and credentials in the environment, such as AWS_ACCESS_KEY_ID"
@@ -54,7 +54,7 @@ def archive_in_repository(place: str, password: str) -> bytes:
         if CLUSTER_FILES in snapshot["paths"]
     ]
     if not versions:
-        raise BackupError("the repository has no backup by picluster. Check the location")
+        raise BackupError("the repository has no picluster backup. Check the location")
     newest = max(versions, key=lambda snapshot: datetime.fromisoformat(snapshot["time"]))
     return b"".join(
         run_restic("dump", newest["id"], path) for path in sorted(newest["paths"]) if path.startswith(CLUSTER_FILES)

@@ -16,9 +16,7 @@ def choose_owners(*, keeps_owners: bool) -> Owners:
     With `keeps_owners`, the files keep the owners of their source. Otherwise they belong to the caller.
     """
     if keeps_owners and not is_root():
-        raise PiclusterError(
-            "only root can give files to other owners. A tar file keeps them: picluster cp APP:PATH - >FILE"
-        )
+        raise PiclusterError("only root can preserve file owners. A tar file keeps them: picluster cp APP:PATH - >FILE")
     return Owners.SOURCE if keeps_owners else Owners.CALLER
 
 

@@ -95,6 +95,6 @@ def _read_file(path: Path, remaining_bytes: int) -> Iterator[bytes]:
         while remaining_bytes:
             piece = file.read(min(PIECE_BYTES, remaining_bytes))
             if not piece:
-                raise PiclusterError(f"{path} shrank while it was being read. Try again when nothing writes it")
+                raise PiclusterError(f"{path} shrank while it was being read. Try again when it is not in use")
             remaining_bytes -= len(piece)
             yield piece

@@ -160,7 +160,7 @@ def _overwrite_mounted_file(path: Path, entry: tarfile.TarInfo, archive: tarfile
     """
     source = archive.extractfile(entry) if entry.isreg() else None
     if source is None or entry.size > LARGEST_MOUNTED_BYTES:
-        problem = f"{path} is mounted by itself, and takes only a file of up to {LARGEST_MOUNTED_BYTES >> 20} MiB"
+        problem = f"{path} is a single-file mount, limited to {LARGEST_MOUNTED_BYTES >> 20} MiB"
         raise PiclusterError(f"{problem}. Use picluster services copy")
     content = source.read()
     with path.open("r+b") as file:

@@ -110,7 +110,7 @@ def _update_record(record: AddressChange | None, old: str) -> AddressChange:
 def _find_trial(old: str, *, is_returning: bool) -> AddressChange | None:
     trial = _read_record(ON_TRIAL) if ON_TRIAL.exists() else None
     if trial and (trial.old, trial.is_returning) != (old, is_returning):
-        raise ProvisionError(f"another change of its address is on trial. Run this again in {TRIAL_S} s")
+        raise ProvisionError(f"another change of its address is pending. Run this again in {TRIAL_S} s")
     return trial
 
 
@@ -149,7 +149,7 @@ def check(old: str, new: str) -> None:
     sockets = [line.split()[3] for line in run("ss", "-H", "-4", "-tln", kind=ProvisionError).splitlines()]
     ports = sorted({int(socket.rpartition(":")[2]) for socket in sockets if socket.startswith(f"{old}:")})
     for port in (port for port in ports if f"0.0.0.0:{port}" not in sockets):
-        print(f"a program listens for port {port} at {old} only, and will not answer until it listens at all addresses")
+        print(f"a program listens on port {port} at {old} only, and will not answer until it listens on all addresses")
 
 
 def _set_addresses(change: AddressChange, main: str, further: str = "", *, is_lasting: bool) -> None:
@@ -205,7 +205,7 @@ def begin_return(old: str = "") -> None:
 
 def keep() -> None:
     if not ON_TRIAL.exists():
-        raise ProvisionError("it has reverted the change of its address already")
+        raise ProvisionError("it has already reverted its address change")
     change = _read_record(ON_TRIAL)
     if not change.is_returning:
         write_durably(KEPT, change.encode(), 0o644)

@@ -261,7 +261,7 @@ def _make_guard(slot: RehearsalSlot, group: ServiceGroup, first_snapshot: Cluste
                 address.holder and not getattr(snapshot.find_address(address.name), "holder", "")
                 for address in first_snapshot.addresses
             ):
-                slot.give_way("an address has lost its node")
+                slot.give_way("an address lost its holder")
         if read_fingerprint() != first_fingerprint:
             slot.give_way("the node was changed")
         if any(space_of(place).free_bytes < min_free_bytes[place] for place in places):

@@ -233,7 +233,7 @@ class SecondCopy:
         elif parse_noted_exit_code(trial.ending) == ILLEGAL_INSTRUCTION:
             return f'{trial.service.name} ends with "Illegal instruction"'
         elif has_restart_policy and trial.is_down and trial.service.restart == "no":
-            return f"{trial.service.name} has ended, and its restart policy is no"
+            return f"{trial.service.name} exited, and its restart policy is `no`"
         elif has_restart_policy and trial.is_down and read_unit_state(unit).active in ("inactive", "failed"):
             count, due_s = self._restarts[unit]
             if now_s >= due_s:

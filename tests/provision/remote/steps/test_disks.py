@@ -217,7 +217,7 @@ def test_data_moves_from_the_card_to_a_disk(node, tmp_path):
     files.open(before, 7)
     try:
         (path / "file").write_text("from the card")
-        with pytest.raises(VolumeError, match="names no disk"):
+        with pytest.raises(VolumeError, match="has no disk"):
             files.move(before)
         files.close(before)
         with pytest.raises(VolumeError, match="not formatted yet"):
