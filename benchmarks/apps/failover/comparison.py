@@ -26,6 +26,8 @@ KEEP_S = 10
 PATIENCE_S = 600.0
 STEP_S = 0.05
 """The pause between two attempts of the client, and the longest wait for its connection."""
+REQUEST_S = 5.0
+"""A request that reaches an app in the middle of its start may never be answered."""
 WARM_STARTS = 3
 READ_AHEAD_S = 40
 """A replicator that has just started needs so long to read a start's files, and to spool again."""
@@ -139,7 +141,9 @@ class Comparison:
             socket.create_connection((urlsplit(app.url).hostname, app.port), STEP_S).close()
             return b"spring" in app.records()  # type: ignore[attr-defined]  # each app of the zoo has it
 
+        usual_timeout_s, app.timeout_s = app.timeout_s, REQUEST_S
         self.until(has_record)
+        app.timeout_s = usual_timeout_s
         return time.time()
 
     def _write(self, app: App) -> None:
