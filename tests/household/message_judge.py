@@ -16,6 +16,8 @@ SAME_S = 660.0
 """More damage on the same card is not told again for ten minutes."""
 AFTERMATH_S = 240.0
 """So long after a fault its consequences may still be told."""
+STUCK_S = 55.0
+"""A hung disk is noticed after 25 s, and a service is reported after 30 s more."""
 NODE_FAULTS = ("power", "cable", "freeze", "kill-agent", "stop-agent", "hung-disk")
 CAUSES = {
     "node": NODE_FAULTS,
@@ -95,13 +97,19 @@ def _ends(messages: Sequence[Notification]) -> Iterator[Violation]:
 def _unfounded(faults: Sequence[Fault], messages: Sequence[Notification]) -> Iterator[Violation]:
     """Each message uses up a fault: the latest that can have caused it."""
     left = sorted(faults, key=lambda fault: -fault.start_s)
-    begun = [message for message in messages if not message.resolved]
+    begun = [message for message in messages if not (message.resolved or _tells_of_stuck_service(faults, message))]
     for message in sorted(begun, key=lambda message: message.topic not in CAUSES):
         cause = next((fault for fault in (faults if message.topic in BESIDES else left) if _may_cause(fault, message)), None)
         if cause is None:
             yield Violation(message.at_s, "message too many", message.title)
         elif message.topic not in BESIDES:
             left.remove(cause)
+
+
+def _tells_of_stuck_service(faults: Sequence[Fault], message: Notification) -> bool:
+    """A process that writes to a hung disk cannot be killed, so its service is down until the board is reset."""
+    hangs = (fault for fault in faults if fault.kind == "hung-disk")
+    return message.topic == "service" and any(fault.start_s + STUCK_S <= message.at_s <= fault.end_s for fault in hangs)
 
 
 def _may_cause(fault: Fault, message: Notification) -> bool:

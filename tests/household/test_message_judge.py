@@ -29,6 +29,8 @@ POWER = Notification(170.0, "power#1", ("power",), False, "All Pis lost power")
         ([CUT], [DOWN, replace(DOWN, at_s=121.0), BACK], ["message twice"]),
         ([CUT], [DOWN, SERVICE, BACK, SERVICE_BACK], ["message too many"]),
         ([], [DOWN, BACK], ["message too many"]),
+        ([replace(CUT, kind="hung-disk", start_s=60.0)], [DOWN, SERVICE, BACK, SERVICE_BACK], []),
+        ([replace(CUT, kind="hung-disk")], [DOWN, SERVICE, BACK, SERVICE_BACK], ["message too many"]),
         ([replace(CUT, nodes=("pi3",))], [DOWN, BACK], ["no message", "message too many"]),
         ([DARK], [POWER], []),
         ([DARK], [], ["no message"]),
