@@ -68,7 +68,9 @@ class Days:
             for number, event in enumerate(events, 1):
                 self._announce(f"event {number} of {len(events)}: {event}")
                 began_s = time.monotonic()
-                node = self._node(event.role)
+                # The third Pi has no apps, and so no executor.
+                is_executor = event.kind in ("restart", "standstill") and event.daemon == "executor"
+                node = self._node("successor" if is_executor and event.role == "third" else event.role)
                 hit = [name for name in CONTAINERS if self._witness.latest[name].node == node]
                 complaints = self._cause(event, number, node)
                 pause(self._world, AFTERMATH_S)
