@@ -28,6 +28,7 @@ MDNS_ANSWER_S = 0.15
 """How long other machines take to answer a query by mDNS: they wait for up to 120 ms (RFC 6762 section 6)."""
 ARRIVAL_S = 1.5
 """How long the first snapshot of a running cluster takes at most: agents send to an observer as soon as mDNS finds it."""
+InventoryReader = Callable[[Path], Inventory]
 
 
 def address(text: str) -> str:
@@ -77,9 +78,9 @@ class ClusterFiles:
         self._key = options.key_file or find_cluster_key_file(self._inventory)
         self._digest = ""
 
-    def read(self) -> tuple[Inventory, Keyring]:
+    def read(self, reader: InventoryReader = read_inventory) -> tuple[Inventory, Keyring]:
         self._digest = compute_files_digest(self._inventory, self._key)
-        return read_inventory(self._inventory), read_keyring(self._key)
+        return reader(self._inventory), read_keyring(self._key)
 
     def reload(self, observer: Observer) -> None:
         """Give the observer the files if they have changed. Raises PiclusterError, once for each change."""
@@ -88,11 +89,6 @@ class ClusterFiles:
             if inventory.cluster != observer.messenger.inventory.cluster:
                 raise PiclusterError(f"{self._inventory} now describes another cluster; run the command again")
             observer.use_inventory(inventory, keyring)
-
-
-def join_cluster(options: ObserverOptions) -> Observer:
-    """Read the inventory and the cluster's key, and return an open observer, which the caller has to close."""
-    return open_observer(*ClusterFiles(options).read(), options.hosts)
 
 
 def open_feed(options: ObserverOptions) -> SnapshotFeed:
@@ -132,14 +128,18 @@ def find_cluster_key_file(inventory: Path) -> Path:
 
 
 def observe_cluster(
-    options: ObserverOptions, *, strangers: bool = True, meanwhile: Callable[[], object] = lambda: None
+    options: ObserverOptions,
+    *,
+    strangers: bool = True,
+    meanwhile: Callable[[], object] = lambda: None,
+    reader: InventoryReader = read_inventory,
 ) -> tuple[ClusterSnapshot, Plain]:
     """Observe the cluster until all nodes have reported or the time is over.
 
     Returns the snapshot, and the counts of rejected datagrams by kind. With `strangers` it also waits for mDNS to find
     machines that the inventory lacks, and calls `meanwhile` in that time.
     """
-    observer = join_cluster(options)
+    observer = open_observer(*ClusterFiles(options).read(reader), options.hosts)
     try:
         end_s = time.monotonic() + options.wait_s
         observe_until(observer, options.wait_s, lambda snapshot: any(node.version for node in snapshot.nodes))

@@ -24,6 +24,7 @@ from picluster.core.console.options import JsonOption, flag
 from picluster.core.model.snapshot import ClusterSnapshot
 from picluster.dashboard.commands.status import advise_if_no_node_answered
 from picluster.errors import PiclusterError
+from picluster.inventory.commands.expansion_cache import read_inventory_for_listing
 from picluster.services.commands.service_lines import print_service_states
 from picluster.services.commands.service_options import OptionalServiceArgument
 
@@ -60,7 +61,10 @@ def list_services(options: ListOptions, show: Callable[[ClusterSnapshot], int]) 
     if options.watch:
         with closing(open_feed(options)) as feed:
             _watch_services(lambda: show(feed.latest()), as_json=options.json)
-    snapshot = read_local_status(run_dir).cluster if is_local else observe_cluster(options, strangers=False)[0]
+    if is_local:
+        snapshot = read_local_status(run_dir).cluster
+    else:
+        snapshot, _ = observe_cluster(options, strangers=False, reader=read_inventory_for_listing)
     if problem := advise_if_no_node_answered(snapshot):
         raise PiclusterError(problem)
     return show(snapshot)
