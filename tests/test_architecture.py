@@ -69,6 +69,7 @@ OTHERS = {
     "inventory/images": {"pathlib"},
     "inventory/salvage": {"pathlib"},
     "apps/moves/commands": ROLES["commands"] | {"shutil", "threading"},
+    "provision/commands/early_login": ROLES["commands"] | {"threading"},
     "backup/secrets": {"pathlib"},
     "lights/lamp_glyphs": {"rich"},
     "apps/missing_files": {"pathlib"},

@@ -39,6 +39,18 @@ def load(text: str, source: str) -> Inventory:
     return load_with_details(text, source).inventory
 
 
+def load_nodes(text: str, source: str) -> Inventory | None:
+    """Load only what a login needs. Return None if that would not be quicker than `load`, since there is no app, or if an
+    app is being migrated, which may take long before a node is needed. Raises InventoryError."""
+    text = normalize_toml_text(text)
+    content = parse_toml(text, source)
+    apps = content.get("apps")
+    if not isinstance(apps, dict) or any(isinstance(keys, dict) and "from" in keys for keys in apps.values()):
+        return None
+    sections = {key: content[key] for key in ("cluster", "network", "access", "nodes", "quorum") if key in content}
+    return _read_sections(Table(Findings(source, text, collect_inventory_keys()), sections), ())
+
+
 def load_for_nodes(text: str, source: str) -> tuple[Inventory, bytes]:
     """Return the inventory, and its text as nodes get it, with its apps expanded. Raises InventoryError like `load`.
     `source` is the inventory's path, which mistakes name and from which apps' files are found."""

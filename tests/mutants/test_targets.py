@@ -36,7 +36,7 @@ def test_every_package_that_decides_is_mutated(package, mutated):
 
 def test_every_file_is_mutated_in_which_the_architecture_says_that_a_thing_is_decided(mutated):
     page = (ROOT / "docs/project/architecture.md").read_text(encoding="utf-8")
-    table = page.split("## Where a thing is decided")[1].split("\n## ")[0]
+    table = page.split("## Where to find each decision")[1].split("\n## ")[0]
     files = []
     for name in re.findall(r"`(\S+\.py)`", table):
         files.append(PurePosixPath("picluster", name) if "/" in name else files[-1].with_name(name))

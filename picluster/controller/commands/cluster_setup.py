@@ -30,7 +30,7 @@ from picluster.services.commands.start_stop import require_services
 from picluster.services.old_addresses.install import list_returning_nodes
 
 
-def set_up_cluster(path: Path, settings: UpSettings) -> int:
+def set_up_cluster(path: Path, settings: UpSettings, connector: NodeConnector | None = None) -> int:
     """Run the whole of `picluster up` for the inventory at `path`, in a new SSH session, and return the exit code.
 
     It shows the plan, asks for confirmation, applies it and prints the report. The cluster is locked meanwhile, except in a
@@ -45,7 +45,7 @@ def set_up_cluster(path: Path, settings: UpSettings) -> int:
     with (
         nullcontext() if settings.dry_run else lock_cluster(path, "up"),
         open_session(
-            path, inventory, choose_watcher(nodes, quiet=settings.json, verbose=settings.verbose), awaited
+            path, inventory, choose_watcher(nodes, quiet=settings.json, verbose=settings.verbose), awaited, connector
         ) as session,
     ):
         if any(app.origin for app in apps_of(inventory).values()) or any(node.new_address for node in nodes):

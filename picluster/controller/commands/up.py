@@ -20,14 +20,15 @@ the cluster has problems; 2: all nodes failed, an edit was refused, or the comma
 from __future__ import annotations
 
 import gc
+from collections.abc import Sequence
+from contextlib import nullcontext
+from pathlib import Path
 
 from picluster.agent.commands.own_machine import OwnMachineOption
 from picluster.apps.moves.commands.consent import AcceptDifferencesOption
-from picluster.controller.commands.cluster_setup import set_up_cluster
 from picluster.controller.commands.set_up_options import DowngradeOption, WheelsOption, parse_wait
-from picluster.controller.commands.up_run import UpSettings
 from picluster.controller.edits.outdated_copies import IfOutdated
-from picluster.controller.plan.desired_state import PARTS
+from picluster.controller.plan.parts import PARTS
 from picluster.core.console.command import Command
 from picluster.core.console.options import (
     Completion,
@@ -43,6 +44,7 @@ from picluster.core.console.options import (
 from picluster.errors import PiclusterError
 from picluster.inventory.commands.inventory_option import InventoryOption, split_inventory_and_names
 from picluster.provision.commands.chosen_nodes import LimitOption, split_names
+from picluster.provision.commands.early_login import EarlyConnector, log_in_early
 
 
 def parse_parts(text: str) -> tuple[str, ...]:
@@ -106,6 +108,15 @@ def run(options: UpOptions) -> int:
         raise PiclusterError("--no-undo and --wait are for all apps and services; leave out the name")
     if options.json and not (options.yes or options.dry_run):
         raise PiclusterError("--json asks no questions; add --yes to apply the plan, or --dry-run to see it")
+    gc.set_threshold(100_000)  # imports and planning make many objects, and almost no garbage
+    with nullcontext() if options.wait_s is not None else log_in_early(path, options.limit) as connector:
+        return _set_up(options, path, app_names, connector)
+
+
+def _set_up(options: UpOptions, path: Path, app_names: Sequence[str], connector: EarlyConnector | None) -> int:
+    from picluster.controller.commands.cluster_setup import set_up_cluster  # noqa: PLC0415  the logins run meanwhile
+    from picluster.controller.commands.up_run import UpSettings  # noqa: PLC0415  as above
+
     settings = UpSettings(
         names=tuple(app_names),
         limit=options.limit,
@@ -126,8 +137,7 @@ def run(options: UpOptions) -> int:
         undoes=not options.no_undo,
         if_outdated=IfOutdated.OVERWRITE if options.overwrite else IfOutdated.STOP,
     )
-    gc.set_threshold(100_000)  # planning makes many objects, and almost no garbage
-    return set_up_cluster(path, settings)
+    return set_up_cluster(path, settings, connector)
 
 
 COMMAND = Command(UpOptions, run)

@@ -28,10 +28,10 @@ from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.edits.requests import GetHoldings
 from picluster.controller.plan.commands.local_copy import LocalFolder
 from picluster.controller.plan.commands.node_material import prepare_material
-from picluster.controller.plan.desired_state import PARTS
 from picluster.controller.plan.new_apps import describe_new_apps, find_new_apps
 from picluster.controller.plan.next_commands import suggest_next_commands
 from picluster.controller.plan.node_planner import Images, NodePlanner
+from picluster.controller.plan.parts import PARTS
 from picluster.controller.plan.report import Report
 from picluster.controller.plan.report_text import format_report
 from picluster.controller.plan.up import ClusterProvisioner, Survey, Updates

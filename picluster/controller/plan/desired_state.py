@@ -46,8 +46,6 @@ from picluster.services.install import desired_services
 from picluster.services.old_addresses import install as old_addresses
 from picluster.sites import taken_ports
 
-PARTS = ("system", "packages", "ssh", "network", "agent", "services", "cloud-init")
-"""The values of `--only`."""
 SSH_DROP_IN = "/etc/ssh/sshd_config.d/10-picluster.conf"
 """sshd uses the first value that it finds, in the order of names (man 5 sshd_config); cloud-init writes a 50-."""
 SSH_LOGIN = "PasswordAuthentication no\nKbdInteractiveAuthentication no\nPubkeyAuthentication yes\n"

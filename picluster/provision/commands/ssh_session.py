@@ -83,15 +83,21 @@ class TrySudo(CommandRequest[None]):
 
 @contextmanager
 def open_session(
-    path: Path, inventory: Inventory, watcher: QuietWatcher, absent: Container[str] = frozenset()
+    path: Path,
+    inventory: Inventory,
+    watcher: QuietWatcher,
+    absent: Container[str] = frozenset(),
+    connector: NodeConnector | None = None,
 ) -> Iterator[Session]:
     """Provide a session that connects to nodes when they are first needed, and closes all connections after the block.
 
     After Ctrl-C, the watcher reports unfinished nodes. A node that is in `absent` when it is needed is not contacted.
     """
     secrets = open_secrets(path)
-    prompts = Prompts(watcher)
-    connector = NodeConnector(inventory, secrets, prompts)
+    connector = connector or NodeConnector(inventory, secrets, Prompts(watcher))
+    connector.use_inventory(inventory)
+    prompts = connector.prompts
+    prompts.watcher = watcher
 
     def open_shell(node: Node) -> Shell:
         """Log in to a node, or raise AccessError if it is still absent."""
@@ -126,7 +132,7 @@ class NodeConnector:
         from picluster.provision.ssh.login import Credentials  # noqa: PLC0415  loads paramiko, which OpenSSH's client does without
 
         self._inventory = inventory
-        self._prompts = prompts
+        self.prompts = prompts
         self._trusts_all = False
         self.trust = load_host_key_verifier(inventory, secrets, self._confirm_host_key)
         typed_passwords = TYPED_PASSWORDS.setdefault(secrets.controller_key_path.absolute(), [])
@@ -134,6 +140,9 @@ class NodeConnector:
             secrets.controller_key_path, prompts.ask, self.trust.wait_for_pending_keys, typed_passwords
         )
         self.configuration = UserSshConfig.load()
+
+    def use_inventory(self, inventory: Inventory) -> None:
+        self._inventory = inventory
 
     def open(self, node: Node) -> Shell:
         """Log in to a node over SSH, and return its shell. Raises AccessError."""
@@ -164,7 +173,7 @@ class NodeConnector:
         if self._trusts_all:
             show_message(f"{node} is new here. Its host key is {fingerprint}")
             return True
-        answer = self._prompts.ask(question, secret=False).strip().lower()
+        answer = self.prompts.ask(question, secret=False).strip().lower()
         self._trusts_all = answer in {"a", "all"}
         return self._trusts_all or answer in {"y", "yes"}
 

@@ -28,6 +28,7 @@ HANDLER_MODULES = {
     "layer_usage": "picluster.provision.remote.edits.layer_usage",
     "delete_volume": "picluster.provision.remote.delete_volume",
     "check": "picluster.provision.remote.lock",
+    "load": __name__,
 }
 """The module that answers each request, with its function `serve(channel, node, request)`."""
 TERMINATION_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
@@ -57,6 +58,12 @@ def main(incoming: BufferedIOBase, outgoing: BufferedIOBase) -> int:
     except ControllerGone:
         pass
     return 1
+
+
+def serve(_channel: ControllerChannel, _node: Node, request: dict[str, Any]) -> None:
+    """Handle the request `load`: import the modules of later requests."""
+    for name in request["requests"]:
+        import_module(HANDLER_MODULES[name])
 
 
 def _read_next_request(channel: ControllerChannel) -> dict[str, Any] | None:

@@ -7,7 +7,7 @@ from fnmatch import fnmatch
 import pytest
 
 from picluster.agent.install.agent import INVENTORY
-from picluster.controller.plan.desired_state import PARTS
+from picluster.controller.plan.parts import PARTS
 from picluster.errors import PiclusterError
 from picluster.inventory.keys import collect_inventory_keys
 from tests.controller.keys import table

@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 
 from picluster.agent.system.sensors.calls import FIRMWARE
-from picluster.controller.plan.desired_state import PARTS, build_fact_question, list_desired_resources
+from picluster.controller.plan.desired_state import build_fact_question, list_desired_resources
 from picluster.controller.plan.node_planner import build_follow_up_question, build_node_plan
+from picluster.controller.plan.parts import PARTS
 from picluster.inventory import load
 from picluster.lights.boards import wiring_of
 from picluster.provision.compare import build_facts_query

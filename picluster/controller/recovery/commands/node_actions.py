@@ -23,7 +23,7 @@ from picluster.controller.commands.up_run import UpRun, UpSettings
 from picluster.controller.edits.holdings import runners
 from picluster.controller.edits.outdated_copies import IfOutdated
 from picluster.controller.plan.commands.local_copy import compare_before_recovery
-from picluster.controller.plan.desired_state import PARTS
+from picluster.controller.plan.parts import PARTS
 from picluster.controller.recovery.commands.survey import ASK_S, survey_cluster
 from picluster.controller.recovery.data_choice import Rescue
 from picluster.controller.recovery.decision import RecoveryDecision, has_steps
