@@ -72,7 +72,7 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
     for name in without:
         if name not in names:
             fix = suggest_option(name, names) if names else "Delete the line"
-            section.add("without", f"{quote_value(name)} lists no service", fix)
+            section.add("without", f"{quote_value(name)} is not a service", fix)
     services_by_app = {name: [service.name for service in services if service.app == name] for name in without}
     without = tuple(part for name in without for part in services_by_app[name] or [name])
     return Backup(to, at, days, weeks, months, without, also) if to else None

@@ -224,7 +224,7 @@ def _check_order(sections: Mapping[str, Table], services: Sequence[Service]) -> 
     for service in services:
         for name in service.after:
             if name not in sections:
-                problem = f"{quote_value(name)} lists no service"
+                problem = f"{quote_value(name)} is not a service"
                 sections[service.name].add("after", problem, suggest_option(name, tuple(sections)))
     for name, dependencies in after.items():
         reached = set()

@@ -180,7 +180,7 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
         if parts := [f"{service}/{part.name.removeprefix(f'{service}-')}" for part in services_named(inventory, service)]:
             section.add("service", "it is not clear which container has the port", f"Write one of {', '.join(parts)}")
         else:
-            section.add("service", f"{quote_value(service)} lists no service", fix)
+            section.add("service", f"{quote_value(service)} is not a service", fix)
     elif port := _read_port(section, target_service):
         return Site(
             name,

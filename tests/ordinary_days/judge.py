@@ -23,7 +23,7 @@ LIMITS = (
     f"and {STARTING_DELAY_S} s more if the app has to start.",
     "**A Pi that looks dead is treated as dead.** Its apps start once on their successor, and may lose the last changes, "
     "as `keep` allows. That can happen if its card stalls for "
-    f"{HUNG_CARD_S} s, or if it gets its link or its power back over {LATE_RETURN_S} s after the others.",
+    f"{HUNG_CARD_S} s, or if its link or power returns more than {LATE_RETURN_S} s after the others'.",
     "**`systemctl restart picluster` moves the apps of that Pi,** as a restart of Docker's daemon restarts them. They stop "
     "cleanly, start once, and lose nothing.",
 )

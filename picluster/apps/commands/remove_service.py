@@ -181,7 +181,7 @@ def _load_after_removal(text: str, source: str, name: str) -> Inventory:
         return load(text, source)
     except InventoryError as error:
         reasons = "".join(f"\n  {mistake.key}: {mistake.wrong}. {mistake.mend}." for mistake in error.mistakes)
-        raise PiclusterError(f"nothing was removed, since without {name} the inventory has mistakes:{reasons}") from None
+        raise PiclusterError(f"nothing was removed, since without {name} the inventory has errors:{reasons}") from None
 
 
 def _get_sections(content: Mapping[str, Any], kind: str) -> dict[str, Any]:

@@ -249,7 +249,7 @@ class SitePlan:
                 continue
             self.sections += door_sections + sections
             return ""
-        return f"the inventory would have a mistake at {problems[0].key}: {problems[0].wrong}. {problems[0].mend}"
+        return f"the inventory would have an error at {problems[0].key}: {problems[0].wrong}. {problems[0].mend}"
 
     def _propose_front_door_sections(self) -> Iterator[str]:
         """Yield the TOML texts to try along with new sites: first none, then, for the first site, a front door address."""

@@ -118,7 +118,7 @@ class _Merger:
         self.documents.append(self._reader.read_document(posixpath.normpath(path)))
         if len(self.documents) > MOST_FILES:
             raise _make_error(
-                self.documents[0], (), f"it names more than {MOST_FILES} other files", "Split it into several apps"
+                self.documents[0], (), f"it includes more than {MOST_FILES} other files", "Split it into several apps"
             )
         return self.documents[-1]
 

@@ -348,7 +348,7 @@ def _add_absolute_mount(
         notes.add_difference(
             path,
             f"{source} has to be on each node that may run it",
-            "Or bring it with the key files. If it is a folder, make it a volume",
+            "Or install it with `files`. If it is a folder, make it a volume",
             Weight.LOSES_DATA if DATA_FILE_NAME.fullmatch(source) and not read_only else Weight.DOUBTFUL,
         )
         draft.mounts.append(node_mount)

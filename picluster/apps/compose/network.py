@@ -164,9 +164,9 @@ def _read_declared_networks(top: Section, stack: Stack) -> tuple[dict[str, str],
         external_networks.update([key] * is_external)
         if is_external and not stack.target.neighbours and not stack.target.is_app:
             fix = "Give both the same floating address, or write the other's address and a port instead"
-            stack.notes.add_unsupported(network.path, "containers of other compose files have no names here", fix)
+            stack.notes.add_unsupported(network.path, "container names from other Compose files do not resolve", fix)
         if (driver := network.read_text("driver")) in LAN_DRIVERS:
-            problem = "containers get no addresses of their own in your home"
+            problem = "containers get no LAN addresses of their own"
             lan_networks.add(key)
             stack.notes.add_unsupported(network.path_of("driver"), problem, "Use the floating address")
         elif driver not in (None, "bridge", "overlay", "default"):

@@ -62,7 +62,7 @@ def describe_closed_ports(inventory: Inventory, old: str) -> list[str]:
     closed = (ports for ports in list_passed_ports(inventory) if ports.old_address == old and ports.senders == ())
     keys = dict.fromkeys(ports.format_key() for ports in closed)
     section = format_toml_key((KEY, old, "ports"))
-    return [f"! No device can use {name_ports(keys)} at {old}, until you name senders in [{section}]"] if keys else []
+    return [f"! No device can use {name_ports(keys)} at {old}, until you list sources in [{section}]"] if keys else []
 
 
 def describe_tasks_after_move(inventory: Inventory, files: Sequence[OwnFile]) -> dict[str, list[str]]:
@@ -103,7 +103,7 @@ def _describe_changes(inventory: Inventory, old: str, files: Sequence[OwnFile]) 
         places = join_with_and([file.path for file in list_dns_files(inventory, old, files)] or ["your DNS"])
         yield f"    by {web} for the names of your sites, in {places}"
     for (app, new), numbers in _group_by_app(passed).items():
-        yield f"    by {new} in devices, bookmarks and port forwardings, for {name_ports(numbers)} of {app}"
+        yield f"    by {new} in devices, bookmarks and port forwards, for {name_ports(numbers)} of {app}"
     others = [
         file for file in files if old in file.addresses and not (web and file in list_dns_files(inventory, old, files))
     ]

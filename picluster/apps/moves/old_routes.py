@@ -15,7 +15,7 @@ from picluster.apps.routes.traefik_settings import Traefik
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.images.known_images import program_of
 
-NO_TRAEFIK = Traefik("Docker has no container of Traefik, whose settings may have a login")
+NO_TRAEFIK = Traefik("Docker has no Traefik container, whose settings may have a login")
 HARMLESS_FOR_NGINX = re.compile(
     r".*/docker\.sock|/etc/(?:nginx/(?:certs|dhparam)|localtime|timezone)|/usr/share/nginx/html|/var/log/nginx"
 )

@@ -136,7 +136,7 @@ class ProxyDecision:
                 )
             else:
                 yield (
-                    f"! {site.key} is dead, since no proxy on {self.machine} has a route for it. Publish its port there, "
+                    f"! {site.key} is unreachable: no proxy on {self.machine} has a route for it. Publish its port there, "
                     f'and replace service and port by to = "{self.address or "ADDRESS"}:PORT" in [sites."{site.key}"]'
                 )
         if has_returned:

@@ -34,7 +34,7 @@ PRIVATE_MODE = 0o600
 class FileOptions(Options):
     file: Path = word("FILE", parse=Path, help="the key file to create or change, such as inventory/home.key")
     rotate: str | None = option(
-        "--rotate", choices=STEPS, metavar="STEP", help="change an existing key by hand: add, swap, or drop"
+        "--rotate", choices=STEPS, metavar="STEP", help="change an existing key manually: add, swap, or drop"
     )
 
 

@@ -198,7 +198,7 @@ def print_summary(path: Path, new_secrets: Sequence[Path], inventory: Inventory,
     if as_json:
         print(json.dumps({"inventory": str(path), "secrets": [str(file) for file in new_secrets]}, indent=2))
         return
-    print(f"{path}  the inventory: read it, and correct what is wrong for your network")
+    print(f"{path}  the inventory: review it, and adjust it for your network")
     print(
         f"{locate_secrets(path)}/  {len(new_secrets)} new files with keys: keep them private"
         if new_secrets
@@ -251,7 +251,7 @@ def scan_network() -> NetworkScan:
     show_message(
         f"found {count} new Pi{'' if count == 1 else 's'}"
         if count
-        else "found no new Pi: name those whose cards you will write later"
+        else "found no new Pi: list those whose cards you will write later"
     )
     for host in scan.hosts:
         if host.agent is not None:

@@ -215,7 +215,7 @@ def _create_private_file(file: Path, text: str) -> None:
     try:
         create_file(file, text, PRIVATE_MODE)
     except OSError as error:
-        raise PiclusterError(f"{file} cannot be created: {error.strerror}. Name another file") from error
+        raise PiclusterError(f"{file} cannot be created: {error.strerror}. Choose another file") from error
 
 
 COMMAND = CommandGroup(

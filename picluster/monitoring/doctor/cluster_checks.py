@@ -56,7 +56,7 @@ def _advise_on_unreached(evidence: Evidence, name: str) -> str:
 
 
 def check_host_keys(evidence: Evidence) -> Iterator[Finding]:
-    """Yield a bad finding for each node whose host key has changed: its card was flashed again, or another machine has its
+    """Yield a bad finding for each node whose host key has changed: its card was reflashed, or another machine has its
     address. Yield a good one if a controller has reached some node and no key has changed."""
     distrusted = {name: absence for name, absence in evidence.unreached.items() if absence.distrusted}
     for name, absence in distrusted.items():

@@ -1,4 +1,4 @@
-"""Forget a node's known host key, after its card was flashed again or its keys were replaced.
+"""Forget a node's known host key, after its card was reflashed or its keys were replaced.
 
     picluster forget-host pi3    forget the SSH host key of pi3
 

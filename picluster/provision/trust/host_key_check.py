@@ -88,7 +88,7 @@ def _explain_changed_key(node: str, changed: ChangedKey) -> str:
         f"the host key is not the known one of {node}, so the login was not tried\n"
         f"  known    {changed.old}\n"
         f"  offered  {changed.new}\n"
-        f"Either {node} was flashed again, or it has new host keys. Then let picluster forget the old one:\n"
+        f"Either {node} was reflashed, or it has new host keys. Then let picluster forget the old one:\n"
         f"  picluster forget-host {node}\n"
         f"Or another machine answers in its place, and could read what you send. To be sure, see the key on {node} itself,\n"
         f"with a screen and a keyboard: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub"

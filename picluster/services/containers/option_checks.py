@@ -12,7 +12,7 @@ from picluster.services.containers.option_names import KNOWN_OPTIONS
 LIMIT = re.compile(r"--(?:memory|cpu|pids-limit|blkio-|device-(?:read|write)-|oom-kill-disable|cgroup-conf).*")
 CONFLICTS = {
     "--restart": ("picluster restarts the container itself", "Delete it"),
-    "--name": ("the container has the name of its service", "Delete it"),
+    "--name": ("the container is named after its service", "Delete it"),
     "--pod": ("picluster makes no pods", 'Write network = "container:SERVICE"'),
     "--link": ("Podman has no links", "Use --ip and --add-host"),
 }

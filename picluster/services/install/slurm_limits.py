@@ -35,7 +35,5 @@ def list_slurm_warnings(inventory: Inventory, name: str, facts: Mapping[str, Fac
     releases = {node: facts[node].release for node, node_packages in packages.items() if node_packages & DAEMONS}
     if name in releases and {"bookworm", "trixie"} <= set(releases.values()) and releases[name] == "bookworm":
         newer_nodes = ", ".join(node for node, release in releases.items() if release == "trixie")
-        problem = (
-            f"Slurm will not work between it and {newer_nodes}, since Slurm of Debian 12 cannot talk to that of Debian 13"
-        )
+        problem = f"Slurm will not work between it and {newer_nodes}, since Slurm on Debian 12 and 13 is incompatible"
         yield f"{problem}. Write cards with one release for all Pis"

@@ -188,8 +188,11 @@ volumes: {data: }
 @pytest.mark.parametrize(
     ("more", "says"),
     [
-        ("networks: {proxy: {external: true}}", "2: networks.proxy: containers of other compose files have no names here"),
-        ("networks: {lan: {driver: macvlan}}", "2: networks.lan.driver: containers get no addresses of their own"),
+        (
+            "networks: {proxy: {external: true}}",
+            "2: networks.proxy: container names from other Compose files do not resolve",
+        ),
+        ("networks: {lan: {driver: macvlan}}", "2: networks.lan.driver: containers get no LAN addresses of their own"),
         ("secrets: {a: {external: true}}", "2: secrets.a.external: only Swarm keeps it"),
         ("modles: {}", '2: modles: picluster does not know "modles"'),
     ],

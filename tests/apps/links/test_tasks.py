@@ -41,9 +41,9 @@ def test_each_task_has_its_new_value_and_the_file_beside_the_inventory(home):
         "  Or replace it:",
         "    by 192.168.1.61 as the DNS server in your router",
         "    by 192.168.1.62 for the names of your sites, in dns/dnsmasq.conf",
-        "    by 192.168.1.61 in devices, bookmarks and port forwardings, for port 53 of dns",
-        "    by 192.168.1.62 in devices, bookmarks and port forwardings, for ports 80 and 443 of caddy",
-        "    by 192.168.1.63 in devices, bookmarks and port forwardings, for port 8080 of wiki",
+        "    by 192.168.1.61 in devices, bookmarks and port forwards, for port 53 of dns",
+        "    by 192.168.1.62 in devices, bookmarks and port forwards, for ports 80 and 443 of caddy",
+        "    by 192.168.1.63 in devices, bookmarks and port forwards, for port 8080 of wiki",
         "    by the app's own address in wiki/compose.yml, if visitors get it from there, as in a base URL",
     ]
 

@@ -137,7 +137,7 @@ def test_an_export_says_where_each_site_answers_and_can_be_undone(pi):
     served, dead, others = proxy.describe_export()
     assert others in plan
     assert f"traefik has the route notes.home at {OLD}" in served
-    assert dead.startswith("! new.home is dead")
+    assert dead.startswith("! new.home is unreachable")
     assert others.startswith(f"! prom.home will answer at {DOOR}")
     proxy.retire()
     assert pi.read_state() == WITH_DOOR

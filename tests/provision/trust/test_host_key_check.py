@@ -76,7 +76,7 @@ def test_a_changed_key_is_explained_with_both_cases_and_the_command() -> None:
     told = explain_refused_key("pi3", ChangedKey("SHA256:old", "SHA256:new"))
     assert "SHA256:old" in told
     assert "SHA256:new" in told
-    assert "flashed again" in told
+    assert "reflashed" in told
     assert "\n  picluster forget-host pi3\n" in told
     assert "another machine answers in its place" in told
 

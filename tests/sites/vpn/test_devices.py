@@ -98,7 +98,7 @@ def test_the_list_has_no_keys(capsys):
         (["add"], None, "which device?"),
         (["add", "phone"], None, "picluster vpn remove phone"),
         (["add", "a\n[Peer]"], None, "is not a valid device name"),
-        (["add", "laptop", "--to", "home.toml"], None, "Name another file"),
+        (["add", "laptop", "--to", "home.toml"], None, "Choose another file"),
         (["remove", "fone"], None, "phone"),
         (["add", "laptop"], "Address = 10.213.0.0/24", "Write Endpoint"),
         (["add", "laptop"], "Address = 10.213.0.1/32\nEndpoint = a:1", "are in use"),

@@ -40,7 +40,7 @@ def list_forwarded_ports(proposal: Proposal, host: DockerHost, machine: OldMachi
         senders |= dict.fromkeys(guarded, answer)
         if answer == []:
             section = format_toml_key((KEY, machine.address, "ports"))
-            show_message(f"  So no device can use {name_ports(guarded)} there, until you name senders in [{section}].")
+            show_message(f"  So no device can use {name_ports(guarded)} there, until you list sources in [{section}].")
     return write_ports(proposal.text, machine.address, senders)
 
 

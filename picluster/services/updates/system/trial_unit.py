@@ -37,7 +37,7 @@ def run_trial(name: str, arguments: tuple[str, ...]) -> int:
 
 def refuse_second_trial(name: str) -> None:
     if _is_trial_running(name):
-        raise ProvisionError(f"an earlier update of {name} is still being tried. Run this again when it has ended")
+        raise ProvisionError(f"an earlier update of {name} is still in its trial. Run this again afterwards")
 
 
 def _relay_progress(name: str, progress: Path) -> None:

@@ -211,7 +211,7 @@ class Updater:
         update = replace(update, volumes=tuple(replace(volume, saved=data.can_save()) for volume, data in volumes))
         if unsaved := tuple(volume.path for volume in update.volumes if not volume.saved):
             if update.data_from:
-                raise ProvisionError("there is no room to set the current data aside. Free space, or add --keep-data")
+                raise ProvisionError("there is no room to keep the current data. Free space, or add --keep-data")
             if not options.unsaved and (problem := self._back_up(services, unsaved)):
                 return TrialResult(Verdict.UNSAVED, problem, unsaved=unsaved)
             consequence = "an undo could not restore it" if options.unsaved else "it was backed up first"
@@ -356,7 +356,7 @@ class Updater:
             renew_hold_and_check_lease([service]) for service in services
         ):
             if time.monotonic() > deadline_s:
-                raise ProvisionError(renew_hold_and_check_lease(services) or "the agent does not follow its inventory")
+                raise ProvisionError(renew_hold_and_check_lease(services) or "the agent has not loaded its inventory")
             time.sleep(POLL_S / 4)
         return [service for service in services if service.name in present_names]
 
