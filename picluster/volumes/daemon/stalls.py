@@ -38,7 +38,9 @@ class StallDetector:
         self._probe = probe
         self._now_ns = now_ns
         self._ticks = 0
-        """The number of ticks since the storage last worked."""
+        """The number of ticks in doubt since the storage last worked."""
+        self._is_in_doubt = False
+        """Whether a probe has not returned yet, or has found the device stuck."""
         self._worked_ns = now_ns()
         self._is_read_only = False
 
@@ -55,8 +57,8 @@ class StallDetector:
         return self._worked_ns if self.fault else None
 
     def tick(self) -> None:
-        """Count one tick. This never blocks."""
-        self._ticks += 1
+        """Count one tick, unless the next probe still waits for its turn, as on an overloaded node. This never blocks."""
+        self._ticks += self._is_in_doubt
 
     def probe(self) -> None:
         """Probe the storage once, and reset the count of ticks unless it is read-only or stuck. This may block.
@@ -64,11 +66,13 @@ class StallDetector:
         The detector remembers whether the storage is read-only, and when it last worked. An error of the probe counts as
         working.
         """
+        self._is_in_doubt = True
         try:
             self._is_read_only = not self._probe.is_writable()
             if self._is_read_only or self._probe.is_waiting():
                 return
         except (OSError, VolumeError):
             self._is_read_only = False  # the volume's own note tells why it is not mounted
+        self._is_in_doubt = False
         self._ticks = 0
         self._worked_ns = self._now_ns()

@@ -109,6 +109,7 @@ def test_a_file_system_that_is_blocked_hangs_until_it_works_again(pi):
     stall.probe()
     with frozen(pi.volume.path):
         threading.Thread(target=stall.probe).start()
+        until(lambda: stall._is_in_doubt)
         for _ in range(HANGING_TICKS):
             assert stall.fault == ""
             stall.tick()
