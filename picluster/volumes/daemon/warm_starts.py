@@ -24,6 +24,8 @@ SEND_AGAIN_S = 6 * 3_600
 """The list is sent again for a node that has got a new card."""
 PIECE_BYTES = 1 << 18
 LONGEST_BYTES = 16 << 20
+MOST_RECORDERS = 20
+"""Their cost grows with the square of their number. A service beyond this gets its list at a later start."""
 
 
 class WarmStarts:
@@ -54,7 +56,8 @@ class WarmStarts:
         """
         is_first_start = service not in self._started_services
         self._started_services.add(service)
-        if service in self._listed_services and (is_first_start or any(lock.locked() for lock in self._recording.values())):
+        recorder_count = sum(lock.locked() for lock in self._recording.values())
+        if recorder_count >= MOST_RECORDERS or (service in self._listed_services and (is_first_start or recorder_count)):
             return
         if service in self._recording and self._recording[service].acquire(blocking=False):
             threading.Thread(target=self._record_start, args=(service,), daemon=True).start()

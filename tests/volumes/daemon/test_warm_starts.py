@@ -1,5 +1,6 @@
 """The list of the files of a start gets from the node that started a service to its successor, which reads them."""
 
+import threading
 from types import SimpleNamespace
 
 import pytest
@@ -127,3 +128,15 @@ def test_a_takeover_is_not_slowed_by_a_recording_but_the_next_restart_is_recorde
         pair.successor.begin_recording("home")
         until(lambda: not pair.successor._recording["home"].locked(), "the start is over")
         assert recorded == expected
+
+
+def test_the_first_starts_of_many_apps_are_not_all_recorded_at_once(tmp_path):
+    pair, is_over = Pair(tmp_path), threading.Event()
+    pair.lists["pi1"].record = lambda _service: is_over.wait() and b""
+    services = [f"app{number}" for number in range(60)]
+    pair.holder.follow_services(dict.fromkeys(services, "data"))
+    for service in services:
+        pair.holder.begin_recording(service)
+    count = sum(lock.locked() for lock in pair.holder._recording.values())
+    is_over.set()
+    assert count == 20
