@@ -322,8 +322,8 @@ def _add_absolute_mount(
         stack.without_socket.append(draft.name)
     elif _is_share(source, stack) and is_path(source) and not set(options) & set(PROPAGATION):
         _add_share_mount(draft, node_mount)
-    elif is_within(source, "/var/lib/docker") and not source.startswith(f"{DOCKER_VOLUMES}/"):
-        problem = "nodes run Podman, and have no such directory as /var/lib/docker"
+    elif folder := _find_docker_folder(source, read_only=read_only):
+        problem = f"nodes run Podman, and have no such directory as {folder}"
         notes.add_unsupported(path, problem, "Podman has /var/lib/containers", Weight.DOUBTFUL)
     elif source == "/etc/timezone":
         notes.add_difference(path, "Debian 13 has no /etc/timezone", "The container gets the Pi's time zone anyway")
@@ -359,6 +359,14 @@ def _add_absolute_mount(
         draft.mounts.append(
             MountSpec(stack.register_volume(source, posixpath.basename(source), source), "", target, read_only)
         )
+
+
+def _find_docker_folder(source: str, *, read_only: bool) -> str:
+    """Return the directory of Docker's own state that has this path, or "". A container that writes to that of containerd
+    may run its own."""
+    if is_within(source, "/var/lib/docker") and not source.startswith(f"{DOCKER_VOLUMES}/"):
+        return "/var/lib/docker"
+    return "/var/lib/containerd" if read_only and is_within(source, "/var/lib/containerd") else ""
 
 
 def _advise_on_socket(image: str, target: str) -> str:

@@ -41,6 +41,8 @@ def assert_told(imported, note):
         "beside the share": ("'/mnt/nas2:/d'", ["app-nas2:/d"], ""),
         "all homes": ("'/home:/d:ro'", ["/home:/d:ro"], "is not copied or backed up"),
         "Docker's own files": ("'/var/lib/docker/containers:/d'", [], "have no such directory"),
+        "those of its runtime": ("'/var/lib/containerd/:/d:ro'", [], "no such directory as /var/lib/containerd"),
+        "the data of a container's own runtime": ("'/var/lib/containerd:/d'", ["app-containerd:/d"], ""),
         "a volume of Docker by its path": (f"'{DOCKER}/a:/d'", ["app-a:/d"], ""),
         "special characters": ("'/opt/a\"b:/d'", [], "is not a path for Podman"),
     },
