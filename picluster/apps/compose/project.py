@@ -193,6 +193,10 @@ class ComposeProject:
             file = self.files.resolve_path(path)
             unset_names = list[str]()
             text = self.files.read_text(path) if required or self.files.is_file(path) or file.is_symlink() else ""
+            if text is None and file.is_symlink() and self.files.is_file(path) is None:
+                raise ProjectFileError(
+                    f"{file} is a broken link to {file.readlink()}", "Restore that file, or delete the link"
+                )
             if text is None:
                 raise ProjectFileError(f"{file} cannot be read", UNREADABLE_FILE_ADVICE)
             try:

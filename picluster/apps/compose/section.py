@@ -105,6 +105,8 @@ class ConversionNotes:
                 path, f"{name} has no value, so it is empty", self._advise_on_unset_variable(name), self.unset_weight
             )
             self._unset_variables.setdefault(format_key_path(path), name)
+        if interpolated.startswith(":") and (first := PLAIN_VARIABLE.match(text)) and self.variables.get(first[1]) == "":
+            self._unset_variables.setdefault(format_key_path(path), first[1])
         return interpolated
 
     def _find_shell_folder_variable(self, text: str) -> str:

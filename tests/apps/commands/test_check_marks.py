@@ -341,3 +341,18 @@ def test_a_middleware_of_a_service_that_has_to_be_built_is_found(desk, capsys):
     assert main(["services", "add", "./side", "--yes"]) == 0
     assert 'allow = ["10.0.0.0/8"]' in desk.path.read_text()
     assert "cannot become a site" not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("mount", ["${DISK}:/d", "$DISK:$DISK"])
+def test_an_empty_variable_is_named_as_the_cause_of_a_mount_without_a_source(desk, capsys, mount):
+    write_service(desk, f"{WEB}, volumes: ['{mount}']", app="side").write({"side/.env": "DISK="})
+    assert main(["services", "add", "./side", "--yes"]) == 2
+    error = " ".join(capsys.readouterr().err.split())
+    assert ("DISK has no value" in error, "./config" in error) == (True, False)
+
+
+def test_a_broken_link_to_the_variables_is_called_that(desk, capsys):
+    write_service(desk, WEB, app="side")
+    (desk.path.parent / "side/.env").symlink_to("../.env")
+    assert main(["services", "add", "./side", "--yes"]) == 2
+    assert "is a broken link to ../.env" in " ".join(capsys.readouterr().err.split())
