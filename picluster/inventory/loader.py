@@ -28,6 +28,7 @@ from picluster.inventory.toml.syntax import normalize_toml_text, parse_toml
 from picluster.inventory.value_reader import Findings, Table, check_name
 
 HIGHEST_EPOCH = 2**32 - 1
+LOGIN_SECTIONS = ("cluster", "network", "access", "nodes", "quorum")
 
 
 def load(text: str, source: str) -> Inventory:
@@ -47,7 +48,7 @@ def load_nodes(text: str, source: str) -> Inventory | None:
     apps = content.get("apps")
     if not isinstance(apps, dict) or any(isinstance(keys, dict) and "from" in keys for keys in apps.values()):
         return None
-    sections = {key: content[key] for key in ("cluster", "network", "access", "nodes", "quorum") if key in content}
+    sections: dict[str, object] = {key: content[key] for key in LOGIN_SECTIONS if key in content}
     return _read_sections(Table(Findings(source, text, collect_inventory_keys()), sections), ())
 
 
