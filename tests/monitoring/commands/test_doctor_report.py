@@ -126,7 +126,7 @@ def test_with_an_invalid_inventory_it_has_no_sentences_since_some_secrets_are_un
     findings = (bad("failed with hunter2", "", "", "pi1"),)
     evidence = Evidence([ExaminedNode("pi1", TRIXIE)], read_inventory(inventory_path))
     text = build_report_text(broken, evidence, [Diagnosis(Check("a check", "boards", "why", list), findings)], {})
-    assert ("✗ a check node=pi1: left out" in text, "failed with" in text) == (True, False)
+    assert ("✗ a check node=pi1: omitted" in text, "failed with" in text) == (True, False)
     command, options = parse_line("doctor", ["--report"])
     assert command.tolerates_mistakes(options)
 
