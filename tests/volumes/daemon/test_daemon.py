@@ -64,7 +64,7 @@ def test_after_a_power_cut_the_other_goes_on_and_the_first_one_follows(house):
     house.boot("pi1")
     until(lambda: any("b" in copy for copy in house.disks["pi1"].copies.values()))
     house.until_current("pi1", "pi2")
-    assert house.disks["pi1"].live is None
+    until(lambda: house.disks["pi1"].live is None)  # that follows the arrival of the snapshot
     assert any("beyond" in kept for kept in house.disks["pi1"].kept)
     until(lambda: house.last_seconds == ["pi1"])
     assert not house.kept, "the phone stays silent about what a power cut may cost"
