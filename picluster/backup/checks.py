@@ -31,7 +31,7 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
     if inventory.backup is None:
         names = join_with_and(dict.fromkeys(service.app_name for service in services))
         yield hint(
-            f"the data of {names} has no backup", f'Add [backup] with to = "{inventory.nodes[-1].name}" to the inventory'
+            f"the data of {names} is not backed up", f'Add [backup] with to = "{inventory.nodes[-1].name}" to the inventory'
         )
         return
     records_by_node = {patient.node: _read_node_records(patient)[0] for patient in evidence.patients}
@@ -44,7 +44,7 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
     for place, damage in damages.items():
         yield warning(f"the backups at {place} failed their check", damage)
     if inventory.backup.node and not inventory.backup.also:
-        fix = 'A surge, fire or theft could take it all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
+        fix = 'A surge, fire or theft could destroy them all. Add also = "rest:https://nas.lan/home" or a disk to [backup]'
         yield hint("every copy of the data and every backup is on these Pis", fix)
     now_s = median_low([patient.asked_s or patient.facts.clock_s for patient in evidence.patients] or [0.0])
     views = [view for patient in evidence.patients if patient.snapshot for view in patient.snapshot.services]
@@ -64,7 +64,7 @@ def check_backups(evidence: Evidence) -> Iterator[Finding]:
             text = f"the last backup of {service.app_name} to {inventory.backup.also} failed: {failure}"
             yield warning(text, "Then try again", f"picluster backup {service.app_name}{inventory_option}")
         if _has_data_only_on_backup_node(inventory, service) and not inventory.backup.also:
-            text = f"the backup of {service.app_name} is on the node that has its data, {inventory.backup.node}"
+            text = f"the backup of {service.app_name} is on the same node as its data, {inventory.backup.node}"
             yield warning(text, "If that card fails, both are lost. Set another node, or a disk, in [backup]")
 
 
@@ -78,7 +78,7 @@ def _judge_service_record(name: str, record: Record, now_s: float, inventory_opt
     if record.failure:
         yield warning(f"the last backup of {name} failed: {record.failure}", "Then try again", command)
     elif not record.backed_up_s:
-        yield warning(f"{name} has no backup yet", "The first one runs tonight; or make it now", command)
+        yield warning(f"{name} has no backup yet", "The first one runs tonight. To back up now", command)
     elif age_s < -CLOCK_TOLERANCE_S:
         yield warning(f"the last backup of {name} is dated in the future", "Check the node's clock, then back up", command)
     elif age_s > LATE_S:
@@ -96,7 +96,7 @@ def _judge_service_record(name: str, record: Record, now_s: float, inventory_opt
         yield hint(text, "Test whether a restore works", f"picluster rehearse {name}{inventory_option}")
     elif not record.rehearsed_well:
         yield warning(
-            f"{name} would not run with its restored data: {record.rehearsal}",
+            f"{name} failed to run with its restored data: {record.rehearsal}",
             "",
             f"picluster rehearse {name}{inventory_option}",
         )
@@ -121,4 +121,4 @@ def _read_node_records(patient: ExaminedNode) -> tuple[dict[str, Record], dict[s
     return read_records((file and file.content) or b"")
 
 
-PART = Checks((Check("backups", "services", "a file that is deleted here is deleted in every copy", check_backups),))
+PART = Checks((Check("backups", "services", "deleting a file here deletes it from every copy", check_backups),))

@@ -65,7 +65,10 @@ class RepositoryRepair:
         versions = self._job.list_all_versions()
         lost_ids = {version.id for version in versions if error and not self._is_whole(version)}
         if error and not lost_ids:
-            fix = "If others use it too, see restic check. Otherwise move it aside and run picluster backup --new-repository"
+            fix = (
+                "If the repository is shared, run restic check. "
+                "Otherwise, move it aside and run picluster backup --new-repository"
+            )
             raise BackupError(f"{self._job.place} has damage outside of picluster's versions. {fix}")
         for change, needs_tag in (("add", True), ("remove", False)):
             if ids := [version.id for version in versions if (version.id in lost_ids) is needs_tag != version.damaged]:

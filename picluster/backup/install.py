@@ -93,7 +93,7 @@ def _list_repository_resources(context: NodeContext) -> Iterator[Resource]:
         AGENT,
         AUTHORIZED_KEYS,
         authorized_keys.encode(),
-        meaning="it keeps the backups, which the other Pis send to it",
+        meaning="it stores the backups from the other Pis",
     )
     yield Directory(AGENT, REPOSITORY, 0o700, f"{ACCOUNT}:{ACCOUNT}")
     yield from _split_into_files(PAPER_FILES, material.cluster, f"{ACCOUNT}:{ACCOUNT}")

@@ -51,14 +51,16 @@ def read_backup(section: Table | None, nodes: Sequence[str], services: Sequence[
     if also and (also == to or Backup(also).node):
         fix = 'Use a disk such as "/mnt/usb", or a restic repository such as "rest:https://nas.lan/home"'
         section.add(
-            "also", f"{quote_value(also)} is {'the first place too' if also == to else 'not a disk or a server'}", fix
+            "also",
+            f"{quote_value(also)} is {'already the first destination' if also == to else 'not a disk or a server'}",
+            fix,
         )
     elif also:
         _check_target(section, "also", also, nodes)
     _warn_of_places(section, {"to": to or "", "also": also}, services)
     at = section.read_string("at", quote_value(DEFAULTS.at)) or DEFAULTS.at
     if not TIME_OF_DAY.fullmatch(at):
-        section.add("at", f"{quote_value(at)} is not a time of day", f"Use one such as {quote_value(DEFAULTS.at)}")
+        section.add("at", f"{quote_value(at)} is not a time of day", f"Use a time such as {quote_value(DEFAULTS.at)}")
     days, weeks, months = (
         section.read_integer(key, minimum, MOST_VERSIONS, default)
         for key, minimum, default in (
@@ -87,18 +89,20 @@ def _check_target(section: Table, key: str, target: str, nodes: Sequence[str]) -
             section.add(key, f"{quote_value(target)} is not a node", suggest_option(target, nodes))
     elif target.startswith("/"):
         if not is_path(target) or not target.strip("/"):
-            section.add(key, f"{quote_value(target)} is not a directory path", 'Use one such as "/mnt/usb"')
+            section.add(key, f"{quote_value(target)} is not a directory path", 'Use a path such as "/mnt/usb"')
     elif kind not in KINDS or not rest or not target.isprintable() or " " in target:
         fix = 'Use a node, a directory such as "/mnt/usb", or a restic repository such as "rest:https://nas.lan/home"'
-        section.add(key, f"{quote_value(target)} is not a place for backups", fix)
+        section.add(key, f"{quote_value(target)} is not a valid backup destination", fix)
     elif (host := _parse_netloc(rest)) is None:
-        section.add(key, f"{quote_value(target)} has no valid host", "Write an IPv6 address in brackets, such as [fd00::1]")
+        section.add(key, f"{quote_value(target)} has no valid host", "Put an IPv6 address in brackets, such as [fd00::1]")
     elif ":" in host.rpartition("@")[0] or (kind == "rest" and UNESCAPED_LOGIN.match(rest)):
         fix = "Remove it here, and put it in RESTIC_REPOSITORY=… in backup/environment in the secrets folder"
         section.add(key, "it contains a password, and every node has a copy of this file", fix)
     elif not REPOSITORY_FORMS[kind][0].fullmatch(rest):
         section.warn(
-            key, "restic cannot read this place", f"Use one such as {quote_value(f'{kind}:{REPOSITORY_FORMS[kind][1]}')}"
+            key,
+            "restic cannot parse this destination",
+            f"Use a form such as {quote_value(f'{kind}:{REPOSITORY_FORMS[kind][1]}')}",
         )
 
 

@@ -189,7 +189,8 @@ class BackupJob:
             notes.append(f"this version is marked: {', '.join(doubts)}. If data is missing, restore an earlier one")
         if earlier_versions and earlier_versions[-1].time_s > read_s + CLOCK_TOLERANCE_S:
             notes.append(
-                f"the previous version has a later date: the clock of {dependencies.name} is wrong, or a clock was then"
+                f"the previous version has a later date: the clock of {dependencies.name} is wrong now, or a clock "
+                "was wrong then"
             )
         total_bytes = int(summary.get("total_bytes_processed", 0))
         for path in paths:
@@ -381,8 +382,8 @@ class BackupJob:
         except NoRepositoryError as error:
             if self.place not in places and (places or not dependencies.has_backups()):
                 return {}
-            fix = "Bring it back, or create an empty one with picluster backup --new-repository"
-            raise BackupError(f"the repository at {self.place} is gone, with all its versions. {fix}") from error
+            fix = "Put it back, or create an empty one with picluster backup --new-repository"
+            raise BackupError(f"the repository at {self.place} is missing, along with all its versions. {fix}") from error
         if self.place not in places:
             dependencies.write_place(self.place, PlaceRecord())
         snapshots_by_key: dict[tuple[str, str], list[Message]] = {}

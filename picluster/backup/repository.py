@@ -32,7 +32,7 @@ ERRORS = (
     (
         r"\(40[13]\)|Unauthorized|Forbidden|Access ?Denied|Access Key Id|request signature",
         BackupError,
-        "{place} refuses the login",
+        "{place} rejected the login",
         "Check backup/environment in the secrets folder, and run picluster up",
     ),
     (
@@ -40,7 +40,7 @@ ERRORS = (
         "unable to open config file.*(no such file|does not exist|not ?found)",
         NoRepositoryError,
         "{place} has no backups yet",
-        "picluster backup makes the first one",
+        "Run picluster backup to create the first one",
     ),
     (
         "config or key .* is damaged",
@@ -48,12 +48,12 @@ ERRORS = (
         "the key of the repository at {place} is damaged, so nothing in it can be read",
         "Move its directory aside, then run picluster backup --new-repository",
     ),
-    ("repository is already locked", RepositoryBusyError, "another node works on {place}", "Try again in some minutes"),
+    ("repository is already locked", RepositoryBusyError, "another node is using {place}", "Try again in a few minutes"),
     (
         "wrong password",
         BackupError,
-        "the repository at {place} was made with another password",
-        "Put that one back into backup/password in the secrets folder, and run picluster up; or set another destination",
+        "the repository at {place} was created with a different password",
+        "Put that password in backup/password in the secrets folder and run picluster up, or set another destination",
     ),
     (
         "no space left|SSH_FX_FAILURE|disk quota",
@@ -65,19 +65,19 @@ ERRORS = (
         "Host key verification failed",
         BackupError,
         "{place} has an unknown or changed host key",
-        "Run picluster up, which compares it",
+        "Run picluster up to check the key",
     ),
     (
         "Permission denied",
         BackupError,
-        "{place} refuses the login or the file",
-        "Run picluster up, which repairs the keys and permissions",
+        "{place} rejected the login or denied access to a file",
+        "Run picluster up to repair the keys and permissions",
     ),
     (
         "Connection refused|timed out|i/o timeout|No route to host|unreachable"
         "|Connection closed|Could not resolve|no such host",
         BackupError,
-        "{place} does not answer",
+        "{place} is not responding",
         "Check that it is on, then run picluster backup",
     ),
     (
@@ -181,4 +181,4 @@ def explain_restic_error(error_output: str, place: str) -> BackupError:
                 if isinstance(error, DamagedRepositoryError):
                     error.files = frozenset(re.findall(r"\b[0-9a-f]{64}\b", "\n".join(filter(_is_fault, lines))))
                 return error
-    return BackupError(f"restic failed at {place}: {'; '.join(lines[-3:]) or 'it said nothing'}")
+    return BackupError(f"restic failed at {place}: {'; '.join(lines[-3:]) or 'no error message'}")

@@ -65,10 +65,10 @@ def choose_target_volumes(service: Service, version: Version, into: Mapping[str,
         option = f"--into {unassigned_paths[0]}="
         fix = f"Choose its volume with {option}{free_volumes[0].name}, or skip it with {option}"
         raise DoesNotFitError(
-            f"this version has {unassigned_paths[0]}, which is not a volume of {service.name} any more. {fix}"
+            f"this version has {unassigned_paths[0]}, which is no longer a volume of {service.name}. {fix}"
         )
     if not targets:
-        raise DoesNotFitError(f"nothing of this version goes into a volume of {service.name}. Extract it with --to DIR")
+        raise DoesNotFitError(f"nothing in this version maps to a volume of {service.name}. Extract it with --to DIR")
     return targets
 
 
@@ -157,7 +157,7 @@ class Restorer:
         """
         targets = {volume.path: volume for volume in plan.targets.values()}
         undo_plan = replace(self._measure_by_reading(self._job.list_versions([service])[-1], list(targets)), targets=targets)
-        self._require_fit_when_emptied(service, undo_plan, "the current data, in case of a rollback,")
+        self._require_fit_when_emptied(service, undo_plan, "rolling back to the current data")
         return undo_plan
 
     def clear_volumes(self, plan: RestorePlan) -> None:
@@ -215,7 +215,7 @@ class Restorer:
             if (size := sum(plan.bytes[path] for path in paths)) > (room := self._data.measure_room_without(volumes)):
                 volume_paths = " and ".join(volume.path for volume in volumes)
                 free_space = _format_megabytes(room)
-                problem = f"{subject} needs {_format_megabytes(size)} in {volume_paths}, where {free_space} would be free"
+                problem = f"{subject} needs {_format_megabytes(size)} in {volume_paths}, but only {free_space} would be free"
                 extract_command = f"picluster restore {service.name} --to DIR"
                 raise DoesNotFitError(f"{problem}. {advise_on_room(volumes[0])}; or extract it elsewhere: {extract_command}")
 

@@ -65,7 +65,7 @@ def prepare_backup_material(
         password_words = read_private_text(directory / "password").split()
         if len(password_words) != 2:
             raise PiclusterError(
-                f"{directory / 'password'} has {len(password_words)} words, expected the two that picluster wrote there"
+                f"{directory / 'password'} has {len(password_words)} words instead of the two that picluster generated"
             )
         environment = _read_private_environment(directory / "environment") if (directory / "environment").exists() else ""
         encrypted_archive = makers.encrypt(_pack_cluster_files(inventory, inventory_path, secrets), " ".join(password_words))
@@ -73,9 +73,9 @@ def prepare_backup_material(
             largest = max(
                 _list_archive_entries(inventory, inventory_path, secrets).values(), key=lambda file: file.stat().st_size
             )
-            problem = f"the inventory, its files and its secrets take {len(encrypted_archive) // 1024} KiB in a backup"
-            limit_text = f"at most {MOST_PARTS * MAX_INLINE_BYTES // 1024} KiB fit"
-            raise PiclusterError(f"{problem}, and {limit_text}. Move large files elsewhere, such as {largest}")
+            problem = f"the inventory, its files and its secrets take up {len(encrypted_archive) // 1024} KiB in a backup"
+            limit_text = f"the limit is {MOST_PARTS * MAX_INLINE_BYTES // 1024} KiB"
+            raise PiclusterError(f"{problem}, but {limit_text}. Move large files elsewhere, such as {largest}")
         return BackupMaterial(
             password=f"{password_words[0]}\n".encode(),
             key=read_private_text(directory / "key").encode(),

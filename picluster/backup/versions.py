@@ -279,7 +279,7 @@ def find_version(versions: Iterable[Version], service: str, until_s: float | Non
     if candidates:
         return candidates[-1]
     if not service_versions:
-        raise BackupError(f"there is no backup of {service} yet. Make one: picluster backup {service}")
+        raise BackupError(f"there is no backup of {service} yet. Create one: picluster backup {service}")
     oldest = datetime.fromtimestamp(service_versions[0].time_s).astimezone()
     raise BackupError(f"there is no version of {service} from that time; the oldest is from {oldest:%Y-%m-%d %H:%M}")
 

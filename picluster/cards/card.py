@@ -58,11 +58,11 @@ class Wifi:
     def __post_init__(self) -> None:
         """Raise ImageError if the network's name or passphrase is not valid. The message does not contain the secret."""
         if not 1 <= len(self.ssid.encode(errors="surrogatepass")) <= SSID_BYTES or not _is_valid_text(self.ssid):
-            raise ImageError(f"the Wi-Fi name {self.ssid[:SSID_BYTES]!r} is not 1 to {SSID_BYTES} bytes of UTF-8")
+            raise ImageError(f"the Wi-Fi name {self.ssid[:SSID_BYTES]!r} must be 1 to {SSID_BYTES} bytes of UTF-8")
         if self.secret is not None and not PASSPHRASE.fullmatch(self.secret):
-            valid_forms = "8 to 63 characters of ASCII, or 64 hexadecimal digits"
+            valid_forms = "8 to 63 ASCII characters, or 64 hexadecimal digits"
             raise ImageError(
-                f"the passphrase of the Wi-Fi {self.ssid!r} is not {valid_forms}. Check for extra spaces or lines"
+                f"the Wi-Fi passphrase for {self.ssid!r} must be {valid_forms}. Check for extra spaces or lines"
             )
 
 
@@ -100,8 +100,8 @@ class Card:
     def __post_init__(self) -> None:
         """Raise ImageError if a value would not be valid in the card's files."""
         for label, value, pattern in (
-            ("name of a cluster", self.cluster, NAME),
-            ("name of a node", self.node, NAME),
+            ("cluster name", self.cluster, NAME),
+            ("node name", self.node, NAME),
             ("login", self.user, USER),
             ("public key", self.authorized_key.strip(), PUBLIC_KEY),
             ("public host key", self.host_key.public.strip(), PUBLIC_KEY),
@@ -110,13 +110,15 @@ class Card:
             ("time zone", self.time_zone or "UTC", TIME_ZONE),
         ):
             if not pattern.fullmatch(value):
-                raise ImageError(f"{value[:80]!r} is not valid as the {label} of a card")
+                raise ImageError(f"{value[:80]!r} is not a valid {label} for a card")
         if not PRIVATE_KEY.fullmatch(self.host_key.private):
-            raise ImageError(f"the private host key for {self.node} is not in OpenSSH's format. Delete it to make a new one")
+            raise ImageError(
+                f"the private host key for {self.node} is not in OpenSSH's format. Delete it to generate a new one"
+            )
         if self.user == "root":
             raise ImageError("a card's user cannot be root. Set another user in [access]")
         if self.wifi is not None and self.wifi_country is None:
-            raise ImageError("Wi-Fi stays off on a Pi without a country. Set wifi_country in [system]")
+            raise ImageError("a Pi keeps Wi-Fi off until a country is set. Set wifi_country in [system]")
 
 
 @frozen_dataclass

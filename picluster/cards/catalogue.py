@@ -116,7 +116,7 @@ def find_newest_release(recipe: Recipe, source: str, download: Download) -> Rele
     releases = main_list.find_releases(recipe) or _search_linked_lists(recipe, main_list, download)
     if not releases:
         raise ImageError(
-            f"{recipe.key} is not in the list {source}: no address matches {recipe.listed_as}. "
+            f"{recipe.key} is not in the list {source}: no URL matches {recipe.listed_as}. "
             "`picluster image list` shows the available recipes"
         )
     release = releases[0]
@@ -136,7 +136,7 @@ def check_address(url: str, *, plain: bool = False) -> str:
     except ValueError:
         is_well_formed = None
     if not is_well_formed or parts.username is not None or parts.scheme not in ({"https", "http"} if plain else {"https"}):
-        raise ImageError(f"cannot download from {_make_printable(url)}: expected an address that begins with https://")
+        raise ImageError(f"cannot download from {_make_printable(url)}: expected a URL that starts with https://")
     return url
 
 

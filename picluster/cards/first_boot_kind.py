@@ -56,7 +56,7 @@ def detect_mechanism(files: Mapping[str, bytes]) -> Mechanism:
     has_cloud_init_files = USER_DATA in files and META_DATA in files
     if has_cloud_init_files and FIRST_BOOT in parameters:
         raise ImageError(
-            f"this image has two mechanisms for customisation ({describe_boot_files(files)}). Use an official image"
+            f"this image has two customisation mechanisms ({describe_boot_files(files)}). Use an official image"
         )
     if has_cloud_init_files:
         return Mechanism.UBUNTU if UBUNTU_ROOT in parameters else Mechanism.CLOUD_INIT

@@ -37,14 +37,14 @@ def locate_boot_partition(first_sector: bytes) -> BootPartition:
     Raises ImageError if there is no MBR, or the partition is not FAT.
     """
     if len(first_sector) < SECTOR or first_sector[SECTOR - len(MBR_SIGNATURE) : SECTOR] != MBR_SIGNATURE:
-        raise ImageError("this is not an SD card image: it has no partition table. Is it complete, and decompressed?")
+        raise ImageError("this is not an SD card image: it has no partition table. Is it complete and decompressed?")
     kind = first_sector[TABLE_OFFSET + 4]
     start_sector, sectors = struct.unpack_from("<II", first_sector, TABLE_OFFSET + 8)
     if kind == GPT_PROTECTIVE_TYPE:
-        raise ImageError("this image has a GPT partition table, expected an MBR. Use an image for Pis")
+        raise ImageError("this image has a GPT partition table instead of an MBR. Use a Raspberry Pi image")
     if kind not in FAT_TYPES or start_sector == 0 or sectors == 0:
         description = f"type {kind:#04x}, {sectors} sectors from sector {start_sector}"
         raise ImageError(
-            f"the first partition of this image is not FAT ({description}): a Pi cannot boot it. Use one for Pis"
+            f"the first partition of this image is not FAT ({description}), so a Pi cannot boot it. Use a Raspberry Pi image"
         )
     return BootPartition(start_sector * SECTOR, sectors * SECTOR)

@@ -32,10 +32,10 @@ def find_stray_characters(secret: str) -> StrayCharacters | None:
     descriptions = []
     rest = secret
     if label := LABEL.fullmatch(rest):
-        descriptions.append(f"{label['label']}= before it")
+        descriptions.append(f"{label['label']}= in front of it")
         rest = label["rest"]
     if rest != rest.strip():
-        descriptions.append("a space at its start or end")
+        descriptions.append("a leading or trailing space")
         rest = rest.strip()
     if len(rest) > 2 and rest[0] + rest[-1] in QUOTES:
         descriptions.append("quotes around it")

@@ -67,9 +67,9 @@ class Recipe:
         detected_mechanism = detect_mechanism(files)
         if detected_mechanism is not self.mechanism:
             raise ImageError(
-                f"{self.key} expects an image that is customised by {self.mechanism.value}, this one is by "
+                f"{self.key} expects an image customised by {self.mechanism.value}, but this one uses "
                 f"{detected_mechanism.value} ({describe_boot_files(files)}). "
-                "Use the right recipe, or the image as a local file"
+                "Use the right recipe, or pass the image as a local file"
             )
         return detected_mechanism
 
@@ -100,6 +100,6 @@ def _check_keys(table: Mapping[str, Any], source: str) -> None:
         raise ImageError(f"{source}: {', '.join(bad_keys)}: unknown, missing, or of the wrong type")
     unknown_boards = [str(board) for board in table["boards"] if board not in BOARDS]
     if unknown_boards or not table["boards"]:
-        raise ImageError(f"{source}: boards: {', '.join(unknown_boards) or 'none'}; known are {', '.join(BOARDS)}")
+        raise ImageError(f"{source}: boards: {', '.join(unknown_boards) or 'none'}; valid values: {', '.join(BOARDS)}")
     if table["architecture"] not in ARCHITECTURES:
-        raise ImageError(f"{source}: architecture: known are {', '.join(ARCHITECTURES)}")
+        raise ImageError(f"{source}: architecture: must be one of {', '.join(ARCHITECTURES)}")

@@ -142,7 +142,7 @@ def require_writable_disk(all_disks: Collection[Disk], path: str) -> Disk:
                 raise ImageError(f"{path} cannot be written: {disk.refusal}")
             return disk
         if any(part.path == path for part in disk.parts):
-            raise ImageError(f"{path} is part of {disk.path}. A card is written as a whole: use {disk.path}")
+            raise ImageError(f"{path} is part of {disk.path}. Specify the whole card: {disk.path}")
     writable_paths = ", ".join(disk.path for disk in all_disks if not disk.refusal) or "none"
     raise ImageError(f"no disk {path} found. Writable disks: {writable_paths}")
 
@@ -284,7 +284,7 @@ def _refuse_swap_disk(disk_entry: Entry, machine: _Machine) -> str:
     """Return a reason not to write the disk if the system swaps to it, else an empty string."""
     for entry in _walk_entries(disk_entry):
         if SWAP in _get_mount_points(entry) or machine.swapped & {_get_text(entry, "path"), _get_text(entry, "kname")}:
-            return f"this system swaps to {_get_text(entry, 'path')}"
+            return f"this system uses {_get_text(entry, 'path')} for swap"
     return ""
 
 
@@ -295,7 +295,7 @@ def _refuse_pool_member(disk_entry: Entry, machine: _Machine) -> str:
         if kind in MEMBERS or kind.endswith("_member"):
             return f"{_get_text(entry, 'path')} is a member of {MEMBERS.get(kind, f'a volume ({kind})')}"
         if kind == "btrfs" and _get_text(entry, "uuid") in machine.pools:
-            return f"{_get_text(entry, 'path')} is one of several disks of a btrfs file system"
+            return f"{_get_text(entry, 'path')} is part of a multi-disk btrfs file system"
     return ""
 
 
@@ -345,7 +345,7 @@ def _refuse_built_in_disk(disk_entry: Entry, _: _Machine) -> str:
     """Return a reason not to write the disk if it is neither removable nor a loop device, else an empty string."""
     if _is_removable(disk_entry) or _get_text(disk_entry, "type") == "loop":
         return ""
-    return "it is built in: neither a card nor a USB disk"
+    return "it is an internal disk, not a card or a USB disk"
 
 
 def _refuse_other_device_type(disk_entry: Entry, _: _Machine) -> str:
@@ -369,8 +369,8 @@ def _refuse_wrong_size(disk_entry: Entry, _: _Machine) -> str:
     string."""
     size = _get_number(disk_entry, "size")
     if size < SMALLEST_CARD_BYTES:
-        return f"{format_size(size)} is too small for a system; use a card of 8 GB or more"
-    return f"{format_size(size)} is larger than any card: it is a disk" if size > LARGEST_CARD_BYTES else ""
+        return f"{format_size(size)} is too small for an OS; use a card of 8 GB or more"
+    return f"{format_size(size)} is larger than any card, so this must be a disk" if size > LARGEST_CARD_BYTES else ""
 
 
 def _refuse_large_data_disk(disk_entry: Entry, _: _Machine) -> str:

@@ -37,7 +37,7 @@ def _read_user(section: Table, default: str) -> str:
     if user is None:
         return default
     if not USER.fullmatch(user):
-        rule = "letters, digits, dots, hyphens and underscores, 32 at most, a letter or an underscore first"
-        section.add("user", f"{quote_value(user)} is not a login", f"Write the login on the card: {rule}")
+        rule = "up to 32 letters, digits, dots, hyphens and underscores, starting with a letter or underscore"
+        section.add("user", f"{quote_value(user)} is not a valid user name", f"Use the user name set on the card: {rule}")
         return default
     return user

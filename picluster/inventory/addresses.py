@@ -31,10 +31,10 @@ def _read_floating_address(name: str, section: Table, network: Network, nodes: M
         return None
     if was and (was not in nodes or nodes[was].address is None):
         section.warn(
-            "was", f"it has no effect, since there is no node {quote_value(was)} with an address", "Delete the line"
+            "was", f"it has no effect because there is no node {quote_value(was)} with an address", "Delete the line"
         )
     if (was or leads_to_sites) and address.version != 4:
-        section.add("address", "only the ports of an IPv4 address are forwarded", "Delete the keys was and sites")
+        section.add("address", "only the ports of an IPv4 address are forwarded", "Delete the keys `was` and `sites`")
     return FloatingAddress(name, address, interface, candidates, failback, was=was, leads_to_sites=leads_to_sites)
 
 
@@ -57,7 +57,7 @@ def _read_candidates(section: Table, nodes: Mapping[str, Node]) -> tuple[Candida
     )
     for name in priorities:
         if name not in nodes:
-            section.add("priorities", f"{quote_value(name)} lists no node", suggest_option(name, names))
+            section.add("priorities", f"{quote_value(name)} is not a node", suggest_option(name, names))
         elif name not in names:
             section.add("priorities", f"{name} is not a candidate", f"Add {name} to candidates, or delete its priority")
     return tuple(Candidate(name, priorities[name]) if name in priorities else Candidate(name) for name in names)
@@ -70,9 +70,9 @@ def _check_candidates(section: Table, names: tuple[str, ...], nodes: Mapping[str
         section.add("candidates", "no node may hold this address", "List a node that is not a witness, or preferably two")
     for name in names:
         if name not in nodes:
-            section.add("candidates", f"{quote_value(name)} lists no node", suggest_option(name, members))
+            section.add("candidates", f"{quote_value(name)} is not a node", suggest_option(name, members))
         elif nodes[name].role is Role.WITNESS:
-            problem = f"{name} is a witness: it votes and never holds an address"
+            problem = f"{name} is a witness: it votes but never holds an address"
             section.add("candidates", problem, f'Remove {name}, or delete role = "witness" in [nodes.{name}]')
 
 
@@ -83,21 +83,21 @@ def check_unique_addresses(
 
     Nodes on a loopback address may share it with different ports, as in a lab on one machine. A node may be the gateway.
     """
-    fix = "Give each its own address; a node needs none, since mDNS finds it"
+    fix = "Give each its own address; it is optional for a node, which mDNS can find"
     owners: dict[tuple[IPAddress, int], str] = {}
     for name, (node, section) in nodes.items():
         if node.address is None:
             continue
         endpoint = (node.address, node.port if node.address.is_loopback else 0)
         if endpoint in owners:
-            section.add("address", f"{node.address} belongs to {owners[endpoint]} already", fix)
+            section.add("address", f"{node.address} is already used by {owners[endpoint]}", fix)
         owners.setdefault(endpoint, f"node {name}")
     if gateway is not None:
         owners.setdefault((gateway, 0), "the gateway")
     for name, (address, section) in floating.items():
         endpoint = (address.address, 0)
         if endpoint in owners:
-            problem = f"{address.address} belongs to {owners[endpoint]} already"
+            problem = f"{address.address} is already used by {owners[endpoint]}"
             section.add("address", problem, "A floating address must not be in use: choose a free one")
         owners.setdefault(endpoint, f"floating address {name}")
     for name, (node, section) in nodes.items():
@@ -105,7 +105,9 @@ def check_unique_addresses(
             continue
         if (node.new_address, 0) in owners:
             section.add(
-                "new_address", f"{node.new_address} belongs to {owners[node.new_address, 0]} already", "Write a free one"
+                "new_address",
+                f"{node.new_address} is already used by {owners[node.new_address, 0]}",
+                "Choose a free address",
             )
         owners.setdefault((node.new_address, 0), f"node {name}")
 
@@ -114,5 +116,5 @@ def check_old_addresses(sections: Mapping[str, Table], inventory: Inventory) -> 
     """Record a mistake for each address that passes its ports on, and has a service of its own."""
     for floating in inventory.configuration.addresses:
         if (floating.was or floating.leads_to_sites) and (services := inventory.services_of(floating.name)):
-            problem = f"its ports are forwarded, so {services[0].app_name} cannot have this address"
-            sections[floating.name].add("was" if floating.was else "sites", problem, "Give that another address")
+            problem = f"its ports are forwarded, so {services[0].app_name} cannot use this address"
+            sections[floating.name].add("was" if floating.was else "sites", problem, "Give the service another address")

@@ -141,7 +141,7 @@ class _InventoryEdit:
     def add_node(self, name: str, settings: Mapping[str, Setting]) -> None:
         """Raises InventoryError if the node exists."""
         if self.inventory.node(name) is not None:
-            raise self._build_error(("nodes", name), "exists already", "Choose another name")
+            raise self._build_error(("nodes", name), "already exists", "Choose another name")
         self._editor.add_table(("nodes", name), settings)
         self._expected_content["nodes"][name] = dict(settings)
         pairs = (f"{key} = {format_toml_value(value)}" for key, value in settings.items())
@@ -173,8 +173,8 @@ class _InventoryEdit:
         for table in ("apps", "volumes"):
             for key, section in self._expected_content.get(table, {}).items():
                 if name in section.get("nodes", ()):
-                    fix = "Set another node there, and run `picluster up` first"
-                    raise self._build_error((table, key, "nodes"), f"{name} has the data of {key}", fix)
+                    fix = "List another node there and run `picluster up` first"
+                    raise self._build_error((table, key, "nodes"), f"{name} stores the data of {key}", fix)
         for address, section in self._expected_content.get("addresses", {}).items():
             path = ("addresses", address)
             if name in section.get("candidates", ()):
@@ -191,7 +191,7 @@ class _InventoryEdit:
         joining = [name for name in voters if name not in old_voters]
         leaving = [name for name in old_voters if name not in voters]
         if len(joining) + len(leaving) > 1:
-            problem = f"{' and '.join([*joining, *leaving])} cannot be changed at once"
+            problem = f"{' and '.join([*joining, *leaving])} cannot be changed at the same time"
             raise self._build_error(VOTERS, problem, "Add or remove one voter at a time, and run `picluster up` in between")
         if not joining and not leaving:
             return
@@ -257,5 +257,7 @@ def _verify_edit(
         content = {}
     if content != expected_content:
         problem = "this section has a layout that cannot be edited safely"
-        raise InventoryError([Mistake(source, None, key, problem, f"Add these manually: {', '.join(manual_steps)}")])
+        raise InventoryError(
+            [Mistake(source, None, key, problem, f"Make these changes manually: {', '.join(manual_steps)}")]
+        )
     return editor.text

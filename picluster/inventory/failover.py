@@ -52,13 +52,13 @@ def _check_timers_fit(failover: Table, timing: Timing, preset: str) -> None:
     if timing.renewal_ms > timing.longest_renewal_ms:
         problem = f"a lease of {timing.lease_ms} ms is too short for renewals every {timing.renewal_ms} ms"
         enough_ms = -(-timing.renewal_ms * 5 // 2)
-        fix = f"Write renewal_ms = {timing.longest_renewal_ms} or less, or lease_ms = {enough_ms} or more"
+        fix = f"Set renewal_ms = {timing.longest_renewal_ms} or less, or lease_ms = {enough_ms} or more"
         record_conflict("renewal_ms", "lease_ms", problem, fix)
     if timing.retry_ms > timing.renewal_ms:
         problem = f"a retry after {timing.retry_ms} ms comes later than the next renewal, after {timing.renewal_ms} ms"
-        fix = f"Write retry_ms = {timing.renewal_ms} or less, but more than a round trip"
+        fix = f"Set retry_ms = {timing.renewal_ms} or less, but more than a round trip"
         record_conflict("retry_ms", "renewal_ms", problem, fix)
     if timing.rank_step_ms > step_ms:
         problem = f"steps of {timing.rank_step_ms} ms between candidates are too large for a lease of {timing.lease_ms} ms"
-        fix = f"Write rank_step_ms = {step_ms} or less, but more than two round trips"
+        fix = f"Set rank_step_ms = {step_ms} or less, but more than two round trips"
         record_conflict("rank_step_ms", "lease_ms", problem, fix)

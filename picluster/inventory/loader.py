@@ -134,7 +134,7 @@ def _refuse_inline_tables(findings: Findings, text: str, kinds: set[str]) -> Non
     for statement in scan_statements(text):
         kind, *names = statement.path
         if kind in kinds and not names and statement.header is not None:
-            findings.add(statement.path, "apps cannot add to a table in braces", f"Write sections such as [{kind}.NAME]")
+            findings.add(statement.path, "apps cannot add to an inline table", f"Use sections such as [{kind}.NAME]")
 
 
 def _remove_apps(text: str) -> str:

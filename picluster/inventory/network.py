@@ -50,7 +50,7 @@ class Network:
         key."""
         if address.is_loopback or address.is_link_local:
             problem = (
-                "a loopback address, which no other machine reaches" if address.is_loopback else "valid on one link only"
+                "a loopback address, which no other machine can reach" if address.is_loopback else "valid on one link only"
             )
             section.add(key, f"{address} is {problem}", "Use a free address in the subnet, outside the DHCP range")
             return False
@@ -79,7 +79,7 @@ def read_interface(section: Table, default: str) -> str:
         section.add(
             "interface",
             f"{quote_value(interface)} is not an interface name",
-            'Use one that "ip link" shows, such as "eth0" or "wlan0"',
+            'Use a name from "ip link", such as "eth0" or "wlan0"',
         )
     return interface
 
@@ -96,17 +96,17 @@ def parse_subnet(section: Table, key: str, text: str) -> IPNetwork | None:
         # An address may have a zone, `%eth0`, but a subnet must not; ipaddress would accept it.
         interface = ipaddress.ip_interface("" if "%" in text else text)
     except ValueError:
-        section.add(key, f"{quote_value(text)} is not a subnet", f"Use one such as {EXAMPLE_SUBNET}")
+        section.add(key, f"{quote_value(text)} is not a subnet", f"Use a subnet such as {EXAMPLE_SUBNET}")
         return None
     if "/" not in text:
         section.add(
             key,
-            f"{quote_value(text)} lacks its prefix length",
-            f"Use one such as {EXAMPLE_SUBNET}; home networks usually have /24",
+            f"{quote_value(text)} is missing its prefix length",
+            f"Use a subnet such as {EXAMPLE_SUBNET}; home networks usually have /24",
         )
         return None
     if interface.ip != interface.network.network_address:
-        section.add(key, f"{quote_value(text)} is an address, not a subnet", f"Write {quote_value(str(interface.network))}")
+        section.add(key, f"{quote_value(text)} is an address, not a subnet", f"Use {quote_value(str(interface.network))}")
     return interface.network
 
 
@@ -114,11 +114,11 @@ def _is_unicast(section: Table, key: str, address: IPAddress) -> bool:
     """Return whether the address can be that of a single machine. If not, record a mistake at the key."""
     mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
     if mapped is not None:
-        section.add(key, f"{address} is an IPv4 address in IPv6 notation", f"Write {quote_value(str(mapped))}")
+        section.add(key, f"{address} is an IPv4 address in IPv6 notation", f"Use {quote_value(str(mapped))}")
     elif address.is_multicast:
         section.add(key, f"{address} is a multicast address", "Use a valid host address")
     elif address.is_unspecified or address == ipaddress.IPv4Address("255.255.255.255"):
-        section.add(key, f"no machine can have {address}", "Use a valid host address")
+        section.add(key, f"{address} cannot be assigned to a machine", "Use a valid host address")
     else:
         return True
     return False
@@ -128,7 +128,7 @@ def _is_host_in_subnet(section: Table, key: str, address: IPAddress, subnet: IPN
     """Return whether the address is a usable host address of the subnet. If not, record a mistake at the key."""
     if address.version != subnet.version:
         problem = f"{address} is an IPv{address.version} address, but network.subnet {subnet} is IPv{subnet.version}"
-        section.add(key, problem, f"Use an address in {subnet}, or make network.subnet an IPv{address.version} one")
+        section.add(key, problem, f"Use an address in {subnet}, or set network.subnet to an IPv{address.version} subnet")
     elif address not in subnet:
         problem = f"{address} is outside network.subnet {subnet}"
         section.add(
@@ -138,13 +138,13 @@ def _is_host_in_subnet(section: Table, key: str, address: IPAddress, subnet: IPN
         )
     elif subnet.num_addresses > 2 and address == subnet[0]:
         role = (
-            "stands for the subnet itself"
+            "is the address of the subnet itself"
             if subnet.version == 4
-            else "belongs to every router of the subnet (RFC 4291 section 2.6.1)"
+            else "is reserved for the subnet's routers (RFC 4291 section 2.6.1)"
         )
-        section.add(key, f"{address} {role}", f"Write a higher one, such as {subnet[2]}")
+        section.add(key, f"{address} {role}", f"Use a higher address, such as {subnet[2]}")
     elif subnet.num_addresses > 2 and subnet.version == 4 and address == subnet[-1]:
-        section.add(key, f"{address} is the broadcast address of {subnet}", f"Write a lower one, such as {subnet[-2]}")
+        section.add(key, f"{address} is the broadcast address of {subnet}", f"Use a lower address, such as {subnet[-2]}")
     else:
         return True
     return False

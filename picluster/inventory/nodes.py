@@ -25,9 +25,9 @@ def read_nodes(sections: Mapping[str, Table], network: Network, access: Access, 
     """Read all sections `[nodes.NAME]`, and return the nodes by name in the order of the file. Mistakes are recorded, not
     raised; having no node or too many is recorded on `root`, the file's top-level table."""
     if not sections:
-        root.add("nodes", "no node is named", "Add a section such as [nodes.pi1] for each Pi; it may be empty")
+        root.add("nodes", "no nodes are defined", "Add a section such as [nodes.pi1] for each Pi; it may be empty")
     if len(sections) > MOST_NODES:
-        root.add("nodes", f"{len(sections)} nodes are too many", f"Use at most {MOST_NODES}, or make two clusters")
+        root.add("nodes", f"{len(sections)} nodes is too many", f"Use at most {MOST_NODES}, or create two clusters")
     nodes = {name: _read_node(name, section, network, access) for name, section in sections.items()}
     _check_boards_differ(sections, nodes)
     return nodes
@@ -83,7 +83,7 @@ def _read_serial(section: Table) -> str | None:
     if serial is None:
         return None
     if not SERIAL.fullmatch(serial):
-        fix = f"Write the content of /proc/device-tree/serial-number on that Pi, such as serial = {example}"
+        fix = f"Use the contents of /proc/device-tree/serial-number on that Pi, such as serial = {example}"
         section.add("serial", f"{quote_value(serial)} is not a serial number", fix)
         return None
     return serial.lower().removeprefix("0x")
@@ -101,9 +101,9 @@ def _read_mac(section: Table) -> str | None:
         digits = re.sub(r"[^0-9a-f]", "", mac)
         corrected = quote_value(":".join(re.findall("..", digits))) if len(digits) == MAC_DIGITS else ""
         fix = (
-            f"Write mac = {corrected}"
+            f"Set mac = {corrected}"
             if corrected
-            else f"Use the one that `ip link` shows on that Pi, such as mac = {example}"
+            else f"Use the address that `ip link` shows on that Pi, such as mac = {example}"
         )
         section.add("mac", f"{quote_value(text)} is not a MAC address", fix)
         return None
@@ -119,7 +119,9 @@ def _read_label(section: Table, key: str, example: str) -> str | None:
     if label is None or (label.strip() and label.isprintable() and len(label) <= LONGEST_LABEL):
         return label
     section.add(
-        key, f"{quote_value(label)} is not a name", f"Write {key} = {quote_value(example)}, the same for all nodes on it"
+        key,
+        f"{quote_value(label)} is not a valid name",
+        f"Set {key} = {quote_value(example)}, using the same name for all nodes that share it",
     )
     return None
 
@@ -128,7 +130,7 @@ def _check_boards_differ(sections: Mapping[str, Table], nodes: Mapping[str, Node
     """Record a mistake for each serial number and each MAC that two nodes have."""
     serials = {name: node.serial for name, node in nodes.items() if node.serial is not None}
     macs = {name: node.mac for name, node in nodes.items() if node.mac is not None}
-    hint = "Every board has its own: on that Pi, see"
+    hint = "Every board has its own. On that Pi, check"
     _report_duplicates(sections, "serial", "serial number", serials, f"{hint} /proc/device-tree/serial-number")
     _report_duplicates(sections, "mac", "MAC", macs, f"{hint} `ip link`")
 

@@ -47,7 +47,7 @@ def read_power(section: Table) -> Power | None:
     if kind is None:
         return None
     if kind not in KINDS:
-        power.add("kind", f"{quote_value(kind)} is not known here", suggest_option(kind, tuple(KINDS)))
+        power.add("kind", f"{quote_value(kind)} is not a valid value", suggest_option(kind, tuple(KINDS)))
         return None
     _refuse_foreign_keys(power, kind)
     match kind:
@@ -74,7 +74,7 @@ def _read_plug(power: Table, kind: PlugKind) -> Plug | None:
         power.add(
             "host",
             f"{quote_value(host)} is neither an address nor a host name",
-            'Use one such as "192.168.1.41", without http://',
+            'Use a value such as "192.168.1.41", without http://',
         )
         host = None
     first_outlet, last_outlet = OUTLETS[kind]
@@ -84,8 +84,8 @@ def _read_plug(power: Table, kind: PlugKind) -> Plug | None:
     if user is not None and not USER.fullmatch(user):
         power.add(
             "user",
-            f"{quote_value(user)} is not a login",
-            "Use the one that the device asks for, without spaces or colons",
+            f"{quote_value(user)} is not a valid user name",
+            "Use the device's user name, without spaces or colons",
         )
     secret = _read_secret_name(power)
     return None if host is None else Plug(kind, host, outlet, port, user or DEFAULT_USER, secret)
@@ -118,7 +118,7 @@ def _read_fence_agent(power: Table) -> FenceAgent | None:
         power.add(
             "agent",
             f"{quote_value(agent)} is not a fence agent",
-            'Write its name, such as "fence_ipmilan", or its full path',
+            'Use the agent\'s name, such as "fence_ipmilan", or its full path',
         )
         agent = None
     options = power.read_string_table("options", '{ ip = "192.168.1.2", plug = "3" }')

@@ -41,7 +41,7 @@ def _check_voters(section: Table, voters: tuple[str, ...], nodes: Mapping[str, N
     `voters` is empty."""
     for name in voters:
         if name not in nodes:
-            section.add("voters", f"{quote_value(name)} lists no node", suggest_option(name, tuple(nodes)))
+            section.add("voters", f"{quote_value(name)} is not a node", suggest_option(name, tuple(nodes)))
     for name, node in nodes.items():
         if voters and node.role is Role.WITNESS and name not in voters:
             section.add(
@@ -55,18 +55,18 @@ def _check_voter_count(section: Table, voters: tuple[str, ...], *, by_default: b
     `by_default` says that the key is missing, so that every node votes.
     """
     count = len(voters)
-    preface = "every node votes if voters is missing, and " if by_default else ""
+    preface = "every node votes if `voters` is not set, and " if by_default else ""
     example = ", ".join(quote_value(name) for name in voters[: min(count - 1, 5) | 1])
     if not voters:
-        section.add("voters", "there are no voters", "List three or five nodes; or delete the key: then all nodes vote")
+        section.add("voters", "there are no voters", "List three or five nodes, or delete the key to let all nodes vote")
     elif count > MOST_VOTERS:
-        problem = f"{preface}{count} voters are more than allowed: each renewal waits for a majority of them"
-        section.add("voters", problem, f"List {MOST_VOTERS} at most, such as voters = [{example}]")
+        problem = f"{preface}{count} voters is too many: each renewal waits for a majority of them"
+        section.add("voters", problem, f"List at most {MOST_VOTERS}, such as voters = [{example}]")
     elif may_be_even:
         return
     elif count == 2:
         problem = f"{preface}two voters have no majority if one of them fails"
-        fix = 'Add a witness ([nodes.NAME] with role = "witness") as the third, or write two_node = "gateway"'
+        fix = 'Add a witness ([nodes.NAME] with role = "witness") as the third, or set two_node = "gateway"'
         section.add("voters", problem, fix)
     elif count % 2 == 0:
         problem = f"{preface}{count} voters tolerate no more failures than {count - 1}"
@@ -77,7 +77,7 @@ def _check_two_node(section: Table, voters: tuple[str, ...], nodes: Mapping[str,
     """Record mistakes unless `two_node` can work: two voters, neither a witness, and a gateway that is neither of them."""
     if len(voters) != 2:
         problem = f"it needs exactly two voters, but there are {len(voters)}"
-        section.add("two_node", problem, "Delete it, or name two voters")
+        section.add("two_node", problem, "Delete it, or list two voters")
         return
     witnesses = [name for name in voters if name in nodes and nodes[name].role is Role.WITNESS]
     if witnesses:
@@ -90,4 +90,4 @@ def _check_two_node(section: Table, voters: tuple[str, ...], nodes: Mapping[str,
     for name in voters:
         if name in nodes and network.gateway is not None and nodes[name].address == network.gateway:
             problem = f"the gateway {network.gateway} is the voter {name}, which cannot break its own tie"
-            section.add("two_node", problem, "Set another machine as network.gateway, or add a witness as third voter")
+            section.add("two_node", problem, "Set another machine as network.gateway, or add a witness as a third voter")

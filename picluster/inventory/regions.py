@@ -84,7 +84,7 @@ def find_unknown_regions(text: str, source: str, zones: Collection[str]) -> list
         findings.add(("system", "wifi_country"), f"{quote_value(system.wifi_country)} is not a country code", fix)
     if system.time_zone is not None and zones and system.time_zone not in zones:
         suggestions = " or ".join(quote_value(zone) for zone in _suggest_time_zones(system.time_zone, zones))
-        fix = f"Write {suggestions}" if suggestions else "`timedatectl list-timezones` lists all"
+        fix = f"Use {suggestions}" if suggestions else "`timedatectl list-timezones` lists them all"
         findings.add(("system", "time_zone"), f"there is no time zone {quote_value(system.time_zone)}", fix)
     return findings.mistakes
 

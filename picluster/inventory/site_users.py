@@ -52,7 +52,9 @@ def parse_users(text: str, source: str) -> dict[str, str]:
             continue
         user, colon, password_hash = line.partition(":")
         if not colon or ":" in password_hash or not USER_NAME.fullmatch(user):
-            raise PiclusterError(f"line {number} of {source} is not USER:HASH, with a name of letters, digits and ._@+-")
+            raise PiclusterError(
+                f"line {number} of {source} is not USER:HASH, where USER consists of letters, digits and ._@+-"
+            )
         hashes[user] = password_hash
     return hashes
 

@@ -147,7 +147,7 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
     if cause:
         return f"does not work on these Pis: {cause}"
     if paths := find_app_needs(inventory, name).missing_files:
-        return f"does not start yet: it needs {join_first_few(paths)}. Create what is missing"
+        return f"cannot start yet: it needs {join_first_few(paths)}. Create the missing paths"
     cause = note if weight is Weight.LOSES_DATA else _find_failover_obstacle(inventory, services)
     if cause:
         return f"does not survive a dead Pi: {cause}"
@@ -160,7 +160,7 @@ def _find_worst_problem(inventory: Inventory, name: str, services: Sequence[Serv
         )
         has_ports = any(service.container and service.container.network.unmanaged_ports for service in services)
         lack = "no port and no site in your network" if has_ports else "no port and no site"
-        return f"has {lack}, so nobody can reach it. If it should answer, {proxy}publish a port or add a site"
+        return f"has {lack}, so it is unreachable. To make it reachable, {proxy}publish a port or add a site"
     return f"may not work on these Pis: {note}" if weight is Weight.MAY_NOT_WORK else ""
 
 
@@ -171,8 +171,8 @@ def _find_space_shortage(services: Sequence[Service]) -> str:
         for volume in service.volumes if free_mb else ():
             if 0 < volume.size_mb < free_mb + SPARE_MB and not volume.disks and not volume.grows:
                 section = "apps" if volume.name == service.app else "volumes"
-                cause = f"{service.name} does not start with less than {format_size(free_mb * MEGABYTE)} free"
-                return f"{cause}. Write a larger size in [{section}.{volume.name}]"
+                cause = f"{service.name} will not start with less than {format_size(free_mb * MEGABYTE)} free"
+                return f"{cause}. Set a larger size in [{section}.{volume.name}]"
     return ""
 
 
@@ -229,7 +229,7 @@ def _find_failover_obstacle(inventory: Inventory, services: Sequence[Service]) -
         if len(homes := list_possible_hosts(inventory, service)) < 2:
             return _explain_single_host(inventory, service, homes)
         if sticks := list(filter(is_attached_device, _list_needed_paths(service))):
-            return f"it runs only where {sticks[0]} is plugged in. That has to be one of {', '.join(homes)}"
+            return f"it runs only where {sticks[0]} is plugged in. That Pi must be one of {', '.join(homes)}"
         if service.container and not service.volumes and is_database_without_storage(service.container):
             return f"the database {service.name} has no volume, so it would start empty. Give it one"
     return ""
@@ -248,8 +248,8 @@ def _explain_single_host(inventory: Inventory, service: Service, homes: Sequence
             subject = "its data" if is_app_volume else f"the volume {volume.name}"
             section = "apps" if is_app_volume else "volumes"
             keep = "" if volume.is_copied or owner.run is RunMode.EVERYWHERE else ', and keep = "10 s"'
-            return f"{subject} is only on {volume.nodes[0]}. Add a second node to nodes in [{section}.{volume.name}]{keep}"
+            return f"{subject} is only on {volume.nodes[0]}. Add a second node to `nodes` in [{section}.{volume.name}]{keep}"
     if len(inventory.candidates(service)) < 2:
         key = f"nodes in [apps.{service.app}]" if service.app else f"candidates in [addresses.{service.address}]"
         return f"only {homes[0]} may run it. Add a second node{f' to {key}' if service.address else ''}"
-    return f"{homes[0] if homes else 'no node'} alone has all of its data. Give all of its volumes the same nodes"
+    return f"{f'only {homes[0]}' if homes else 'no single node'} has all of its data. Give all of its volumes the same nodes"

@@ -28,7 +28,7 @@ SECRET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 def read_system(section: Table) -> System:
     """Read and check the section `[system]`: time zone, locale, Wi-Fi and extra packages."""
-    zone_example = '"Europe/Berlin"; "timedatectl list-timezones" lists all'
+    zone_example = '"Europe/Berlin"; "timedatectl list-timezones" lists them all'
     time_zone = _read_matching_text(section, "time_zone", TIME_ZONE, "time zone", zone_example, _guess_time_zone)
     locale = _read_matching_text(section, "locale", LOCALE, "locale", '"de_DE.UTF-8"', _guess_locale)
     country_example = '"DE" or "GB": two capital letters, as in ISO 3166'
@@ -36,7 +36,7 @@ def read_system(section: Table) -> System:
     wifi = _read_wifi(section)
     if wifi is not None and "wifi_country" not in section:
         example = 'wifi_country = "DE"'
-        section.add("wifi", "Wi-Fi stays off on a Pi without a country", f"Add a line such as {example} to [system]")
+        section.add("wifi", "a Pi keeps Wi-Fi off until a country is set", f"Add a line such as {example} to [system]")
     return System(time_zone, locale, country, read_packages(section, '["htop", "tmux"]'), wifi)
 
 
@@ -53,7 +53,7 @@ def _read_matching_text(
         section.add(
             key,
             f"{quote_value(value)} is not a {label}",
-            f"Write {key} = {quote_value(spelling) if pattern.fullmatch(spelling) else example}",
+            f"Set {key} = {quote_value(spelling) if pattern.fullmatch(spelling) else example}",
         )
         return None
     return value
@@ -81,8 +81,8 @@ def read_packages(section: Table, example: str) -> tuple[str, ...]:
     packages = section.read_names("packages", example) or ()
     for name in packages:
         if not PACKAGE.fullmatch(name):
-            rule = "lower-case letters, digits and + - ., as apt accepts it"
-            section.add("packages", f"{quote_value(name)} is not a package name", f"Write it with {rule}, without a version")
+            rule = "lower-case letters, digits and the characters + - ."
+            section.add("packages", f"{quote_value(name)} is not a package name", f"Omit the version, and use only {rule}")
     return packages
 
 
@@ -94,10 +94,10 @@ def _read_wifi(section: Table) -> WifiNetwork | None:
         return None
     ssid = wifi.read_string("ssid", '"home"', required=True)
     if ssid is not None and (not 1 <= len(ssid.encode()) <= LONGEST_SSID or "\0" in ssid):
-        wifi.add("ssid", f"{quote_value(ssid)} is not a Wi-Fi name", f"Write the network's name, 1 to {LONGEST_SSID} bytes")
+        wifi.add("ssid", f"{quote_value(ssid)} is not a Wi-Fi name", f"Use the network's name, 1 to {LONGEST_SSID} bytes")
     secret = wifi.read_string("secret", '"wifi"')
     if secret is not None and not SECRET.fullmatch(secret):
-        fix = 'Write the passphrase into a file in the cluster\'s secrets, and its name here, secret = "wifi"'
+        fix = 'Put the passphrase in a file in the cluster\'s secrets, and set the file name here: secret = "wifi"'
         wifi.add("secret", f"{quote_value(secret)} is not a file name", fix)
     hidden = wifi.read_flag("hidden", default=False)
     return None if ssid is None else WifiNetwork(ssid, secret, hidden)

@@ -35,7 +35,7 @@ MOST_LISTED = 10
 TYPE_NAMES: Mapping[type, str] = {
     bool: "true or false",
     int: "a whole number",
-    float: "a number with a fraction",
+    float: "a decimal number",
     str: "text in quotes",
     list: "a list",
     dict: "a section",
@@ -142,7 +142,7 @@ class Table:
         elif similar_key := find_closest_match(key, known_keys):
             fix = f"Perhaps you mean {similar_key}"
         else:
-            fix = f"Known here: {', '.join(known_keys)}"
+            fix = f"Valid keys: {', '.join(known_keys)}"
         self.add(key, "unknown section" if isinstance(self._content[key], dict) else "unknown key", fix)
 
     def _read_typed(self, key: str, kind: type[Value], fix: str) -> Value | None:
@@ -166,7 +166,7 @@ class Table:
         `example` is a valid value that a mistake suggests, not a default."""
         if required and key not in self._content:
             self.report_missing(key, example)
-        return self._read_typed(key, str, f"Write {key} = {example}")
+        return self._read_typed(key, str, f"Use the form {key} = {example}")
 
     def read_choice(self, key: str, options: Sequence[str], default: str) -> str:
         """Return the string at a key if it is one of the options, or else the default. Another value is recorded as a
@@ -174,13 +174,13 @@ class Table:
         value = self.read_string(key, quote_value(default))
         if value is None or value in options:
             return default if value is None else value
-        self.add(key, f"{quote_value(value)} is not known here", suggest_option(value, options))
+        self.add(key, f"{quote_value(value)} is not a valid value", suggest_option(value, options))
         return default
 
     def read_integer(self, key: str, low: int, high: int, default: int) -> int:
         """Return the integer at a key, or the default if it is missing or invalid. Valid are `low` to `high`, both included;
         anything else is recorded as a mistake."""
-        value = self._read_typed(key, int, f"Write a whole number without quotes, such as {key} = {default}")
+        value = self._read_typed(key, int, f"Use a whole number without quotes, such as {key} = {default}")
         if value is None:
             return default
         if low <= value <= high:
@@ -191,13 +191,13 @@ class Table:
     def read_flag(self, key: str, *, default: bool) -> bool:
         """Return the boolean at a key, or `default` if it is missing or invalid. An invalid value is recorded as a
         mistake."""
-        value = self._read_typed(key, bool, f"Write {key} = true or {key} = false, without quotes")
+        value = self._read_typed(key, bool, f"Set {key} = true or {key} = false, without quotes")
         return default if value is None else value
 
     def read_names(self, key: str, example: str = '["pi1", "pi2", "pi3"]') -> tuple[str, ...] | None:
         """Return the list of strings at a key, or None if it is missing or invalid. Duplicates are mistakes, and are
         dropped. `example` is a valid value that a mistake suggests, not a default."""
-        fix = f"Write a list of texts in quotes, {key} = {example}"
+        fix = f"Use a list of quoted strings, such as {key} = {example}"
         value = self._read_typed(key, list, fix)
         if value is None:
             return None
@@ -207,7 +207,7 @@ class Table:
         unique = tuple(dict.fromkeys(value))
         for name in unique:
             if value.count(name) > 1:
-                self.add(key, f"{quote_value(name)} is named {value.count(name)} times", "List it once")
+                self.add(key, f"{quote_value(name)} is listed {value.count(name)} times", "List it once")
         return unique
 
     def read_ip_address(self, key: str, example: str, *, required: bool = False) -> IPAddress | None:
@@ -221,11 +221,11 @@ class Table:
         try:
             address = ipaddress.ip_address(bare)
         except ValueError:
-            self.add(key, f"{quote_value(value)} is not an IP address", f"Use one such as {quote_value(example)}")
+            self.add(key, f"{quote_value(value)} is not an IP address", f"Use an address such as {quote_value(example)}")
             return None
         if slash:
             self.add(
-                key, f"{quote_value(value)} has a prefix length", f"Write {quote_value(bare)}: only network.subnet has one"
+                key, f"{quote_value(value)} has a prefix length", f"Use {quote_value(bare)}: only network.subnet has one"
             )
             return None
         return self._reject_zone(key, address)
@@ -236,14 +236,14 @@ class Table:
         if zone is None:
             return address
         problem = f"{quote_value(str(address))} has the zone {quote_value(zone)}, which is only valid on one machine"
-        self.add(key, problem, "Use an address that is valid in the whole network, without % and what follows")
+        self.add(key, problem, "Use an address that is valid across the network, without the % suffix")
         return None
 
     def find_section(self, key: str) -> Table | None:
         """Return the subsection named `key`, or None if there is none. A value of another type is recorded as a mistake."""
         pattern = f"{self._pattern}.{key}".lstrip(".")
         path = (*self.path, key)
-        content = self._read_typed(key, dict, f"Start it with a line [{format_key_path(path)}], and write its keys below")
+        content = self._read_typed(key, dict, f"Start it with a line [{format_key_path(path)}], and put its keys below")
         return None if content is None else Table(self.findings, content, path, pattern)
 
     def section(self, key: str) -> Table:
@@ -280,7 +280,7 @@ class Table:
             if name in plain_keys:
                 continue
             if not isinstance(keys, dict):
-                hint = f"Known here: {', '.join(plain_keys)}; and a section for each name, [{key}.{quote_value(example)}]"
+                hint = f"Valid keys: {', '.join(plain_keys)}; and a section for each name, [{key}.{quote_value(example)}]"
                 self.findings.add(
                     path,
                     "unknown key",
@@ -292,7 +292,7 @@ class Table:
                 while deeper and all(isinstance(value, dict) for value in deeper.values()):
                     dotted_name = f"{dotted_name}.{next(iter(deeper))}"
                     deeper = next(iter(deeper.values()))
-                self.findings.add(path, "a name with dots needs quotes", f"Write [{key}.{quote_value(dotted_name)}]")
+                self.findings.add(path, "a name with dots needs quotes", f"Use [{key}.{quote_value(dotted_name)}]")
             elif check_domain(self.findings, path, name.partition("/")[0] if with_paths else name, example):
                 sections[name] = Table(self.findings, keys, path, f"{key}.*")
         return Table(
@@ -307,7 +307,7 @@ class Table:
         a default."""
         if key not in self._content:
             self.report_missing(key, example)
-        fix = f"Write a list of texts in quotes, {key} = {example}"
+        fix = f"Use a list of quoted strings, such as {key} = {example}"
         value = self._read_typed(key, list, fix)
         if value is None:
             return ()
@@ -323,7 +323,7 @@ class Table:
     def read_string_table(self, key: str, example: str) -> dict[str, str]:
         """Return the inline table of strings at a key. Other values are recorded as mistakes, and left out. A missing key
         gives an empty table. `example` is a valid value that a mistake suggests, not a default."""
-        fix = f"Write each value in quotes, {key} = {example}"
+        fix = f"Put each value in quotes, such as {key} = {example}"
         content = self._read_typed(key, dict, fix) or {}
         strings: dict[str, str] = {}
         for name, value in content.items():
@@ -337,7 +337,7 @@ class Table:
     def read_integer_table(self, key: str, low: int, high: int, example: str) -> dict[str, int]:
         """Return the inline table of integers from `low` to `high` at a key. Other values are mistakes, and are left out. A
         missing key gives an empty table. `example` is a valid value that a mistake suggests, not a default."""
-        fix = f"Write {key} = {example}"
+        fix = f"Use the form {key} = {example}"
         content = self._read_typed(key, dict, fix) or {}
         integers: dict[str, int] = {}
         for name, number in content.items():
@@ -355,7 +355,7 @@ class Table:
     def read_integers(self, key: str, low: int, high: int, example: str) -> tuple[int, ...]:
         """Return the list of integers from `low` to `high` at a key, or () if it is missing or invalid. An invalid or empty
         list is recorded as a mistake, whose fix may show `example`."""
-        fix = f"Write a list of numbers, {key} = {example}"
+        fix = f"Use a list of numbers, such as {key} = {example}"
         value = self._read_typed(key, list, fix)
         if value is None:
             return ()
@@ -377,9 +377,9 @@ def check_name(findings: Findings, path: KeyPath, name: str, others: Iterable[st
     if lower != name and lower in others:
         findings.add(path, f"differs from {lower} only in case", "Names are lower-case: rename one, or delete it")
         return
-    problem = f"{quote_value(name)} is not a name"
-    rule = "1 to 32 lower-case letters, digits and hyphens, no hyphen at either end"
-    findings.add(path, problem, f"Write {lower}" if NAME.fullmatch(lower) else f"Use {rule}")
+    problem = f"{quote_value(name)} is not a valid name"
+    rule = "1 to 32 lower-case letters, digits and hyphens, with no hyphen at either end"
+    findings.add(path, problem, f"Use {lower}" if NAME.fullmatch(lower) else f"Use {rule}")
 
 
 def check_domain(findings: Findings, path: KeyPath, name: str, example: str) -> bool:
@@ -388,10 +388,10 @@ def check_domain(findings: Findings, path: KeyPath, name: str, example: str) -> 
     if not DOMAIN.fullmatch(name) or len(name) > LONGEST_DOMAIN:
         lower = name.lower()
         suggestion = quote_value(lower if DOMAIN.fullmatch(lower) else example)
-        fix = f"Write {suggestion}: lower-case letters, digits, hyphens and dots"
-        findings.add(path, f"{quote_value(name)} is not a name", fix)
+        fix = f"Use {suggestion}: lower-case letters, digits, hyphens and dots"
+        findings.add(path, f"{quote_value(name)} is not a valid name", fix)
     elif name.endswith(".local"):
-        fix = f"Use another ending, such as {quote_value(example)}"
+        fix = f"Use another suffix, such as {quote_value(example)}"
         findings.add(path, "devices resolve .local names by mDNS, not by DNS", fix)
     else:
         return True
@@ -409,7 +409,7 @@ def suggest_option(word: str, options: Sequence[str]) -> str:
     if closest := find_closest_match(word, options):
         return f"Perhaps you mean {quote_value(closest)}"
     choices = ", ".join(quote_value(option) for option in options[:MOST_LISTED])
-    return f"Write one of: {choices}{', …' if len(options) > MOST_LISTED else ''}"
+    return f"Use one of: {choices}{', …' if len(options) > MOST_LISTED else ''}"
 
 
 def describe_out_of_range(number: int, low: int, high: int) -> tuple[str, str]:
@@ -419,7 +419,7 @@ def describe_out_of_range(number: int, low: int, high: int) -> tuple[str, str]:
     printed.
     """
     number_text = f"{number:_}" if abs(number) < 10**15 else "the number"
-    return f"{number_text} is out of range", f"Write a number from {low:_} to {high:_}"
+    return f"{number_text} is out of range", f"Use a number from {low:_} to {high:_}"
 
 
 def shorten_for_message(text: str) -> str:

@@ -54,11 +54,11 @@ def choose_mode(requested_mode: Mode) -> ModeChoice:
     Raises LabError if namespaces are requested and not available.
     """
     if requested_mode is Mode.LOOPBACK:
-        return ModeChoice(requested_mode, "as you asked")
+        return ModeChoice(requested_mode, "as requested")
     obstacle = find_namespace_obstacle()
     if not obstacle:
         return ModeChoice(
-            Mode.NAMESPACES, "this machine allows them without root" if os.getuid() else "this machine has them"
+            Mode.NAMESPACES, "this machine allows them without root" if os.getuid() else "this machine supports them"
         )
     if requested_mode is Mode.NAMESPACES:
         raise LabError(f"namespaces are not available: {obstacle}. Run the demo with --mode loopback")
@@ -94,7 +94,7 @@ def _probe_kernel_features(write_fd: int) -> int:
     from picluster.core.system.network.links import Links  # noqa: PLC0415  Linux alone has it
     from picluster.core.system.network.namespaces import NetworkNamespace  # noqa: PLC0415  Linux alone has it
 
-    feature = "a file system in memory"
+    feature = "an in-memory file system"
     try:
         mount_memory_directory()
         feature = "bridges and virtual cables"
@@ -103,7 +103,7 @@ def _probe_kernel_features(write_fd: int) -> int:
             links.add_veth("port", "eth0", peer_namespace=machine)
             links.attach("port", "switch")
     except OSError as error:
-        os.write(write_fd, f"this system refuses {feature} ({error.strerror})".encode())
+        os.write(write_fd, f"this system does not allow {feature} ({error.strerror})".encode())
     return 0
 
 

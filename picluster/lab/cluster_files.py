@@ -58,7 +58,7 @@ class Stack:
 
     def __post_init__(self) -> None:
         if not FEWEST_PIS <= self.size <= MOST_PIS:
-            raise LabError(f"a lab has {FEWEST_PIS} to {MOST_PIS} Pis, not {self.size}: use --nodes with such a number")
+            raise LabError(f"a lab has {FEWEST_PIS} to {MOST_PIS} Pis, not {self.size}: set --nodes within that range")
 
     @property
     def pis(self) -> tuple[VirtualPi, ...]:

@@ -24,7 +24,7 @@ from picluster.lab.world import CLIENT, Fault, World
 
 HOST = "127.0.0.1"
 RELAY = "relay"
-RELAY_DEAD = "the relay between the Pis has died, so nothing can be cut or lost. Start the demo again"
+RELAY_DEAD = "the relay between the Pis has died, so network faults cannot be injected. Start the demo again"
 
 
 class LoopbackWorld(World):
@@ -33,10 +33,10 @@ class LoopbackWorld(World):
     description = "the Pis are processes, and their address is a local port"
     observer_hosts = (HOST,)
     remarks: Mapping[Fault, str] = {
-        Fault.PARTITION: "the client stays on the holder's side here, and is answered until the lease ends; "
-        "cut off as well, it would miss the whole lease (--mode namespaces)",
-        Fault.FREEZE: "a frozen process keeps its port until it thaws, so the freeze sets the outage here; "
-        "a kernel that enforces the lease ends it sooner (--mode namespaces)",
+        Fault.PARTITION: "the client stays on the holder's side here, and gets answers until the lease ends; "
+        "if it were cut off too, the outage would last the whole lease (--mode namespaces)",
+        Fault.FREEZE: "a frozen process keeps its port until it thaws, so here the outage lasts as long as the freeze; "
+        "it is shorter if the kernel enforces the lease (--mode namespaces)",
     }
 
     def __init__(self, stack: Stack) -> None:

@@ -37,7 +37,7 @@ ETH_P_ARP = 0x0806
 class NamespaceWorld(World):
     """A lab in which each Pi is a network namespace, connected to one switch."""
 
-    description = "each Pi has its own kernel network, on one switch"
+    description = "each Pi has its own network stack, on one switch"
 
     def __init__(self, stack: Stack, directory: Path) -> None:
         """Write the cluster's files, create the switch, and start the client. No Pi has power yet."""

@@ -102,7 +102,7 @@ class ClientFeed:
         while select.select([self._output], [], [], timeout_s)[0]:
             records = os.read(self._output.fileno(), 1 << 16)
             if not records:
-                raise LabError("the client of the lab has ended, so answers are not counted any more. Start the demo again")
+                raise LabError("the lab's client has exited, so answers are no longer counted. Start the demo again")
             records = self._partial_record + records
             complete_bytes = len(records) - len(records) % RECORD.size
             self.ledger.add_records(records[:complete_bytes])

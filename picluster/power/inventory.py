@@ -29,7 +29,7 @@ def _read_fence(floating: FloatingAddress, section: Table, nodes: Mapping[str, N
 def _find_fencing_obstacles(floating: FloatingAddress, nodes: Mapping[str, Node]) -> Iterator[tuple[str, str]]:
     """Yield (problem, fix) for each reason against fencing: no run-once service, a missing or shared plug, or Wi-Fi."""
     if not floating.once:
-        yield "without a service that runs once, this address moves faster than an outlet switches", "Delete fence"
+        yield "this address has no run-once service, so it moves faster than an outlet can switch", "Delete `fence`"
         return
     for name in floating.candidate_names:
         node = nodes.get(name)
@@ -45,7 +45,7 @@ def _find_fencing_obstacles(floating: FloatingAddress, nodes: Mapping[str, Node]
         interface = node.interface or floating.interface
         if is_wireless(interface):
             problem = f"{name} is connected by Wi-Fi ({interface}), whose pauses look like a failed node"
-            yield problem, "Use Ethernet, or delete fence"
+            yield problem, "Use Ethernet, or delete `fence`"
 
 
 def _is_on_same_outlet(node: Node, other: Node) -> bool:

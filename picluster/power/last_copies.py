@@ -78,7 +78,7 @@ def stop_running_services(
     for name in reversed(running):
         stopped.append(name)
         if change_service_state(agents, "stop", name).active_on:
-            raise ProvisionError(f"{name} does not stop. See picluster services logs {name}")
+            raise ProvisionError(f"{name} did not stop. See picluster services logs {name}")
     return {node for name in running for node in nodes_by_service[name]}
 
 
@@ -105,9 +105,7 @@ def await_copies(pool: NodePool, nodes: Iterable[Node], volumes: Iterable[Volume
         nodes, lambda _node, shell: send(shell, request), COPY_S, "copying the last changes"
     ).items():
         if not outcome.ok:
-            raise ProvisionError(
-                f"the command has stopped, since the last changes on {name} were not copied: {outcome.failure}"
-            )
+            raise ProvisionError(f"aborted because the last changes on {name} were not copied: {outcome.failure}")
 
 
 def _start_stopped_services(cluster: Cluster, node: str, services: Collection[str]) -> None:

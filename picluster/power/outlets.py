@@ -119,7 +119,7 @@ class TemporaryPowerCut:
         try:
             if error is not None:
                 # Always switch on: an unconfirmed command may still have cut the power.
-                self._emit(f"switching the power of {self._node} on again …")
+                self._emit(f"turning {self._node} back on …")
             self._pace.pause(max(0.0, self._cut_at_s + self._pace.dark_s - time.monotonic()))
             trouble = self._restore_power()
         except KeyboardInterrupt as new_interrupt:
@@ -135,7 +135,7 @@ class TemporaryPowerCut:
 
     @property
     def _switch_on_advice(self) -> str:
-        return f"Switch it on: picluster power {self._node} on; or manually, at {self._outlet}"
+        return f"Turn it on with picluster power {self._node} on, or manually at {self._outlet}"
 
     def _restore_power(self) -> str:
         """Switch the outlet on, with retries. Return an empty string, or the reason why the node may have no power."""
@@ -157,7 +157,7 @@ class TemporaryPowerCut:
         try:
             return self._restore_power()
         except KeyboardInterrupt:
-            self._emit(f"{self._node} may have no power, since restoring it was interrupted. {self._switch_on_advice}")
+            self._emit(f"{self._node} may have no power: turning it back on was interrupted. {self._switch_on_advice}")
             raise
 
 

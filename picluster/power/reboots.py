@@ -47,7 +47,7 @@ class ShutDown(CommandRequest[None]):
 
     def read(self, reply: Reply) -> None:
         if reply.code:
-            raise ProvisionError(f"systemctl {self.verb} ended with {reply.code}: {' '.join(reply.lines)}")
+            raise ProvisionError(f"systemctl {self.verb} exited with code {reply.code}: {' '.join(reply.lines)}")
 
 
 def reboot(pool: NodePool, node: Node, shell: Shell, pause: Callable[[float], None] = time.sleep) -> None:

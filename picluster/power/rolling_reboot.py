@@ -86,7 +86,7 @@ def _power_off_and_wait(cluster: Cluster, node: Node, shell: Shell) -> None:
         except AccessError:
             return
         pool.disconnect(node.name)
-    raise ProvisionError(f"still answers {DOWN_S:.0f} s after the command to shut down; check it before you pull its plug")
+    raise ProvisionError(f"still responding {DOWN_S:.0f} s after the shutdown command; check it before you pull its plug")
 
 
 def find_objection_to_power_cut(pool: NodePool, inventory: Inventory, nodes: Sequence[Node], own_boot_id: str = "") -> str:
@@ -102,4 +102,4 @@ def find_objection_to_power_cut(pool: NodePool, inventory: Inventory, nodes: Seq
     answering_nodes = [node for node in affected_nodes if node.name in accounts]
     boot_ids = send_quietly(pool, answering_nodes, GetBootId(), ANSWER_S)
     local_node = next((name for name, boot in boot_ids.items() if own_boot_id and boot.value == own_boot_id), None)
-    return f"this machine is {local_node}, and could not switch its own power on again" if local_node else ""
+    return f"this machine is {local_node}, and would not be able to turn itself back on" if local_node else ""

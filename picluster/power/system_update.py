@@ -93,7 +93,7 @@ class SystemUpdate:
             updates = send(shell, UpdatePackages("list", self._who))
             status = self._fetch_status(node)
             if updates.new_release:
-                problem = "its package sources point to a new system release, which this command does not install"
+                problem = "its package sources point to a new OS release, which this command does not install"
                 raise ProvisionError(f"{problem}. Set the current release in /etc/apt/sources.list, or write a new card")
             if status and any(view.maintenance_s is not None for view in status.cluster.nodes if view.name == node.name):
                 raise ProvisionError("it is in maintenance, so its services cannot move. End it: picluster maintenance off")
@@ -173,7 +173,7 @@ class SystemUpdate:
             """Return the reason why the node's addresses cannot move yet, as a mapping that is empty if they can."""
             return {"": obstacle} if (obstacle := explain_why_node_is_needed(inventory, status.cluster, node.name)) else {}
 
-        initial_status = self._wait_until_resolved(node, find_obstacles, SETTLE_TIMEOUT_S, "left as it was")
+        initial_status = self._wait_until_resolved(node, find_obstacles, SETTLE_TIMEOUT_S, "left unchanged")
         held_addresses = list_held_addresses(initial_status)
         bound_services = list_services_bound_to(inventory, initial_status.cluster, node.name)
         services = [
@@ -194,7 +194,7 @@ class SystemUpdate:
             report("going on standby")
             self._cluster.prepare_restart(node.name, [service.name for service in services])
             self._cluster.put_on_standby(node.name, report)
-            self._wait_until_resolved(node, find_unsettled_moves, RECOVERY_S, "left as it was")
+            self._wait_until_resolved(node, find_unsettled_moves, RECOVERY_S, "left unchanged")
             yield
         except PiclusterError:
             with suppress(PiclusterError):  # the first error matters; the next run or boot ends the standby too
@@ -229,7 +229,7 @@ class SystemUpdate:
                 if key not in paused_keys
             }
 
-        self._wait_until_resolved(node, find_remaining_problems, RECOVERY_S, "it is updated")
+        self._wait_until_resolved(node, find_remaining_problems, RECOVERY_S, "it was updated")
 
     def _exclude_preexisting(self, current_problems: Mapping[str, str]) -> dict[str, str]:
         return {key: text for key, text in current_problems.items() if key not in (self._preexisting_problems or ())}
@@ -247,7 +247,7 @@ class SystemUpdate:
         last_progress = list[str]()
         for _ in wait:
             status = self._fetch_status(node)
-            open_problems = find_problems(status) if status else {"agent": "its agent does not answer"}
+            open_problems = find_problems(status) if status else {"agent": "its agent is not responding"}
             if status and not open_problems:
                 return status
             if (progress := [text for key, text in open_problems.items() if key.startswith("copies")]) != last_progress:

@@ -93,7 +93,7 @@ class Fencing:
         deadline_s = time.monotonic() + CONFIRM_S
         while outlet.is_on():
             if time.monotonic() > deadline_s:
-                raise PowerError(f"{outlet} was told to switch off, and still reports on after {CONFIRM_S:g} s")
+                raise PowerError(f"{outlet} was told to turn off, but is still on after {CONFIRM_S:g} s")
             agent.rest(POLL_S)
 
 

@@ -152,7 +152,7 @@ PORTS = "ports = { web = 18080, dns = 18053 }"
         ('node = "pi1"\nhosts = "127.0.0.1"', "hosts", 2, "a list"),
         ('node = "pi1"\nhosts = "127.0.0.1"', "hosts", 2, 'hosts = ["192.168.1.11"]'),
         ('node = "pi1"\nrun_dir = "a\\u0000b"', "run_dir", 2, "is not a path"),
-        ('node = "pi1"\nnode = "pi2"', "node", 2, "the first is on line 1"),
+        ('node = "pi1"\nnode = "pi2"', "node", 2, "already defined on line 1"),
         (f'node = "pi1"\n[loopback]\n{PORTS}', "loopback", 2, 'mode = "loopback"'),
         ('node = "pi1"\nmode = "loopback"\n[loopback]\nports = { web = 18080 }', "loopback.ports", 4, "dns has no port"),
         ('node = "pi1"\nmode = "loopback"\n[loopback]\nports = { web = 5, dns = 5 }', "loopback.ports", 4, "share a port"),

@@ -54,7 +54,7 @@ def test_each_state_of_a_backup(record, verdict, says, command):
 def test_without_a_section_there_is_a_hint():
     [(verdict, words, _)] = told(backup="")
     assert verdict is Verdict.GOOD
-    assert "the data of home has no backup" in words
+    assert "the data of home is not backed up" in words
 
 
 def test_a_backup_beside_the_data_is_none():

@@ -102,7 +102,7 @@ def test_a_repository_that_has_vanished_is_begun_anew_only_on_request(desk):
     assert "picluster backup --new-repository" in desk.job.back_up(desk.service).failure
     desk.places.clear()  # a successor, which only hears that there were backups
     desk.job._dependencies = replace(desk.job._dependencies, has_backups=lambda: True)
-    assert "is gone" in desk.job.back_up(desk.service).failure
+    assert "is missing, along with" in desk.job.back_up(desk.service).failure
     assert not (desk.place / "repository").exists()
     desk.job.begin_repository()
     assert not desk.job.back_up(desk.service).failure

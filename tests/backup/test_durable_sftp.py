@@ -68,5 +68,5 @@ def test_a_file_that_the_disk_does_not_take_gets_no_name(tmp_path):
 
 def test_the_error_of_ssh_is_explained(tmp_path):
     restic = connect(tmp_path, f"{shutil.which('sh')} -c 'echo Connection refused >&2; exit 255'")
-    with pytest.raises(BackupError, match=r"pi3 does not answer \(subprocess ssh: Connection refused\)"):
+    with pytest.raises(BackupError, match=r"pi3 is not responding \(subprocess ssh: Connection refused\)"):
         restic.run("backup", str(tmp_path / "data"))

@@ -190,7 +190,7 @@ def test_another_password_is_named(new_desk):
     assert not new_desk.job.back_up(new_desk.service).failure
     (new_desk.place / "other").write_text("other\n")
     result = new_desk.job_at(new_desk.place / "repository", password="other").back_up(new_desk.service)
-    assert "was made with another password" in result.failure
+    assert "was created with a different password" in result.failure
     assert new_desk.records["home"].failure == result.failure
     assert new_desk.records["home"].backed_up_s > 0, "the last good one is still known"
 

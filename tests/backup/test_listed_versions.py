@@ -29,4 +29,4 @@ def test_a_new_card_learns_of_the_versions_and_a_vanished_repository_is_a_failur
     shutil.rmtree(tmp_path / "repository")
     with pytest.raises(BackupError):
         listed()
-    assert "is gone" in records.read("home").failure
+    assert "is missing, along with" in records.read("home").failure

@@ -16,7 +16,7 @@ def test_notes_outlast_the_process(tmp_path):
 
 
 def test_a_disk_that_is_not_there_is_not_replaced_by_the_card(tmp_path):
-    with pytest.raises(BackupError, match="is not there"):
+    with pytest.raises(BackupError, match="is not available"):
         require_backup_disk(str(tmp_path / "usb"))
     with pytest.raises(BackupError, match="on the system disk"):
         require_backup_disk(str(tmp_path), system=str(tmp_path.parent))

@@ -45,11 +45,11 @@ def test_an_own_sftp_server(to, login):
 @pytest.mark.parametrize(
     ("said", "says"),
     [
-        ("Fatal: wrong password or no key found", "made with another password"),
+        ("Fatal: wrong password or no key found", "created with a different password"),
         ("Fatal: write /mnt/usb/picluster/data: no space left on device", "/mnt/usb is full"),
         ('sftp: "Failure" (SSH_FX_FAILURE)', "is full"),
-        ("ssh: Could not resolve hostname nas: Temporary failure in name resolution", "does not answer"),
-        ("subprocess ssh: ssh: connect to host 10.0.0.3 port 22: No route to host\nFatal: EOF", "does not answer"),
+        ("ssh: Could not resolve hostname nas: Temporary failure in name resolution", "is not responding"),
+        ("subprocess ssh: ssh: connect to host 10.0.0.3 port 22: No route to host\nFatal: EOF", "is not responding"),
         ("Host key verification failed.", "picluster up"),
         ("something new", "something new"),
     ],
@@ -74,4 +74,4 @@ def test_versions_are_bounded():
 
 def test_a_wrong_key_for_s3_is_no_missing_repository():
     said = "Fatal: unable to open config file: Stat: The Access Key Id you provided does not exist in our records."
-    assert "nas refuses the login" in str(explain_restic_error(said, "nas"))
+    assert "nas rejected the login" in str(explain_restic_error(said, "nas"))

@@ -14,5 +14,5 @@ def test_a_backup_says_where_it_went():
 
 
 def test_a_restore_says_if_the_data_is_on_one_pi_only():
-    assert describe_restored_service(once(RUNNING)) == "runs on pi1 again"
-    assert describe_restored_service(once((RUNNING, Code.ONE_COPY))) == "runs on pi1 again; no other Pi has a copy yet"
+    assert describe_restored_service(once(RUNNING)) == "is running on pi1 again"
+    assert describe_restored_service(once((RUNNING, Code.ONE_COPY))) == "is running on pi1 again; no other Pi has a copy yet"

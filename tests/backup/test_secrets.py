@@ -75,5 +75,5 @@ def test_credentials_are_lines_with_names(path):
 
 def test_an_archive_that_would_be_cut_is_refused(path):
     (path.parent / "home.secrets/large").write_bytes(os.urandom(600_000))
-    with pytest.raises(PiclusterError, match=r"at most 512 KiB fit.*large"):
+    with pytest.raises(PiclusterError, match=r"the limit is 512 KiB.*large"):
         material(path)

@@ -25,7 +25,7 @@ def test_ubuntu_may_have_its_command_line_in_a_directory() -> None:
     [
         ({**TRIXIE, "rpi-preseed.toml": b""}, "rpi-preseed.toml"),
         ({"cmdline.txt": TRIXIE_LINE.strip() + b" rpi_preseed.config=/boot/firmware/x.toml\n"}, "rpi-preseed.toml"),
-        ({**TRIXIE, "cmdline.txt": BOOKWORM_LINE}, "two mechanisms"),
+        ({**TRIXIE, "cmdline.txt": BOOKWORM_LINE}, "two customisation mechanisms"),
         ({"cmdline.txt": TRIXIE_LINE, "issue.txt": b"Raspberry Pi reference 2025-10-01\n"}, "Pi reference 2025-10-01"),
         ({"cmdline.txt": TRIXIE_LINE, "user-data": b"#cloud-config\n"}, "seen: cmdline.txt, user-data"),
         ({}, "seen: none"),

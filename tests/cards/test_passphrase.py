@@ -12,8 +12,8 @@ from picluster.cards.passphrase import StrayCharacters, find_stray_characters
     [
         ('"correct horse"', "quotes around it"),
         ("“correct horse”", "quotes around it"),
-        ("correct horse ", "a space at its start or end"),
-        ("correct horse\N{NO-BREAK SPACE}", "a space at its start or end"),
+        ("correct horse ", "a leading or trailing space"),
+        ("correct horse\N{NO-BREAK SPACE}", "a leading or trailing space"),
         ("psk=correct horse", "psk= before it"),
         ('  psk="correct horse"', "psk= before it and quotes around it"),
         ("wpa_passphrase=correct horse", "wpa_passphrase= before it"),

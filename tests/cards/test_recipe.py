@@ -67,7 +67,7 @@ def test_a_recipe_and_its_image_agree() -> None:
 
 
 def test_where_they_do_not_it_is_an_error_that_says_what_was_seen() -> None:
-    with pytest.raises(ImageError, match=r"customised by cloudinit-rpi.*this one is by systemd.*2026-04-13.*firstboot"):
+    with pytest.raises(ImageError, match=r"customised by cloudinit-rpi.*this one uses systemd.*2026-04-13.*firstboot"):
         by_key("trixie-arm64").confirm_mechanism(BOOKWORM)
 
 

@@ -167,7 +167,7 @@ def test_btrfs_over_several_sticks_of_which_one_shows_the_mount() -> None:
     second = entry("/dev/sdc", 64 * GB, fstype="btrfs", uuid="aa-bb", **READER)
     alone = entry("/dev/sdd", 64 * GB, fstype="btrfs", uuid="cc-dd", **READER)
     found = judged(first, second, alone)
-    assert found["sdc"].refusal == "/dev/sdc is one of several disks of a btrfs file system"
+    assert found["sdc"].refusal == "/dev/sdc is part of a multi-disk btrfs file system"
     assert found["sdd"].refusal == ""
 
 
@@ -185,7 +185,7 @@ def test_swap_as_lsblk_and_as_the_kernel_tells() -> None:
     hidden = entry("/dev/sdc", 32 * GB, part("/dev/sdc1", 31 * GB, fstype="swap"), **READER)
     swaps = "Filename\t\t\t\tType\t\tSize\t\tUsed\t\tPriority\n/dev/sdc1  partition\t31457276\t0\t-2\n"
     found = judged(shown, hidden, swaps=swaps)
-    assert [disk.refusal for disk in found.values()] == [f"this system swaps to /dev/sd{letter}1" for letter in "bc"]
+    assert [disk.refusal for disk in found.values()] == [f"this system uses /dev/sd{letter}1 for swap" for letter in "bc"]
 
 
 def test_what_is_built_in_is_no_card_also_where_its_bay_opens() -> None:
@@ -193,7 +193,7 @@ def test_what_is_built_in_is_no_card_also_where_its_bay_opens() -> None:
     bay = entry("/dev/sdc", 256 * GB, rm=True, hotplug=True, **SATA)
     cloud = entry("/dev/vda", 64 * GB, subsystems="block:virtio:pci")
     found = judged(empty, bay, cloud)
-    assert {disk.refusal for disk in found.values()} == {"it is built in: neither a card nor a USB disk"}
+    assert {disk.refusal for disk in found.values()} == {"it is an internal disk, not a card or a USB disk"}
 
 
 def test_a_chip_on_the_board_is_told_from_a_card_by_its_boot_parts() -> None:
@@ -231,7 +231,7 @@ def test_loop_devices_may_be_asked_for_and_only_the_sound_ones_are_given() -> No
 
 
 @pytest.mark.parametrize(
-    ("size", "words"), [(2 * GB, "too small"), (3_965_190_144, ""), (1_000_204_886_016, ""), (2000 * GB, "it is a disk")]
+    ("size", "words"), [(2 * GB, "too small"), (3_965_190_144, ""), (1_000_204_886_016, ""), (2000 * GB, "must be a disk")]
 )
 def test_sizes_that_cards_have(size: int, words: str) -> None:
     refusal = judged(entry("/dev/sdb", size, **READER))["sdb"].refusal
@@ -250,7 +250,7 @@ def test_values_of_older_versions_mean_the_same() -> None:
     fixed = {**entry("/dev/sdc", 0, **READER), **strings, "rm": "0"}
     found = judged(card, fixed)
     assert (found["sdb"].refusal, found["sdb"].size) == ("", 31_914_983_424)
-    assert "built in" in found["sdc"].refusal
+    assert "internal disk" in found["sdc"].refusal
 
 
 def test_what_devices_say_cannot_move_the_cursor() -> None:
@@ -269,7 +269,7 @@ def test_choosing_one() -> None:
     assert require_writable_disk(found, "/dev/sdb").name == "sdb"
     for path, words in {
         "/dev/nvme0n1": "cannot be written: this system runs from it",
-        "/dev/sdb1": "is part of /dev/sdb. A card is written as a whole",
+        "/dev/sdb1": "is part of /dev/sdb. Specify the whole card",
         "/dev/sdc": "no disk /dev/sdc found. Writable disks: /dev/sdb",
     }.items():
         with pytest.raises(ImageError, match=words):

@@ -132,9 +132,9 @@ def test_voters_come_and_go_one_at_a_time() -> None:
     assert set_voters_in_inventory(five, "home.toml", ("pi5", "pi4", "pi3", "pi2", "pi1")) == five
     back = set_voters_in_inventory(five, "home.toml", ("pi1", "pi2", "pi3", "pi5"))
     assert read(back)[1:] == (("pi1", "pi2", "pi3", "pi5"), 4)
-    with pytest.raises(InventoryError, match=r"quorum\.voters: pi4 and pi5 cannot be changed at once"):
+    with pytest.raises(InventoryError, match=r"quorum\.voters: pi4 and pi5 cannot be changed at the same time"):
         set_voters_in_inventory(grown, "home.toml", ("pi1", "pi2", "pi3", "pi4", "pi5"))
-    with pytest.raises(InventoryError, match=r'"pi9" lists no node'):
+    with pytest.raises(InventoryError, match=r'"pi9" is not a node'):
         set_voters_in_inventory(grown, "home.toml", ("pi1", "pi2", "pi3", "pi9"))
 
 
@@ -181,7 +181,7 @@ def test_what_only_a_person_should_edit_is_left_alone_and_told() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "message"), [("pi1", r"home.toml:20: nodes\.pi1: exists already"), ("Pi 4", "is not a name")]
+    ("name", "message"), [("pi1", r"home.toml:20: nodes\.pi1: already exists"), ("Pi 4", "is not a valid name")]
 )
 def test_a_name_that_cannot_be_is_refused(name: str, message: str) -> None:
     with pytest.raises(InventoryError, match=message):

@@ -75,7 +75,7 @@ def test_what_only_a_person_should_edit_is_left_alone(text: str) -> None:
 
 
 def test_a_mistake_says_what_to_write_by_hand() -> None:
-    with pytest.raises(InventoryError, match=r"Add these manually: lease_ms = 90, renewal_ms = 30, retry_ms = 5"):
+    with pytest.raises(InventoryError, match=r"Make these changes manually: lease_ms = 90, renewal_ms = 30, retry_ms = 5"):
         set_failover_timers("failover = { lease_ms = 150 }\n", "home.toml", NEW)
 
 

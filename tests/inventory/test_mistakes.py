@@ -93,8 +93,8 @@ CASES = [
     # TOML itself
     Case("syntax", 'name = "home"', "name = home", "", "name = home", "double quotes"),
     Case("node twice", "[nodes.pi2]", "[nodes.pi1]", "nodes.pi1", None, "rename one of the two"),
-    Case("section twice", "[quorum]", "[network]", "network", None, "first is on line 4"),
-    Case("key twice", "epoch = 1", 'name = "other"', "cluster.name", 'name = "other"', "second time"),
+    Case("section twice", "[quorum]", "[network]", "network", None, "already defined on line 4"),
+    Case("key twice", "epoch = 1", 'name = "other"', "cluster.name", 'name = "other"', "already defined"),
     Case("curly quotes", 'name = "home"', "name = “home”", "", "name = ", "curly quote, “"),
     Case("curly quote at the end", 'name = "home"', 'name = "home”', "", "name = ", "curly quote, ”"),
     Case("blank that is none", "epoch = 1", "epoch =\xa01", "", "epoch", "column 8 has a no-break space"),
@@ -110,7 +110,7 @@ CASES = [
     # keys and types
     Case("unknown section", "[failover]", "[failovers]", "failovers", "[failovers]", "Perhaps you mean failover"),
     Case("unknown key", "epoch = 1", "epok = 1", "cluster.epok", "epok", "Perhaps you mean epoch"),
-    Case("lonely unknown key", "epoch = 1", "zzz = 1", "cluster.zzz", "zzz", "Known here: name, epoch"),
+    Case("lonely unknown key", "epoch = 1", "zzz = 1", "cluster.zzz", "zzz", "Valid keys: name, epoch"),
     add("quorum", 'gateway = "192.168.1.1"', "quorum.gateway", "belongs in [network]", "key of another section"),
     Case("unknown key below", "{ board", "{ bord = 1, board", "nodes.pi2.lights.bord", "lights", "Perhaps you mean board"),
     Case("unprintable key", "epoch = 1", '"\\u001b[2J" = 1', 'cluster."\ufffd[2J"', '"', "unknown key"),
@@ -134,14 +134,14 @@ CASES = [
     Case("bad cluster name", '"home"', '"My Home"', "cluster.name", "name", "lower-case"),
     Case("epoch zero", "epoch = 1", "epoch = 0", "cluster.epoch", "epoch", "from 1"),
     Case("huge epoch", "epoch = 1", "epoch = 0x" + "f" * 9_000, "cluster.epoch", "epoch", "out of range"),
-    Case("capital letters", "[addresses.dns]", "[addresses.DNS]", "addresses.DNS", "[addresses.DNS]", "Write dns"),
+    Case("capital letters", "[addresses.dns]", "[addresses.DNS]", "addresses.DNS", "[addresses.DNS]", "Use dns"),
     Case("case only", "[addresses.dns]", "[addresses.Web]", "addresses.Web", "[addresses.Web]", "differs from web only"),
     Case("long name", "[addresses.dns]", f"[addresses.{'d' * 33}]", f"addresses.{'d' * 33}", "[addresses.ddd", "32"),
     Case("hyphen at the end", "[addresses.dns]", "[addresses.dns-]", "addresses.dns-", "[addresses.dns-]", "hyphen"),
     # network
     Case("no subnet at all", SUBNET, 'subnet = "home"', "network.subnet", "subnet", "192.168.1.0/24"),
     Case("subnet with a zone", SUBNET, 'subnet = "fe80::%eth0/64"', "network.subnet", "subnet", "not a subnet"),
-    Case("host for a subnet", SUBNET, 'subnet = "192.168.1.7/24"', "network.subnet", "subnet", 'Write "192.168.1.0/24"'),
+    Case("host for a subnet", SUBNET, 'subnet = "192.168.1.7/24"', "network.subnet", "subnet", 'Use "192.168.1.0/24"'),
     Case("subnet without length", SUBNET, 'subnet = "192.168.1.0"', "network.subnet", "subnet", "prefix length"),
     Case("gateway outside", GATEWAY, 'gateway = "10.0.0.1"', "network.gateway", "gateway", "outside network.subnet"),
     Case("gateway of IPv6", GATEWAY, 'gateway = "fd00::1"', "network.gateway", "gateway", "is IPv4"),
@@ -160,7 +160,7 @@ CASES = [
     Case("two of one serial", "[nodes.pi2]", f"[nodes.pi2]\n{SERIAL.upper().lower()}", "nodes.pi2.serial", None, "pi1"),
     Case("no serial", SERIAL, 'serial = "my pi"', "nodes.pi1.serial", "serial", "/proc/device-tree/serial-number"),
     Case("no MAC", "[nodes.pi2]", '[nodes.pi2]\nmac = "dc:a6:32"', "nodes.pi2.mac", "mac", "ip link"),
-    Case("no switch", "[nodes.pi2]", '[nodes.pi2]\nswitch = " "', "nodes.pi2.switch", "switch", "for all nodes on it"),
+    Case("no switch", "[nodes.pi2]", '[nodes.pi2]\nswitch = " "', "nodes.pi2.switch", "switch", "all nodes that share it"),
     Case(
         *("two of one MAC", "[nodes.pi2]", f"mac = '{MAC}'\n[nodes.pi2]\nmac = \"{MAC.upper().replace(':', '-')}\""),
         *("nodes.pi2.mac", None, "pi1"),
@@ -192,14 +192,14 @@ CASES = [
     web("192.168.1.255", "broadcast", "broadcast address"),
     web("192.168.1.11", "node pi1", "address of a node"),
     web("192.168.1.1", "the gateway", "address of the gateway"),
-    web("192.168.1.200/24", 'Write "192.168.1.200"', "address with its length"),
+    web("192.168.1.200/24", 'Use "192.168.1.200"', "address with its length"),
     web("127.0.0.1", "loopback", "loopback"),
     web("224.0.0.251", "multicast", "multicast"),
-    web("0.0.0.0", "no machine", "unspecified"),
+    web("0.0.0.0", "cannot be assigned", "unspecified"),
     web("169.254.1.1", "one link", "link-local"),
     web("::1", "loopback", "loopback of IPv6"),
     web("ff02::fb", "multicast", "multicast of IPv6"),
-    web("::", "no machine", "unspecified of IPv6"),
+    web("::", "cannot be assigned", "unspecified of IPv6"),
     web("fe80::1", "one link", "link-local of IPv6"),
     web("fd00::1%eth0", "zone", "zone"),
     web("::ffff:192.168.1.200", '"192.168.1.200"', "mapped address"),
@@ -208,14 +208,14 @@ CASES = [
     Case("candidate twice", CANDIDATES, 'candidates = ["pi1", "pi1"]', "addresses.web.candidates", "cand", "2 times"),
     Case("witness candidate", CANDIDATES, 'candidates = ["nas"]', "addresses.web.candidates", "cand", "never holds"),
     Case("no candidate", CANDIDATES, "candidates = []", "addresses.web.candidates", "cand", "List a node"),
-    add("addresses.web", "priorities = { pi3 = 9 }", "addresses.web.priorities", "lists no node", "priority of nobody"),
+    add("addresses.web", "priorities = { pi3 = 9 }", "addresses.web.priorities", "is not a node", "priority of nobody"),
     add("addresses.web", "priorities = { nas = 9 }", "addresses.web.priorities", "not a candidate", "priority of a witness"),
     add(
         "addresses.web", "priorities = { pi1 = -1 }", "addresses.web.priorities.pi1", "from 0 to 1_000", "negative priority"
     ),
     add("addresses.web", "priorities = 200", "addresses.web.priorities", "{ pi1 = 200 }", "priority without a name"),
     # quorum
-    Case("voter unknown", VOTERS, 'voters = ["nas", "pi1", "pi9"]', "quorum.voters", "voters", '"pi9" lists no node'),
+    Case("voter unknown", VOTERS, 'voters = ["nas", "pi1", "pi9"]', "quorum.voters", "voters", '"pi9" is not a node'),
     Case("voter twice", VOTERS, 'voters = ["nas", "pi1", "pi2", "pi2"]', "quorum.voters", "voters", "2 times"),
     Case("no voters", VOTERS, "voters = []", "quorum.voters", "voters", "three or five"),
     Case("two voters", VOTERS, 'voters = ["pi1", "nas"]', "quorum.voters", "voters", 'two_node = "gateway"'),
@@ -237,9 +237,9 @@ CASES = [
     add("failover", "settle_ms = -1", "failover.settle_ms", "from 0", "negative time"),
     # access and system
     add("access", "port = 65536", "access.port", "from 1 to 65_535", "SSH port too high"),
-    Case("login with a blank", 'user = "pi"', 'user = "p i"', "access.user", "user", "is not a login"),
-    Case("login that is an option", 'user = "pi"', 'user = "-oProxy"', "access.user", "user", "is not a login"),
-    add("nodes.pi1", 'user = ""', "nodes.pi1.user", "is not a login", "empty login"),
+    Case("login with a blank", 'user = "pi"', 'user = "p i"', "access.user", "user", "is not a valid user name"),
+    Case("login that is an option", 'user = "pi"', 'user = "-oProxy"', "access.user", "user", "is not a valid user name"),
+    add("nodes.pi1", 'user = ""', "nodes.pi1.user", "is not a valid user name", "empty login"),
     add("nodes.pi1", "ssh_port = 0", "nodes.pi1.ssh_port", "from 1 to 65_535", "SSH port of a node"),
     add("access", "ssh_port = 22", "access.ssh_port", "belongs in [nodes.NAME]", "key of a node"),
     zone("CET", "an abbreviation"),
@@ -248,23 +248,23 @@ CASES = [
     zone("UTC+1", "an offset"),
     add("system", 'locale = "de_DE"', "system.locale", '"de_DE.UTF-8"', "locale without its encoding"),
     add("system", 'locale = "german"', "system.locale", '"de_DE.UTF-8"', "language for a locale"),
-    add("system", 'locale = "fr_FR.utf8"', "system.locale", 'Write locale = "fr_FR.UTF-8"', "locale as locale -a has it"),
-    add("system", 'locale = "pt-br"', "system.locale", 'Write locale = "pt_BR.UTF-8"', "locale as browsers have it"),
-    add("system", 'wifi_country = "fr"', "system.wifi_country", 'Write wifi_country = "FR"', "country in small letters"),
+    add("system", 'locale = "fr_FR.utf8"', "system.locale", 'Set locale = "fr_FR.UTF-8"', "locale as locale -a has it"),
+    add("system", 'locale = "pt-br"', "system.locale", 'Set locale = "pt_BR.UTF-8"', "locale as browsers have it"),
+    add("system", 'wifi_country = "fr"', "system.wifi_country", 'Set wifi_country = "FR"', "country in small letters"),
     Case("zone with a blank", "Europe/Berlin", "America/New York", "system.time_zone", "time_zone", '"America/New_York"'),
     Case("zone in small letters", "Europe/Berlin", "asia/tokyo", "system.time_zone", "time_zone", '"Asia/Tokyo"'),
-    Case("MAC in one", "[nodes.pi2]", '[nodes.pi2]\nmac = "DCA632000001"', "nodes.pi2.mac", "mac", f'Write mac = "{MAC}"'),
+    Case("MAC in one", "[nodes.pi2]", '[nodes.pi2]\nmac = "DCA632000001"', "nodes.pi2.mac", "mac", f'Set mac = "{MAC}"'),
     add("system", 'wifi_country = "DEU"', "system.wifi_country", "two capital letters", "country of three letters"),
     add("system", 'wifi = { ssid = "home" }', "system.wifi", "wifi_country", "Wi-Fi without its country"),
     wifi('secret = "wifi"', "ssid", "missing", "Wi-Fi without its name"),
     wifi('ssid = "' + "é" * 17 + '"', "ssid", "32 bytes", "Wi-Fi with a long name"),
     wifi('ssid = "x", secret = "../k"', "secret", "not a file name", "secret with a path"),
-    add("system", 'packages = ["htop=3.2"]', "system.packages", "without a version", "package with its version"),
+    add("system", 'packages = ["htop=3.2"]', "system.packages", "Omit the version", "package with its version"),
     add("system", 'packages = ["--reinstall"]', "system.packages", "not a package name", "package that is an option"),
     add("system", 'packages = "htop"', "system.packages", "a list", "text for packages"),
     # http
     add("http", "port = 80", "http.port", "from 1_024 to 65_535", "port of root's"),
-    add("http", 'networks = ["192.168.1.11"]', "http.networks", "lacks its prefix length", "address for a network"),
+    add("http", 'networks = ["192.168.1.11"]', "http.networks", "is missing its prefix length", "address for a network"),
     add("http", 'networks = ["192.168.1.0/24", "lan"]', "http.networks", "is not a subnet", "name for a network"),
 ]
 
@@ -367,7 +367,7 @@ def crowd(number: int, quorum: str = "") -> str:
     ("text", "key", "helps"),
     [
         (crowd(4), "quorum.voters", '"pi0", "pi1", "pi2"]'),
-        (crowd(8), "quorum.voters", "7 at most"),
+        (crowd(8), "quorum.voters", "at most 7"),
         (crowd(9), "quorum.voters", '"pi0", "pi1", "pi2", "pi3", "pi4"]'),
         (crowd(101, '[quorum]\nvoters = ["pi1"]\n'), "nodes", "at most 100"),
     ],
@@ -389,7 +389,7 @@ def test_an_even_number_of_voters_is_a_step_on_the_way_once_there_was_another_ep
     unnamed = crowd(4).replace('"crowd"', '"crowd"\nepoch = 2')
     assert "every node votes" in str(mistakes_of(unnamed))
     eight = '[quorum]\nvoters = ["pi0", "pi1", "pi2", "pi3", "pi4", "pi5", "pi6", "pi7"]\n'
-    assert "more than allowed" in str(mistakes_of(crowd(8, eight).replace('"crowd"', '"crowd"\nepoch = 2')))
+    assert "voters is too many" in str(mistakes_of(crowd(8, eight).replace('"crowd"', '"crowd"\nepoch = 2')))
 
 
 def test_a_hundred_nodes_are_not_too_many() -> None:
@@ -400,7 +400,7 @@ def test_a_hundred_nodes_are_not_too_many() -> None:
     ("subnet", "address", "helps"),
     [
         ("fd00::/64", "192.168.1.200", "is IPv6"),
-        ("fd00::/64", "fd00::", "every router"),
+        ("fd00::/64", "fd00::", "subnet's routers"),
         ("fd00::/64", "fd01::5", "outside network.subnet"),
     ],
 )

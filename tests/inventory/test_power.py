@@ -89,7 +89,7 @@ def test_what_the_page_shows_loads() -> None:
         ('{ kind = "tasmota", host = "plug", outlet = 0 }', "outlet", "from 1 to 32"),
         ('{ kind = "tasmota", host = "plug", outlet = "1" }', "outlet", "without quotes"),
         ('{ kind = "shelly", host = "plug", port = 0 }', "port", "from 1 to 65_535"),
-        ('{ kind = "shelly", host = "plug", user = "a:b" }', "user", "not a login"),
+        ('{ kind = "shelly", host = "plug", user = "a:b" }', "user", "not a valid user name"),
         ('{ kind = "shelly", host = "plug", secret = "../cluster.key" }', "secret", "not a file name"),
         ('{ kind = "shelly", host = "plug", password = "sesame" }', "password", "unknown key"),
         ('{ kind = "shelly", host = "plug", agent = "fence_rack" }', "agent", 'belongs to "fence", not to "shelly"'),

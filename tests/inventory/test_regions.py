@@ -23,10 +23,10 @@ def inventory(line: str) -> str:
     [
         ('wifi_country = "UK"', 'The United Kingdom is "GB"'),
         ('wifi_country = "XX"', 'Use an ISO 3166 code, such as "DE" or "GB"'),
-        ('time_zone = "Europe/Munich"', 'Write "Europe/Berlin"'),
-        ('time_zone = "America/Buenos_Aires"', 'Write "America/Argentina/Buenos_Aires"'),
-        ('time_zone = "Europe/Londn"', 'Write "Europe/London"'),
-        ('time_zone = "Mars/Crater"', "`timedatectl list-timezones` lists all"),
+        ('time_zone = "Europe/Munich"', 'Use "Europe/Berlin"'),
+        ('time_zone = "America/Buenos_Aires"', 'Use "America/Argentina/Buenos_Aires"'),
+        ('time_zone = "Europe/Londn"', 'Use "Europe/London"'),
+        ('time_zone = "Mars/Crater"', "`timedatectl list-timezones` lists them all"),
     ],
 )
 def test_what_does_not_exist_is_refused_with_what_was_meant(line: str, mend: str) -> None:

@@ -38,5 +38,5 @@ def test_a_piece_that_no_node_takes_has_the_cause_of_each(nodes):
 
 def test_a_dry_run_does_not_compute_the_example(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(PiclusterError, match="--example has no --dry-run"):
+    with pytest.raises(PiclusterError, match="--example does not support --dry-run"):
         spread.run(spread.SpreadOptions(example=64, dry_run=True))

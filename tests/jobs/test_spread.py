@@ -156,7 +156,7 @@ def test_a_login_that_prints_text_is_named(pis):
     python.write_text(python.read_text().replace("#!/bin/sh\n", "#!/bin/sh\necho Welcome to this Pi of mine\n"))
     first, second, *_ = pis.spread("--dry-run", "-j", "3", "--", "echo", ":::", "a", "b")[0].splitlines()
     assert first == "pi1  3 at once"
-    assert second.startswith("pi2  nothing    (a login there prints text")
+    assert second.startswith("pi2  nothing    (the node's shell prints text")
 
 
 def test_a_plan_says_who_gets_how_much(pis):

@@ -58,5 +58,5 @@ def check_cards(system):
     assert b"hostname: pi2\n" in Mtools(made, 8 << 20).read("user-data")
     assert file_system_errors(made, 8 << 20, 34 << 20) == ""
     assert not made.stat().st_mode & 0o007
-    assert "is the card of pi2" in system.picluster("image", "verify", "pi2", made.name)
-    assert "Imager chooses the disk" in system.picluster("image", "flash", "pi2=disk4", code=2)
+    assert "is the card for pi2" in system.picluster("image", "verify", "pi2", made.name)
+    assert "choose the disk in Raspberry Pi Imager" in system.picluster("image", "flash", "pi2=disk4", code=2)

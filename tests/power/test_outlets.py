@@ -156,7 +156,7 @@ def test_where_it_does_not_come_back_everybody_is_told_how() -> None:
     outlet.refuses = {True}
     with TemporaryPowerCut(outlet, "pi1", clock.told.append, clock.pace(insist_s=0.0)) as darkness:
         darkness.cut_power()
-    how = "Switch it on: picluster power pi1 on; or manually, at outlet 3 of the strip"
+    how = "Turn it on with picluster power pi1 on, or manually at outlet 3 of the strip"
     assert darkness.trouble == f"pi1 may have no power: the strip is busy. {how}"
     again = Played()
     again.refuses = {True}
@@ -177,7 +177,7 @@ def test_power_comes_back_whatever_happens_meanwhile(what: type[BaseException]) 
     with pytest.raises(what):
         broken_off(outlet, clock, what)
     assert outlet.on
-    assert clock.told == ["switching the power of pi1 on again …", "pi1 has power"]
+    assert clock.told == ["turning pi1 back on …", "pi1 has power"]
 
 
 def test_an_order_that_failed_may_have_been_obeyed() -> None:
@@ -221,7 +221,7 @@ def test_who_insists_on_interrupting_is_told_what_to_do() -> None:
     outlet.refuses = {True}
     with pytest.raises(KeyboardInterrupt):
         broken_off(outlet, clock, KeyboardInterrupt)
-    assert "since restoring it was interrupted. Switch it on: picluster power pi1 on" in clock.told[-1]
+    assert "turning it back on was interrupted. Turn it on with picluster power pi1 on" in clock.told[-1]
 
 
 def test_one_device_is_asked_one_thing_at_a_time_and_others_beside_it() -> None:

@@ -49,7 +49,7 @@ def test_who_hangs_on_the_same_outlet_goes_too():
     assert refusal("pi3", inventory=at_one_plug("pi1", "pi2")) == ""
     assert refusal("pi1", inventory=at_one_plug("pi1", "pi4")) == ""
     own = refusal("pi1", own_boot_id="life of pi4", inventory=at_one_plug("pi1", "pi4"))
-    assert own == "this machine is pi4, and could not switch its own power on again"
+    assert own == "this machine is pi4, and would not be able to turn itself back on"
 
 
 def test_the_last_two_voters_are_both_needed() -> None:
@@ -64,5 +64,5 @@ def test_where_there_is_no_majority_there_is_none_to_lose() -> None:
 
 
 def test_this_machine_does_not_take_its_own_power() -> None:
-    assert refusal("pi4", own_boot_id="life of pi4") == "this machine is pi4, and could not switch its own power on again"
+    assert refusal("pi4", own_boot_id="life of pi4") == "this machine is pi4, and would not be able to turn itself back on"
     assert refusal("pi4", own_boot_id="life of pi3") == ""

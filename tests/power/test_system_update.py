@@ -104,7 +104,7 @@ def test_it_stops_at_the_first_failure_and_ends_the_standby(pis):
 
 def test_nothing_is_installed_if_one_cannot_download(pis):
     pis.failing = ("pi1", "download")
-    assert "! pi2  left as it was" in describe_results(pis.update())
+    assert "! pi2  left unchanged" in describe_results(pis.update())
     assert not pis.log
 
 

@@ -73,7 +73,7 @@ def test_a_relay_that_sticks_is_told_and_nobody_counts_as_dead(tmp_path, monkeyp
     played.obeys = False
     with served(played.answer) as port:
         [told] = fenced(pi1(PlugKind.SHELLY, port), tmp_path, EVENT)
-    assert "was told to switch off, and still reports on after" in told["problem"]
+    assert "was told to turn off, but is still on after" in told["problem"]
 
 
 @pytest.mark.parametrize(

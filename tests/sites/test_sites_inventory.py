@@ -76,10 +76,10 @@ def test_pi_hole_answers_them_beside_names_of_ones_own():
 @pytest.mark.parametrize(
     ("text", "key", "says"),
     [
-        ('[sites.photos.home]\nservice = "photos"', "sites.photos", 'Write [sites."photos.home"]'),
-        ('[sites."Photos.home"]\nservice = "photos"', 'sites."Photos.home"', 'Write "photos.home"'),
+        ('[sites.photos.home]\nservice = "photos"', "sites.photos", 'Use [sites."photos.home"]'),
+        ('[sites."Photos.home"]\nservice = "photos"', 'sites."Photos.home"', 'Use "photos.home"'),
         ('[sites."photos.local"]\nservice = "photos"', 'sites."photos.local"', "mDNS"),
-        ('[sites."10.0.0.1"]\nservice = "photos"', 'sites."10.0.0.1"', "is not a name"),
+        ('[sites."10.0.0.1"]\nservice = "photos"', 'sites."10.0.0.1"', "is not a valid name"),
         ('[sites]\nadress = "web"', "sites.adress", "Perhaps you mean address"),
         ('[sites]\naddress = "web"', "sites.address", "there is no site"),
         (f'[sites]\naddress = "wep"\n{PHOTOS}', "sites.address", 'Perhaps you mean "web"'),

@@ -47,8 +47,8 @@ class BackupOptions(InventoryOption, PlaceOptions):
     services: tuple[str, ...] = words(
         "SERVICE", completes=Completion.SERVICES, help="the apps or services to back up or list (default: all)"
     )
-    list: bool = flag("--list", exclusive="action", help="list the stored versions of each service, and make no backup")
-    repair: bool = flag("--repair", exclusive="action", help="read the whole repository, and fix any damage")
+    list: bool = flag("--list", exclusive="action", help="list the stored versions of each service instead of backing up")
+    repair: bool = flag("--repair", exclusive="action", help="read the whole repository and repair any damage")
     sheet: bool = flag(
         "--sheet", exclusive="action", help="show the backup password and the steps to recover a lost cluster, for printing"
     )
@@ -60,7 +60,7 @@ class BackupOptions(InventoryOption, PlaceOptions):
     json: bool = flag("--json", help="print everything as JSON")
     nightly: bool = flag(
         "--nightly",
-        help="with --here: also delete old versions and check a part of the repository, as the nightly backup does",
+        help="with --here: also delete old versions and check part of the repository, as the nightly backup does",
     )
 
 
@@ -68,7 +68,7 @@ def run(options: BackupOptions) -> int:
     """Run `picluster backup`: back up, list, repair or print the recovery sheet, as the options say. Return the exit
     code."""
     if options.nightly and (not options.here or options.list or options.repair or options.sheet):
-        print("! --nightly is ignored, since it applies only with --here", file=sys.stderr)
+        print("! --nightly is ignored because it applies only with --here", file=sys.stderr)
     if options.sheet:
         from picluster.backup.commands.sheet import sheet  # noqa: PLC0415  the other options need none of it
 
@@ -241,7 +241,7 @@ def back_up_all(
     excluded_names = data_nodes.inventory.backup.without if data_nodes.inventory.backup else ()
     for name in requested_names:
         if name not in excluded_names and not any(result["service"] == name for result in results):
-            reason = "; ".join(f"{node}: {failure}" for node, failure in failures.items()) or "it runs nowhere"
+            reason = "; ".join(f"{node}: {failure}" for node, failure in failures.items()) or "it is not running on any node"
             results.append({"node": None, "service": name, "failure": f"{reason}. See picluster services"})
     left_out = {name: paths for answer in answers.values() for name, paths in answer.not_backed_up.items()}
     damage = collect_damage_messages(answers)
@@ -324,7 +324,7 @@ def describe_backup_result(result: Mapping[str, Any], main_place: str) -> str:
 def describe_paths_not_backed_up(paths_by_service: Mapping[str, list[str]]) -> Iterator[str]:
     """Yield a warning for each service that keeps data outside of its volumes, where backups miss it."""
     for name, paths in paths_by_service.items():
-        problem = f"{name} keeps data in {' and '.join(paths)} without a volume, which is not backed up"
+        problem = f"{name} keeps data in {' and '.join(paths)} outside any volume, so that data is not backed up"
         yield f'! {problem}. Add "VOLUME:{paths[0]}" to its volumes, or "--tmpfs={paths[0]}" to its options'
 
 
@@ -363,7 +363,7 @@ def describe_backup_list(services: Iterable[Mapping[str, Any]]) -> Iterator[str]
         backup_text = f"last backup {format_duration(now_s - last_backup_s)} ago" if last_backup_s else "no backup yet"
         if service["versions"] and service["versions"][-1]["wrong_date"]:
             last_backup_s = 0.0
-            backup_text = "the last backup has a wrong date; check the clock of its node"
+            backup_text = "the last backup has the wrong date; check its node's clock"
         rehearsal_text = (
             f"rehearsed {format_duration(now_s - service['rehearsed_s'])} ago"
             if service["rehearsed_s"]
@@ -386,7 +386,7 @@ def describe_backup_list(services: Iterable[Mapping[str, Any]]) -> Iterator[str]
             if service["rehearsal"]:
                 yield f"    {service['rehearsal']}"
         for version in reversed(versions):
-            marks = (*version.marks, *(["by a wrong clock"] if version.wrong_date else []))
+            marks = (*version.marks, *(["clock was wrong"] if version.wrong_date else []))
             date = f"{datetime.fromtimestamp(version.time_s).astimezone():%Y-%m-%d %H:%M}"
             yield f"    {version.short_id}  {', '.join([date, *marks])}"
 

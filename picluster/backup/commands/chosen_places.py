@@ -18,8 +18,8 @@ if TYPE_CHECKING:  # the controller needs none of it
 class PlaceOptions(Options):
     """The options that choose the repository, and whether the command works on this node alone."""
 
-    also: bool = flag("--also", help="use only the second repository, backup.also in the inventory")
-    here: bool = flag("--here", help="work on this node alone, without SSH; needs root on a node")
+    also: bool = flag("--also", help="use only the second repository (backup.also in the inventory)")
+    here: bool = flag("--here", help="run on this node only, without SSH; requires root")
 
 
 def open_chosen_repositories(*, also: bool) -> list[NodeBackups]:

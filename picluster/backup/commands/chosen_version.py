@@ -44,16 +44,16 @@ def parse_latest_time(text: str) -> float:
 class VersionOptions(InventoryOption, JsonOption, PlaceOptions):
     """The options that choose a service and one of its backup versions."""
 
-    service: str = word("SERVICE", completes=Completion.SERVICES, help="the app or service whose backup is used")
+    service: str = word("SERVICE", completes=Completion.SERVICES, help="the app or service whose backup to use")
     at_s: float | None = option(
         "--at",
         parse=parse_latest_time,
         metavar="TIME",
         exclusive="version",
-        help=f"use the last version up to this time, or up to the end of this day: {TIME_EXAMPLES} (default: the newest)",
+        help=f"use the latest version as of this time, or the end of this day: {TIME_EXAMPLES} (default: the newest)",
     )
     id: str = option(
-        "--id", default="", exclusive="version", help="use the version with this ID, as picluster backup --list shows it"
+        "--id", default="", exclusive="version", help="use the version with this ID, as shown by picluster backup --list"
     )
     node: str | None = option(
         "--node",
@@ -91,15 +91,15 @@ def select_version(
     name = choice.source or choice.service
     service_versions = [version for version in versions if version.service == name]
     if not service_versions and (other_names := sorted(former_names)):
-        fix = f"For one of these, run picluster restore {choice.service} --from {other_names[0]}"
+        fix = f"To use one of those, run picluster restore {choice.service} --from {other_names[0]}"
         raise BackupError(f"there is no backup of {name} yet, only of {' and '.join(other_names)}. {fix}")
     version = find_version(service_versions, name, choice.at_s, choice.id)
     if replaces and choice.at_s is None and not choice.id and version.doubts:
         fix = f"To restore it anyway, add --id {version.short_id}"
         if unmarked_versions := [other for other in service_versions if not other.marks]:
             unmarked = unmarked_versions[-1]
-            fix = f"For the last unmarked one, from {describe_version(unmarked)}, add --id {unmarked.short_id}. {fix}"
-        raise BackupError(f"the newest version of {name}, from {describe_version(version)}, may lack data. {fix}")
+            fix = f"For the last unmarked version, from {describe_version(unmarked)}, add --id {unmarked.short_id}. {fix}"
+        raise BackupError(f"the newest version of {name}, from {describe_version(version)}, may be missing data. {fix}")
     return version
 
 
@@ -128,18 +128,18 @@ def choose_node_and_version(
         versions = list_service_versions(answers[name], source or service)
         return name, select_version(versions, choice, answers[name].former, replaces=replaces), answers
     if nodes:
-        raise BackupError(f"{service} has data of its own on {', '.join(nodes)}. Choose one: --node {nodes[0]}")
+        raise BackupError(f"{service} has separate data on {', '.join(nodes)}. Choose one: --node {nodes[0]}")
     reason = (
         "; ".join(f"{node}: {failure}" for node, failure in failures.items())
         or "no node with that data holds the service's address"
     )
-    raise BackupError(f"no node has the data of {service} in use: {reason}. See picluster services")
+    raise BackupError(f"no node is using the data of {service}: {reason}. See picluster services")
 
 
 def describe_version(version: Version) -> str:
     """Return a version's date, age and marks, such as `2026-12-19 03:31 (1 d ago, before a restore)`."""
     created = datetime.fromtimestamp(version.time_s).astimezone()
-    age = "by a wrong clock" if version.wrong_date else f"{format_duration(max(0.0, time.time() - version.time_s))} ago"
+    age = "clock was wrong" if version.wrong_date else f"{format_duration(max(0.0, time.time() - version.time_s))} ago"
     return f"{created:%Y-%m-%d %H:%M} ({', '.join([age, *version.marks])})"
 
 

@@ -75,7 +75,7 @@ class DataReplacement:
                         change_service_state(self._agent, "start", name)
             if is_half_restored:
                 app = service.app_name
-                fix = f"{app} does not start until a restore has finished. Run picluster restore {app}"
+                fix = f"{app} will not start until a restore has finished. Run picluster restore {app}"
                 raise BackupError(f"{error}. {fix}") from error
             raise
         close_copied_volumes(service)
@@ -84,9 +84,9 @@ class DataReplacement:
         for name in self._users:
             print_progress(f"starting {name}")
             views.append(change_service_state(self._agent, "start", name))
-        success_text = f"{service.app_name} has its data of {describe_version(self._version)}"
+        success_text = f"{service.app_name} was restored to the version from {describe_version(self._version)}"
         if service.name not in self._users:
-            return True, f"✓ {success_text}, and is stopped, as before."
+            return True, f"✓ {success_text}, and remains stopped."
         all_running = all(view.runs_on for view in views)
         state_text = "; ".join(
             [
@@ -118,13 +118,12 @@ class DataReplacement:
         if not plan.beside:
             require_current_copies(service)
             print_progress(
-                f"there is no room for this version beside the current data, "
-                f"so {service.app_name} is stopped during the download"
+                f"this version does not fit alongside the current data, so {service.app_name} is stopped during the download"
             )
         else:
             if not node.restoring.can_fetch_while_running(plan):
                 self._stop_users_and_open_volumes()
-            print_progress(f"fetching {service.app_name} of {describe_version(self._version)}")
+            print_progress(f"fetching {service.app_name} from {describe_version(self._version)}")
             node.restoring.fetch(plan)
         self._stop_users_and_open_volumes()
         keeps_present_data = self._has_data_worth_keeping()
@@ -137,7 +136,7 @@ class DataReplacement:
         else:
             self._empty_and_refill(plan, node.restoring.plan_undo(service, plan) if keeps_present_data else None)
         if unreadable_note:
-            return f" Of its data from before, {unreadable_note}."
+            return f" In its previous data, {unreadable_note}."
         return f" To undo it, run picluster restore {service.app_name} again." if keeps_present_data else ""
 
     def _has_data_worth_keeping(self) -> bool:
@@ -175,7 +174,7 @@ class DataReplacement:
         for attempt in filter(None, (plan, undo_plan)):
             try:
                 print_progress(
-                    f"emptying its volumes, and fetching {service.app_name} of {describe_version(attempt.version)}"
+                    f"emptying its volumes and fetching {service.app_name} from {describe_version(attempt.version)}"
                 )
                 restoring.clear_volumes(attempt)
                 close_copied_volumes(
@@ -187,7 +186,7 @@ class DataReplacement:
                 failure = failure or str(error)
             else:
                 if failure:
-                    raise BackupError(f"{failure}. {service.app_name} has its data as before")
+                    raise BackupError(f"{failure}. The data of {service.app_name} is unchanged")
                 return
         raise BackupError(failure)
 
@@ -198,4 +197,4 @@ def describe_restored_service(view: ServiceView) -> str:
     remarks = (
         "no other Pi has a copy yet" if reason.code is Code.ONE_COPY else str(reason) for reason in view.running_reasons
     )
-    return "; ".join((f"runs on {join_with_and(view.runs_on)} again", *dict.fromkeys(remarks)))
+    return "; ".join((f"is running on {join_with_and(view.runs_on)} again", *dict.fromkeys(remarks)))

@@ -43,7 +43,7 @@ def ask_agent_for_address(name: str) -> str:
     try:
         nodes = LocalAgent().fetch_snapshot().nodes
     except ControlError as error:
-        raise BackupError(f"the agent does not report where {name} is: {error}") from error
+        raise BackupError(f"the agent did not report where {name} is: {error}") from error
     endpoint = next((node.endpoint for node in nodes if node.name == name and node.endpoint), "")
     if not endpoint:
         raise BackupError(
@@ -110,7 +110,7 @@ def require_current_copies(service: Service) -> None:
                 problem = (
                     f"{volume.path} has no room for this version while a snapshot is kept for the copy on {lagging_nodes}"
                 )
-                raise BackupError(f"{problem}. Bring that node back, or make room. {advise_on_room(volume)}")
+                raise BackupError(f"{problem}. Bring that node back, or free some space. {advise_on_room(volume)}")
 
 
 def open_copied_volumes(service: Service) -> None:

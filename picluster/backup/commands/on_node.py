@@ -124,7 +124,7 @@ def open_node_backups(*, also: bool = False) -> NodeBackups:
     place = read_node_settings(AGENT_CONFIGURATION)
     backup = place.inventory.backup
     if backup is None:
-        raise BackupError("the inventory has no [backup] section; docs/guides/backup.md shows how to write one")
+        raise BackupError("the inventory has no [backup] section; docs/guides/backup.md shows how to add one")
     if also and not backup.also:
         raise BackupError("the inventory has no second repository. Add `also` to [backup], then run picluster up")
     # A URL among the credentials stands for the first server, whose password may not be in the inventory.

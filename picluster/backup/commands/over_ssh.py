@@ -85,7 +85,7 @@ class DataNodes:
         """Send a request to one node and return its answer. Raises BackupError if there is none."""
         answers, failures = self.ask(request, self.select_nodes([name]))
         if name not in answers:
-            reason = REFUSAL_PREFIX.sub("", failures.get(name, "it has no data that is backed up"))
+            reason = REFUSAL_PREFIX.sub("", failures.get(name, "none of its data is backed up"))
             raise BackupError(f"{name}: {reason}")
         return answers[name]
 
@@ -143,6 +143,6 @@ def find_data_nodes(inventory: Inventory, services: Sequence[str]) -> list[Node]
         if any(service.name in service_names for service in list_backed_up_services(inventory, node.name))
     ]
     if not nodes:
-        fix = "docs/guides/volumes.md shows how to add one, and then earlier backups are listed again"
+        fix = "docs/guides/volumes.md shows how to add one; earlier backups will then be listed again"
         raise BackupError(f"no service has volumes, so there is nothing to back up. {fix}")
     return nodes

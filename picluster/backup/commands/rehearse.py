@@ -81,9 +81,9 @@ def rehearse_here(choice: VersionChoice, *, as_json: bool) -> int:
     problem, ready_s = try_restored_copy(node, service, version)
     age_s = max(0.0, began_s - version.time_s)
     took_s = time.time() - began_s
-    success_text = "passed its check" if service.check else "without a health check still ran"
+    success_text = "passed its health check" if service.check else "(no health check) was still running"
     outcome = (
-        f"did not run with its restored data: {problem}" if problem else f"{success_text} {ready_s:.0f} s after its start"
+        f"failed to run with its restored data: {problem}" if problem else f"{success_text} {ready_s:.0f} s after starting"
     )
     age = ", ".join([f"{format_duration(age_s)} old", *version.marks])
     text = f"{service.app_name}: a second copy {outcome}. The data was {age}, and the rehearsal took {took_s:.0f} s"
@@ -120,9 +120,7 @@ def try_restored_copy(node: NodeBackups, service: Service, version: Version) -> 
     except DoesNotFitError as error:
         return f"a restore would be refused: {error}", 0.0
     if any(volume.path not in targets for volume in service.volumes):
-        raise BackupError(
-            f"this version is from before the volumes of {service.app_name} changed. Run picluster backup first"
-        )
+        raise BackupError(f"this version predates a change to the volumes of {service.app_name}. Run picluster backup first")
     try:
         print_progress(f"restoring {service.app_name}")
         node.restoring.extract(version, directory := node.data.recreate_directory(REHEARSAL_DIRECTORY))

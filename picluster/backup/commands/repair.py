@@ -54,20 +54,20 @@ def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bo
         failures.update(dict.fromkeys(failure for answer in answers for failure in answer.failures))
         return {version.id: version for answer in answers for version in answer.lost}
 
-    show_progress("reading all of the repository")
+    show_progress("reading the whole repository")
     run_step("remove")
     was_fully_read = not failures
     show_progress("storing the current data again")
     run_step("store")
     lost_versions = run_step("judge") if was_fully_read else {}  # only then does a sound structure prove sound data
-    descriptions = [f"{version.service} of {describe_version(version)}" for version in lost_versions.values()]
+    descriptions = [f"{version.service} from {describe_version(version)}" for version in lost_versions.values()]
     question = (
         f"Parts of these versions are lost: {'; '.join(descriptions)}. "
-        "Until they are deleted the repository counts as damaged, and keeps all old versions. Delete them?"
+        "Until they are deleted, the repository is considered damaged and keeps all old versions. Delete them?"
     )
     still_damaged = lost_versions
     if lost_versions and failures:
-        show_message("no version is deleted, since data that was not backed up again might fix it")
+        show_message("no versions were deleted: some data could not be backed up again, and might still repair them")
     elif lost_versions and confirm(question, yes=yes):
         run_step("forget")
         still_damaged = run_step("judge")
@@ -76,7 +76,7 @@ def _run_repair_steps(take_step: Callable[[str], list[RepairReport]], *, yes: bo
         *(f"! {'damaged' if still_damaged else 'deleted'}: {name}" for name in descriptions),
     ]
     is_sound = not still_damaged and not failures
-    lines.append("✓ the repository is sound" if is_sound else "✗ the repair is not finished")
+    lines.append("✓ the repository is healthy" if is_sound else "✗ the repair is incomplete")
     json_report = {"well": is_sound, "lost": to_plain(tuple(lost_versions.values())), "failures": list(failures)}
     show_lines(*([json.dumps(json_report)] if as_json else lines), verbatim=as_json)
     return 0 if is_sound else 1

@@ -54,14 +54,14 @@ def _parse_path_and_volume(argument: str) -> tuple[str, str]:
     """Split an argument `PATH=VOLUME` of `--into` into its two parts. Raises InvalidValueError."""
     path, equals, volume = argument.rpartition("=")
     if not equals or not path.startswith("/"):
-        raise InvalidValueError(f'cannot read "{argument}"; write a path and a volume, such as /srv/house=home')
+        raise InvalidValueError(f'cannot parse "{argument}"; specify a path and a volume, such as /srv/house=home')
     return path.rstrip("/"), volume
 
 
 class RestoreOptions(VersionOptions):
     to: str | None = option("--to", metavar="DIR", help="only extract the files into this directory on the node")
     source: str | None = option(
-        "--from", metavar="NAME", help="use the backups that were made under this name (default: the service's own)"
+        "--from", metavar="NAME", help="use the backups made under this name (default: the service's own)"
     )
     into: tuple[tuple[str, str], ...] = repeated(
         "--into",
@@ -89,7 +89,7 @@ class Destination:
 def run(options: RestoreOptions) -> int:
     """Run `picluster restore` on this node or over SSH, and return the exit code."""
     if options.to and not options.to.startswith("/"):
-        raise BackupError(f"--to {options.to} is not an absolute path. Use one such as /var/tmp/{options.service}")
+        raise BackupError(f"--to {options.to} is not an absolute path. Use a path such as /var/tmp/{options.service}")
     choice = VersionChoice(options.service, options.at_s, options.id, options.source, options.node, options.also)
     destination = Destination(options.to, dict(options.into), options.any_version)
     if options.here:
@@ -202,11 +202,11 @@ def build_restore_question(service: Service, version: Version, node: str, into: 
 
     `into` maps paths of the version to the names of the volumes that get them; an empty name leaves a path out.
     """
-    whose = "that" if version.service == service.name else f"that of {version.service}"
+    whose = "the backup" if version.service == service.name else f"the backup of {version.service}"
     return (
-        f"Replace the data of {service.app_name} on {node} with {whose} from {describe_version(version)}?"
-        f"{describe_paths(service, version, into)} It is stopped meanwhile. "
-        "Its readable data is backed up first."
+        f"Replace the data of {service.app_name} on {node} with {whose} from "
+        f"{describe_version(version)}?{describe_paths(service, version, into)} It will be stopped during the "
+        "restore. Any readable data is backed up first."
     )
 
 
@@ -218,8 +218,8 @@ def describe_paths(service: Service, version: Version, into: Mapping[str, str]) 
     """
     targets = choose_target_volumes(service, version, into)
     sentences = [f" {path} goes into {volume.path}." for path, volume in targets.items() if path != volume.path]
-    sentences += [f" {path} is left out." for path in version.data_paths if path not in targets]
-    sentences += [f" {volume.path} stays as it is." for volume in service.volumes if volume not in targets.values()]
+    sentences += [f" {path} is skipped." for path in version.data_paths if path not in targets]
+    sentences += [f" {volume.path} is left unchanged." for volume in service.volumes if volume not in targets.values()]
     return "".join(sentences)
 
 
@@ -275,12 +275,12 @@ def extract_version(node: NodeBackups, version: Version, target: str) -> str:
     """
     node.data.require_empty_directory(target)
     if not (file_count := node.restoring.extract(version, target)):
-        problem = f"{version.service} of {describe_version(version)} has no files"
+        problem = f"{version.service} from {describe_version(version)} has no files"
         raise BackupError(f"{problem}. Choose another version with --id; picluster backup --list shows them")
-    text = f"✓ {version.service} of {describe_version(version)} is in {target} on {node.name}: {file_count} file"
+    text = f"✓ {version.service} from {describe_version(version)} is in {target} on {node.name}: {file_count} file"
     text += "s" if file_count > 1 else ""
     if node.data.identify_file_system(target) == "tmpfs":
-        text += ". That is in memory: delete it soon, and use /var/tmp for what must survive a reboot"
+        text += ". That directory is in RAM: delete it soon, and use /var/tmp for files that must survive a reboot"
     return text
 
 

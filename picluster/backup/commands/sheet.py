@@ -22,21 +22,23 @@ def sheet(inventory_path: Path) -> Iterator[str]:
     folder = open_secrets(inventory_path).directory / "backup"
     if backup is None or not (folder / "password").exists():
         raise BackupError('there are no backups yet. Add the lines [backup] and to = "pi3", then run picluster up')
-    yield f"picluster: how to get the cluster {inventory.cluster} back"
-    yield "Keep this sheet away from the Pis. Whoever has it and the backups can read all data and control the cluster."
+    yield f"picluster: how to recover the cluster {inventory.cluster}"
+    yield "Keep this sheet away from the Pis. Anyone with it and the backups can read all data and control the cluster."
     yield from ("", "Password, both words:", f"    {read_private_text(folder / 'password').strip()}")
     if (folder / "environment").exists():
-        yield from ("", "Set these in the environment:")
+        yield from ("", "Set these environment variables:")
         yield from (f"    {line}" for line in read_environment_file(folder / "environment").splitlines())
-    yield from ("", "If Pis are dead and you still have this computer:", "    picluster recover")
+    yield from ("", "If Pis have died but you still have this computer:", "    picluster recover")
     yield from ("", "On a new computer, install picluster and restic, and run one of these in an empty folder:")
     for place in backup.places:
         if node := inventory.node(place):
             port = "" if node.access.port == DEFAULT_SSH_PORT else f":{node.access.port}"
-            yield f"    picluster recover --from {node.address or node.name + '.local'}{port}    (if {place} still runs)"
+            yield (
+                f"    picluster recover --from {node.address or node.name + '.local'}{port}    (if {place} is still running)"
+            )
         elif place.startswith("/"):
             yield f"    picluster recover --from FOLDER    (where you have mounted the disk that was at {place})"
         else:
-            login = "    (with your own SSH login there)" if place.startswith("sftp:") else ""
+            login = "    (with your own SSH login on that server)" if place.startswith("sftp:") else ""
             yield f"    picluster recover --from {place}{login}"
     yield from ("", "The Pis:", *(f"    {node.name}  {node.address or 'address by DHCP'}" for node in inventory.nodes))

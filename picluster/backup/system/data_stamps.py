@@ -101,14 +101,16 @@ class DataStamps:
             Stamp(earlier_images=tuple(image for content in version.contents for image in content.earlier_images)),
         )
         if admit(program, None, [source], version.id if is_agreed else "").verdict is Verdict.LATER:
-            problem = f"this backup was written by a later version of {service.name} than the installed one"
+            problem = f"this backup was written by a newer version of {service.name} than the one installed"
             override_command = f"picluster restore {service.name} --id {version.short_id} --any-version"
-            raise BackupError(f"{problem}. Install that first with picluster up. To restore it anyway: {override_command}")
+            raise BackupError(
+                f"{problem}. Install that version first with picluster up. To restore it anyway: {override_command}"
+            )
         known_images = {*program.images, *self._read_installed_version(service).earlier_images}
         has_unknown_writer = any(image not in known_images for content in version.contents for image in content.images)
         if not has_unknown_writer:
             return ""
-        return f" Another version of {service.name} wrote it, so the installed one gets it without a trial."
+        return f" Another version of {service.name} wrote this data, and the installed version will use it without a trial."
 
     def stamp_restored_data(
         self, service: Service, volume: Volume, content: VolumeContent, known_versions: Sequence[Version]

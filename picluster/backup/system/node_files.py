@@ -98,6 +98,6 @@ def require_backup_disk(path: str, system: str = "/") -> None:
     try:
         device = Path(path).stat().st_dev
     except OSError as error:
-        raise BackupError(f"{path}, where the backups belong, is not there: {error.strerror}. {fix}") from error
+        raise BackupError(f"the backup directory {path} is not available: {error.strerror}. {fix}") from error
     if device == Path(system).stat().st_dev:
         raise BackupError(f"{path} is on the system disk: no other disk is mounted there. {fix}")

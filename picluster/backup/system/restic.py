@@ -107,9 +107,7 @@ class Restic:
                     raise
             if (hosts := self._remove_stale_locks()) and hosts != announced_hosts:
                 announced_hosts = hosts
-                self._emit(
-                    f"waiting for {hosts}, which has locked the repository; a dead machine's lock expires in 30 minutes"
-                )
+                self._emit(f"waiting for {hosts} to unlock the repository; a dead machine's lock expires in 30 minutes")
             time.sleep(LOCK_RETRY_S if hosts else pause_s)
             pause_s = LOCK_RETRY_S
 
@@ -124,13 +122,13 @@ class Restic:
             self.run("restore", version, f"--target={target}", *self._sparse_option, *arguments)
         except BackupError as error:
             if "no space left" in str(error):
-                raise BackupError(f"there is no space left in {target}. Make more room there") from error
+                raise BackupError(f"there is no space left in {target}. Free some space there") from error
             raise
 
     def measure(self, version: str, path: str) -> tuple[int, list[str]]:
         """Read a directory of a version. Return the bytes that it takes on a disk, and the files that need holes for
         that."""
-        self._emit(f"reading {path} from the backup, to see how much space it needs …")
+        self._emit(f"reading {path} from the backup to see how much space it needs …")
         with self._start_process(("dump", version, path)) as output:
             return sparse_files.measure_archive(output)
 
@@ -208,7 +206,7 @@ class Restic:
                 hosts.add("another node")
         # restic can only remove all of them, and another node may have begun while the dead one was asked.
         if hosts and all(map(self._is_dead, hosts)) and self.list_ids("locks") <= lock_ids:
-            self._emit(f"removing the lock of {' and '.join(sorted(hosts))}, which is off")
+            self._emit(f"removing the lock held by {' and '.join(sorted(hosts))}, which is off")
             self._run_once(("unlock", "--remove-all"))
             return ""
         return " and ".join(sorted(hosts))
@@ -269,7 +267,7 @@ class Restic:
         try:
             process = start(command, environment=environment, folder=folder)
         except FileNotFoundError as error:
-            raise BackupError(f"this node has no {error.filename}. Run picluster up, which installs it") from error
+            raise BackupError(f"{error.filename} is missing on this node. Run picluster up to install it") from error
         errors: list[str] = []
         is_archive_broken = False
         with process, guard.watch(lambda: process.send_signal(signal.SIGINT)) if guard else nullcontext():
@@ -296,7 +294,7 @@ class Restic:
         if process.returncode == INCOMPLETE_EXIT_CODE and arguments[0] == "backup":
             if unreadable_files := [*filter(None, (_describe_unreadable_file(line, bind_mounts or {}) for line in errors))]:
                 examples = "; ".join(unreadable_files[:3])
-                raise IncompleteVersionError(f"some files could not be read, and are not in the backup: {examples}")
+                raise IncompleteVersionError(f"some files could not be read and are missing from the backup: {examples}")
             raise FilesVanishedError("some files were deleted during the backup")
         if process.returncode != 0 or is_archive_broken:
             if guard and guard.is_full:

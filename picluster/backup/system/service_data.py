@@ -85,10 +85,10 @@ class ServiceData:
             path = Path(volume.path)
             self.check_place(volume, mounts)
             if volume.is_copied and not path.is_mount():
-                problem = f"{path} is not mounted, since {service.name} is not running"
+                problem = f"{path} is not mounted because {service.name} is not running"
                 raise BackupError(f"{problem}. Start it, then back it up; picluster services shows what it needs")
             if not path.exists():
-                raise BackupError(f"{path} is not there. Run picluster up")
+                raise BackupError(f"{path} does not exist. Run picluster up")
             if self.has_unfinished_restore(volume):
                 problem = f"a restore of {path} was interrupted, so it is not backed up"
                 raise BackupError(f"{problem}. Run picluster restore {service.name}")
@@ -104,14 +104,14 @@ class ServiceData:
         if link := next(
             (part for part in (*parents_in_volumes, *([] if volume.is_copied else [path])) if part.is_symlink()), None
         ):
-            raise BackupError(f"{link} is a link. Write {path.resolve()} as the path of [volumes.{volume.name}]")
+            raise BackupError(f"{link} is a symlink. Set the path of [volumes.{volume.name}] to {path.resolve()}")
         if volume.is_copied:
             return
         # A disk that is not in fstab may have been given up, and its files moved here.
         earlier_mounts = mounts if mounts and not self.count_content(volume).files else ()
         for mount in (*self._read_fstab_mount_points(), *earlier_mounts):
             if path.resolve().is_relative_to(mount) and not Path(mount).is_mount():
-                raise BackupError(f"no disk is mounted at {mount}, where {path} belongs. Plug it in and mount it")
+                raise BackupError(f"no disk is mounted at {mount}, where {path} should be. Plug the disk in and mount it")
 
     def find_mount_points(self, service: Service) -> tuple[str, ...]:
         """Return the mount points of the file systems that hold the service's uncopied volumes."""
@@ -317,7 +317,7 @@ class ServiceData:
         download = Path(self.choose_download_directory(volume))
         new_data = Path(f"{download}{source}")
         if not new_data.is_dir() or new_data.resolve() != Path(f"{download.resolve()}{source}"):
-            raise BackupError(f"this version has no directory {source}. Choose another one")
+            raise BackupError(f"this version has no directory {source}. Choose another version")
         with _translate_write_errors(volume_path):
             self.remove(str(new_data / RESTORING_MARKER))
             swap.replace_content(_run, volume_path, new_data, self._list_paths_to_keep(volume))

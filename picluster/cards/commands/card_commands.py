@@ -43,7 +43,8 @@ def prepare_images(cluster: ClusterCards, names: Sequence[str], output: Path, se
     if not exit_code and not settings.in_json:
         subject = "each image" if len(nodes) > 1 else str(paths_by_node[nodes[0].name])
         print(
-            f"Next: write {subject} to a card with any program, and boot the Pi; then picluster up {cluster.path} --wait 10m"
+            f"Next: write {subject} to a card with any imaging tool, boot the Pi, then run picluster up "
+            f"{cluster.path} --wait 10m"
         )
     return exit_code
 
@@ -78,7 +79,8 @@ def flash_cards(cluster: ClusterCards, cards: Sequence[str], settings: ImageSett
         return _write_cards(settings, disk_settings, cluster, devices_by_node)
     if names_disks:
         raise ImageError(
-            f"Raspberry Pi Imager chooses the disk here. Give only nodes: picluster image flash {' '.join(devices_by_node)}"
+            "on this system you choose the disk in Raspberry Pi Imager. Specify only nodes: picluster image flash "
+            f"{' '.join(devices_by_node)}"
         )
     return _flash_with_imager(settings, cluster, list(devices_by_node), dry_run=disk_settings.dry_run)
 
@@ -106,7 +108,7 @@ def _flash_with_imager(settings: ImageSettings, cluster: ClusterCards, names: Se
         if _ask_whether_written(name, path):
             path.unlink()
         else:
-            print(f"{path} contains secrets: delete it when the card is written")
+            print(f"{path} contains secrets: delete it once the card is written")
     print(f"Next, when the Pis are on: picluster up {cluster.path} --wait 10m")
     return 0
 
@@ -115,7 +117,7 @@ def _ask_whether_written(node: str, image_path: Path) -> bool:
     """Ask the user whether the node's card is written, so that its image can be deleted. Return False without a terminal."""
     try:
         return ask_at_terminal(
-            f"Is the card of {node} written? Then {image_path} is deleted. [y/N] ", secret=False
+            f"Has the card for {node} been written? If so, {image_path} will be deleted. [y/N] ", secret=False
         ).lower() in {
             "y",
             "yes",
@@ -145,16 +147,16 @@ def _write_cards(
     if disk_settings.dry_run:
         return show_flash_plan(settings, image, chooser.choose_disks(devices_by_node))
     if any(not disk.refusal and not os.access(disk.path, os.W_OK) for disk in all_disks):
-        raise RootNeededError("only root may write cards")
+        raise RootNeededError("writing cards requires root")
     if not settings.in_json:
-        show_message(f"The image: {image}. For another one: --image or --board")
+        show_message(f"Image: {image}. To choose another, use --image or --board")
     disks = chooser.choose_disks(devices_by_node)
     chosen = obtain_image(image_name, settings.source)
     jobs = [CardJob(card, partial(BlockDevice, disks[card.node], find_disks)) for card in cards]
     exit_code = flash_and_report(settings, chosen, nodes, jobs, {name: disk.path for name, disk in disks.items()})
     if not exit_code and not settings.in_json:
         node_names = " and ".join(devices_by_node)
-        print(f"Next: put the card into {node_names}, and power on; then picluster up {cluster.path} --wait 10m")
+        print(f"Next: put the card into {node_names}, power on, then run picluster up {cluster.path} --wait 10m")
     return exit_code
 
 
@@ -171,7 +173,7 @@ def _parse_card_arguments(arguments: Sequence[str], cluster: ClusterCards) -> di
     for argument in arguments:
         name, separator, disk = argument.partition("=")
         if cluster.require_node(name).name in devices_by_node:
-            raise ImageError(f"{name} is listed twice; a node has one card")
+            raise ImageError(f"{name} is listed twice; each node has only one card")
         devices_by_node[name] = disk if separator else None
     return devices_by_node
 
@@ -190,9 +192,9 @@ def verify_card(cluster: ClusterCards, name: str, device_or_file: str, *, in_jso
     if in_json:
         print(json.dumps({"node": node.name, "place": str(place), "differences": differences}, indent=2))
     elif differences:
-        show_lines(f"✗ {place} differs from the card of {node.name}:", *(f"  {line}" for line in differences))
+        show_lines(f"✗ {place} does not match the card for {node.name}:", *(f"  {line}" for line in differences))
     else:
-        show_lines(f"✓ {place} is the card of {node.name}")
+        show_lines(f"✓ {place} is the card for {node.name}")
     return 1 if differences else 0
 
 
@@ -204,10 +206,10 @@ def _open_boot_partition(device_or_file: str) -> tuple[Path, BootPartitionFiles]
     if (file := Path(device_or_file)).is_file():
         return file, BootFat(file, locate_boot_partition(read_image_first_sector(file)).offset)
     if not LINUX:
-        raise ImageError(f"there is no file {device_or_file}. Cards can be verified only on Linux; give an image file")
+        raise ImageError(f"there is no file {device_or_file}. Cards can be verified only on Linux; specify an image file")
     from picluster.cards.system.block_devices import read_device_first_sector, resolve_device_path  # noqa: PLC0415  only Linux has it
 
     card = Path(resolve_device_path(device_or_file))
     if card.is_block_device() and not os.access(card, os.R_OK):
-        restart_as_root("only root may read cards")
+        restart_as_root("reading cards requires root")
     return card, BootFat(card, locate_boot_partition(read_device_first_sector(card)).offset)

@@ -93,7 +93,7 @@ def read_wifi_passphrase(path: Path) -> str:
     """
     text = _read_text(
         path,
-        f"run this, type the passphrase, {'and save it' if WINDOWS else 'Enter and Ctrl-D'}: "
+        f"run this, type the passphrase, {'and save it' if WINDOWS else 'then press Enter and Ctrl-D'}: "
         f"{suggest_write_secret_command(path)}",
     )
     secret = "\n".join(line for line in text.splitlines() if line.strip())
@@ -101,9 +101,9 @@ def read_wifi_passphrase(path: Path) -> str:
     if stray is None:
         return secret
     try:
-        answer = ask_at_terminal(f"{path}: the passphrase has {stray.what}. Is that part of it? [y/N] ", secret=False)
+        answer = ask_at_terminal(f"{path}: the passphrase has {stray.what}. Is that intentional? [y/N] ", secret=False)
     except AccessError:
-        show_message(f"{path}: the passphrase has {stray.what}, and all of it is used. If that is wrong, correct the file")
+        show_message(f"{path}: the passphrase has {stray.what}, and is used as is. If that is a mistake, correct the file")
         return secret
     if answer.lower() in {"y", "yes"}:
         return secret

@@ -76,7 +76,7 @@ class DiskChooser:
         if len(matching_disks) != 1:
             subject = "no disk has" if not matching_disks else f"{' and '.join(disk.path for disk in matching_disks)} have"
             raise ImageError(
-                f"{subject} such a serial number: specify the disk, {node}=DEVICE\n{_describe_disks(self._all_disks)}"
+                f"{subject} a matching serial number: specify the disk, {node}=DEVICE\n{_describe_disks(self._all_disks)}"
             )
         disk = require_writable_disk(self._all_disks, matching_disks[0].path)
         if not self._yes:
@@ -88,19 +88,19 @@ class DiskChooser:
         no writable disk, or without asking if all writable ones are in `taken_paths`, the disks of other nodes."""
         free_disks = [disk for disk in self._all_disks if not disk.refusal and disk.path not in taken_paths]
         if not free_disks:
-            raise ImageError(f"there is no card for {node}. Put one in, and try again\n{_describe_disks(self._all_disks)}")
+            raise ImageError(f"no card found for {node}. Insert one and try again\n{_describe_disks(self._all_disks)}")
         show_message(_describe_disks(self._all_disks))
-        device = _ask_user(f"All data on it will be lost. Type the name of the disk for the card of {node}: ")
+        device = _ask_user(f"All data on it will be lost. Type the name of the disk to write for {node}: ")
         if not device:
             raise ImageError("no disk was chosen; nothing was written")
         return require_writable_disk(self._all_disks, self._resolve_path(device))
 
     def _confirm_erasure(self, node: str, disk: Disk) -> None:
         """Show what is on the disk, and raise ImageError unless the user types its name."""
-        show_message(f"{describe_disk(disk)}\n  on it: {disk.content}")
+        show_message(f"{describe_disk(disk)}\n  contents: {disk.content}")
         question = f"All of it will be erased. Type {disk.name} to write the card for {node}: "
         if _ask_user(question) not in {disk.name, disk.path}:
-            raise ImageError(f"{disk.name} was not typed; nothing was written")
+            raise ImageError(f"you did not type {disk.name}; nothing was written")
 
 
 def _ask_user(question: str) -> str:
@@ -113,12 +113,12 @@ def _ask_user(question: str) -> str:
 
 def _describe_disks(disks: Sequence[Disk]) -> str:
     """Return a table of the disks that may be written, and of the reasons why the others may not."""
-    writable_lines = [f"  {describe_disk(disk)}\n  {'':<12}on it: {disk.content}" for disk in disks if not disk.refusal]
+    writable_lines = [f"  {describe_disk(disk)}\n  {'':<12}contents: {disk.content}" for disk in disks if not disk.refusal]
     refused_lines = [f"  {disk.name:<12}{disk.refusal}" for disk in disks if disk.refusal]
-    heading = "These disks may be written:" if writable_lines else "No disk on this machine is safe to write."
-    return "\n".join([heading, *writable_lines, *(["These may not:", *refused_lines] if refused_lines else [])])
+    heading = "Writable disks:" if writable_lines else "No disk on this machine is safe to write."
+    return "\n".join([heading, *writable_lines, *(["Not writable:", *refused_lines] if refused_lines else [])])
 
 
 def describe_disk(disk: Disk) -> str:
     serial = f"serial {disk.serial}" if disk.serial else "no serial number"
-    return f"{disk.name:<12}{format_size(disk.size)}  {disk.model or 'of unknown make'}, {serial}"
+    return f"{disk.name:<12}{format_size(disk.size)}  {disk.model or 'unknown model'}, {serial}"

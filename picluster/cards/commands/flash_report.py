@@ -31,7 +31,7 @@ def show_flash_plan(settings: ImageSettings, image: str, disks_by_node: Mapping[
         print(json.dumps({"image": image, "cards": cards}, indent=2))
         return 0
     for node, disk in disks_by_node.items():
-        print(f"{node}: {image} would be written to\n  {describe_disk(disk)}\n  on it: {disk.content}")
+        print(f"{node}: {image} would be written to\n  {describe_disk(disk)}\n  contents: {disk.content}")
     return 0
 
 
@@ -91,7 +91,7 @@ class _CardProgressDisplay:
         if state.stage is Stage.DONE:
             return Progress(state.node, ProgressKind.ENDED, "")
         if state.stage is Stage.FAILED:
-            return Progress(state.node, ProgressKind.FAILED, "failed; more below")
+            return Progress(state.node, ProgressKind.FAILED, "failed; see below")
         if percent is None or state.stage not in {Stage.WRITING, Stage.CHECKING}:
             return Progress(state.node, ProgressKind.STAGE, text)
         if self._is_log:
@@ -145,4 +145,4 @@ def _describe_unbootable_card(outcome: Outcome, place: str) -> str:
     """
     if outcome.ok or not outcome.touched or not Path(place).is_block_device():
         return ""
-    return f". {place} has no partition table now: nothing boots from it until it is flashed again"
+    return f". {place} now has no partition table and will not boot until it is flashed again"

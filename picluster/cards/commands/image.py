@@ -53,7 +53,7 @@ class ListOptions(JsonOption):
         "--from",
         metavar="URL",
         default=OFFICIAL_LIST_URL,
-        help="read the list of images from this URL, such as a mirror's (default: the list of Raspberry Pi Imager)",
+        help="read the list of images from this URL, such as a mirror (default: Raspberry Pi Imager's list)",
     )
 
 
@@ -68,7 +68,8 @@ class FetchOptions(ListOptions):
 
 class ImageOptions(InventoryOption, ListOptions):
     image: str | None = option(
-        "--image", help=f"the system to write: a name from picluster image list, or an image file (default: {DEFAULT_IMAGE})"
+        "--image",
+        help=f"the operating system to write: a name from picluster image list, or an image file (default: {DEFAULT_IMAGE})",
     )
     board: str | None = option("--board", choices=list(BOARDS), help="choose an image that boots on this model of Pi")
 
@@ -81,14 +82,14 @@ class PrepareOptions(ImageOptions):
         "NODE",
         required=True,
         completes=Completion.NODES,
-        help="the nodes that get an image file; several are prepared in one pass",
+        help="the nodes to write image files for; several are prepared in one pass",
     )
     output: Path = required_option(
         "-o",
         "--output",
         parse=Path,
         metavar="FILE",
-        help="the image file to write; for several nodes a directory, which gets NODE.img",
+        help="the image file to write; for several nodes, a directory for the NODE.img files",
     )
 
 
@@ -97,7 +98,7 @@ class FlashOptions(ImageOptions):
         "NODE[=DEVICE]",
         required=True,
         completes=Completion.NODES,
-        help="the node, and the disk to write, such as pi1=sdb (or: pi1 sdb); without a disk it asks",
+        help="the node and the disk to write, such as pi1=sdb or pi1 sdb; prompts if the disk is omitted",
     )
     yes: bool = flag("-y", "--yes", help="erase the disks without asking; needs --serial")
     serials: tuple[str, ...] = repeated("--serial", help="write only to a disk with this serial number; may be repeated")
@@ -144,9 +145,11 @@ def run_fetch(options: FetchOptions) -> int:
         return 0
     fetched = obtain_image(options.image, options.source).fetched
     assert fetched is not None, "a recipe is fetched"
-    outcome = "downloaded; file and content match the list" if fetched.anew else "it was already downloaded, and was checked"
+    outcome = "downloaded; file and content match the list" if fetched.anew else "already downloaded and verified"
     print_image_report(
-        fetched_image_to_json(fetched), f"{{path}}: {recipe_or_file.title}, of {{date}}; {outcome}", in_json=options.json
+        fetched_image_to_json(fetched),
+        f"{{path}}: {recipe_or_file.title}, released {{date}}; {outcome}",
+        in_json=options.json,
     )
     return 0
 
@@ -228,12 +231,12 @@ def describe_recipe_row(row: Mapping[str, Any]) -> list[tuple[str, str]]:
     """Return a recipe's two rows in `image list`: its title, and then its boards, newest release and cached images."""
     newest = row["newest"]
     cached_images = row["here"]
-    newest_text = f"newest of {newest['date']}, {format_size(newest['size'])}" if newest else "newest: not known"
+    newest_text = f"newest: {newest['date']}, {format_size(newest['size'])}" if newest else "newest: unknown"
     dates = [cached["date"] for cached in cached_images]
     if newest and newest["file"] in [cached["file"] for cached in cached_images]:
-        cache_text = "it is here"
+        cache_text = "cached"
     else:
-        cache_text = f"here: {' and '.join(f'that of {date}' for date in dates) or 'none'}"
+        cache_text = f"cached: {' and '.join(dates) or 'none'}"
     return [
         (row["recipe"], row["title"]),
         ("", f"for {', '.join(row['boards'])} · {newest_text} · {cache_text}"),
@@ -252,25 +255,25 @@ COMMAND = CommandGroup(
         "fetch",
         "download and verify an image, or check a file of your own",
         Command(FetchOptions, run_fetch),
-        "An interrupted download continues where it stopped. See docs/guides/cards.md.\n\n"
+        "An interrupted download resumes where it stopped. See docs/guides/cards.md.\n\n"
         "    picluster image fetch trixie-arm64      download the newest release into the cache\n"
         "    picluster image fetch mine.img.xz       check that this file is a complete image",
     ),
     Subcommand(
         "flash",
-        "write the SD cards of nodes",
+        "write an SD card for each node",
         Command(FlashOptions, run_flash),
-        "Each card gets the operating system, and the name, login and keys of its node. All data on the card is lost.\n"
+        "Each card gets the operating system and its node's name, login and keys. All data on the card is lost.\n"
         "On Windows and macOS the command guides you through Raspberry Pi Imager. See docs/guides/cards.md.\n\n"
-        "    picluster image flash pi1                                     write one card, and ask which disk it is\n"
-        "    picluster image flash pi1=sdb pi2=sdc --image bookworm-arm64  write two cards at once, with another system",
+        "    picluster image flash pi1                                     write one card, prompting for the disk\n"
+        "    picluster image flash pi1=sdb pi2=sdc --image bookworm-arm64  write two cards at once, with a different OS",
     ),
     Subcommand(
         "prepare",
         "write an image file for each node, for another program to flash",
         Command(PrepareOptions, run_prepare),
-        "The files contain secrets, so delete them when the cards are written. See docs/guides/cards.md.\n\n"
-        "    picluster image prepare pi1 --output pi1.img      write the image of pi1\n"
+        "The files contain secrets, so delete them once the cards are written. See docs/guides/cards.md.\n\n"
+        "    picluster image prepare pi1 --output pi1.img      write the image for pi1\n"
         "    picluster image prepare pi1 pi2 --output .        write pi1.img and pi2.img into this directory",
     ),
     Subcommand(

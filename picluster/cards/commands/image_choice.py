@@ -81,7 +81,7 @@ def choose_image_name(name: str | None, board: str | None) -> str:
     if name is None:
         return next(key for key in (DEFAULT_IMAGE, DEFAULT_IMAGE.replace("arm64", "armhf")) if key in bootable_keys)
     if isinstance(recipe := resolve_image_name(name), Recipe) and board not in recipe.boards:
-        raise ImageError(f"{recipe.title} does not boot on a {BOARDS[board]}. These do: {', '.join(bootable_keys)}")
+        raise ImageError(f"{recipe.title} does not boot on a {BOARDS[board]}. Compatible images: {', '.join(bootable_keys)}")
     return name
 
 
@@ -170,11 +170,11 @@ class TransferLog:
         last = self.gauge.last
         if last.doing == DOWNLOADING:
             show_message(
-                f"\ninterrupted; {format_size(last.done)} of {format_size(last.of or 0)} are kept; "
-                "run the command again to continue"
+                f"\ninterrupted; {format_size(last.done)} of {format_size(last.of or 0)} downloaded; run the command "
+                "again to resume"
             )
         elif last.doing:
-            show_message(f"\ninterrupted while {last.doing}; the downloaded file is kept, and the same command checks it")
+            show_message(f"\ninterrupted while {last.doing}; the downloaded file is kept; run the command again to check it")
 
     def _describe_progress(self) -> str:
         """Return the percentage or amount that is done, the rate and the remaining time, as text."""

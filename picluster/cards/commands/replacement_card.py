@@ -29,11 +29,11 @@ def write_replacement_card(inventory_path: Path, node: str, *, may_use_sudo: boo
         except RootNeededError as error:
             if not may_use_sudo:
                 raise
-            show_message(f"{error}, so sudo does that")
+            show_message(f"{error}; using sudo")
             # -P: root imports nothing from the working directory.
             return run_interactively([*sudo_prefix(), sys.executable, "-Pm", __name__, str(inventory_path), node]) == 0
     except (PiclusterError, OSError) as error:
-        show_message(f"the card of {node} was not written: {error}")
+        show_message(f"the card for {node} was not written: {error}")
         return False
 
 

@@ -60,7 +60,7 @@ def _describe_difference(expected: BootFile, actual_content: bytes | None) -> It
         if line_index is None:
             line_index = min(len(expected_lines), len(actual_lines))
         details = _describe_line_mismatch(expected, expected_lines, actual_lines, line_index)
-        yield f"{expected.path} differs in line {line_index + 1}{details}"
+        yield f"{expected.path} differs at line {line_index + 1}{details}"
 
 
 def _describe_line_mismatch(

@@ -147,8 +147,8 @@ class CardWriter:
         size = self._content.size
         if size is not None and target.size is not None and target.size < size:
             raise ImageError(
-                f"{target.path} is too small: {self._content.name} needs {format_size(size)}, "
-                f"the card has {format_size(target.size)}. Nothing was written"
+                f"{target.path} is too small: {self._content.name} needs {format_size(size)}, but the card holds "
+                f"{format_size(target.size)}. Nothing was written"
             )
         self._write_blocks(target)
         target.sync()

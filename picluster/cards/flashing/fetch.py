@@ -180,7 +180,7 @@ class ImageFetcher:
                 return error
             data, cached_s = cached_list
             if url == self._source:
-                self.unreached = f"{error}. Using the list of {time.strftime('%Y-%m-%d', time.localtime(cached_s))}"
+                self.unreached = f"{error}. Using the cached list from {time.strftime('%Y-%m-%d', time.localtime(cached_s))}"
         else:
             self.cache.store_list(url, data)
         return data
@@ -216,7 +216,7 @@ class ImageFetcher:
             except ImageError as error:
                 rejected_path = part.set_aside()
                 raise ImageError(
-                    f"{error}. The file was moved to {rejected_path}; run the command again to download it"
+                    f"{error}. The file was moved to {rejected_path}; run the command again to download a new copy"
                 ) from error
             path = part.finish_with_record(record)
         return FetchedImage(self._examine_image(path, record), record, anew=True)
@@ -233,7 +233,7 @@ class ImageFetcher:
         is none."""
         for record in self.cache.list_records():
             if record.recipe == recipe.key:
-                self._say(f"{error}. Using the newest image in the cache, of {record.date}")
+                self._say(f"{error}. Using the newest cached image, from {record.date}")
                 return FetchedImage(self._examine_image(self.cache.path(record.name), record), record, anew=False)
         raise ImageError(f"{error}. The cache has no image of {recipe.key}; use an image file instead")
 
@@ -243,13 +243,13 @@ class ImageFetcher:
         A file that fails is set aside, and ImageError is raised.
         """
         path = self.cache.path(release.file_name)
-        self._say(f"{path} exists, but was not checked yet")
+        self._say(f"{path} exists, but has not been checked yet")
         try:
             record = self._verify_file(path, recipe, release)
         except ImageError as error:
             rejected_path = self.cache.set_aside(release.file_name)
             raise ImageError(
-                f"{error}. The file was moved to {rejected_path}; run the command again to download it"
+                f"{error}. The file was moved to {rejected_path}; run the command again to download a new copy"
             ) from error
         self.cache.write_record(record)
         return FetchedImage(self._examine_image(path, record), record, anew=True)
@@ -285,11 +285,11 @@ class ImageFetcher:
         with path.open("rb") as file:
             sha256, _ = _hash_stream(file, lambda done: self._emit(Progress(name, CHECKING, done, size)))
         if release.sha256 not in {None, sha256}:
-            raise ImageError(f"SHA-256 mismatch of {name}: expected {release.sha256}, got {sha256}")
+            raise ImageError(f"SHA-256 mismatch for {name}: expected {release.sha256}, got {sha256}")
         content_sha256, content_size = hash_image_content(self._examine(path), name, self._emit, release.content_size)
         if (content_sha256, content_size) != (release.content_sha256, release.content_size):
             raise ImageError(
-                f"content mismatch of {name}: expected {release.content_size} bytes with SHA-256 "
+                f"content mismatch for {name}: expected {release.content_size} bytes with SHA-256 "
                 f"{release.content_sha256}, got {content_size} with {content_sha256}"
             )
         return CacheRecord(name, recipe.key, release.date, size, sha256, content_size, content_sha256)

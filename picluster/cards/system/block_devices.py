@@ -55,9 +55,11 @@ def scan_disks(*, loops: bool = False) -> tuple[Disk, ...]:
     except FileNotFoundError as error:
         raise ImageError(f"lsblk is needed to list the disks, but is missing; {INSTALL_ADVICE}") from error
     except TimeoutError as error:
-        raise ImageError(f"lsblk timed out after {LSBLK_S} s: a disk of this machine hangs; remove it") from error
+        raise ImageError(
+            f"lsblk timed out after {LSBLK_S} s: a disk on this machine is not responding; remove it"
+        ) from error
     if not lsblk.output.strip():
-        raise ImageError(f"lsblk cannot list the disks of this machine: {lsblk.errors.strip()}")
+        raise ImageError(f"lsblk cannot list the disks on this machine: {lsblk.errors.strip()}")
     return parse_disks(_add_sysfs_details(lsblk.output), _read_text_or_empty(Path("/proc/swaps")), loops=loops)
 
 
@@ -115,7 +117,7 @@ class BlockDevice:
             self.size = os.lseek(self._descriptor, 0, os.SEEK_END)
             self.sector: int = struct.unpack("i", fcntl.ioctl(self._descriptor, BLKSSZGET, bytes(4)))[0]
         except OSError as error:
-            raise ImageError(describe_card_error(error, f"{disk.path}, nothing was written")) from error
+            raise ImageError(describe_card_error(error, f"{disk.path} (nothing was written)")) from error
         self._sequence = self._read_disk_sequence()
         has_same_sequence = disk.sequence is None or self._sequence in (None, disk.sequence)
         if (
@@ -128,7 +130,7 @@ class BlockDevice:
     def write(self, offset: int, data: memoryview) -> None:
         """Write the data at this offset, and return when the device has it. Raises ImageError."""
         if offset + len(data) > self.size:
-            raise ImageError(f"{self.path} is too small: it has {format_size(self.size)}, the image is larger")
+            raise ImageError(f"{self.path} is too small: the image is larger than its {format_size(self.size)}")
         written_bytes = 0
         while written_bytes < len(data):
             try:
@@ -150,7 +152,8 @@ class BlockDevice:
                 ) from error
             if not read_bytes:
                 raise ImageError(
-                    f"{self.path} ends too early, at {_format_offset(offset + done_bytes)}: check that it is still inserted"
+                    f"{self.path} ended unexpectedly, at {_format_offset(offset + done_bytes)}: check that it is "
+                    "still inserted"
                 )
             done_bytes += read_bytes
 

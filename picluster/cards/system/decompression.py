@@ -262,7 +262,7 @@ class _MultiStreamReader:
             if self._decoder.needs_input and not self._pending_input:
                 self._pending_input = self._file.read(CHUNK_BYTES) or b""
                 if not self._pending_input:
-                    raise EOFError("it ends too early")
+                    raise EOFError("it is truncated")
             compressed = self._pending_input
             self._pending_input = b""
             if data := self._decoder.decode(compressed, size):

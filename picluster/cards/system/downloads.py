@@ -126,9 +126,9 @@ class Web:
         def read(response: http.client.HTTPResponse) -> tuple[bytes, str]:
             data = self._read_body(response, most_bytes)
             if len(data) > most_bytes:
-                raise ImageError(f"{url} has more than the expected {most_bytes} bytes")
+                raise ImageError(f"{url} is larger than the expected {most_bytes} bytes")
             if len(data) < (_read_content_length(response) or 0):
-                raise _TemporaryError("the connection ended too early")
+                raise _TemporaryError("the connection closed unexpectedly")
             link = NEXT_PAGE.search(response.getheader("Link") or "")
             return data, urljoin(url, link[1]) if link else ""
 
@@ -143,7 +143,7 @@ class Web:
         try:
             return self._ask_while_busy(url, "HEAD", lambda response: response.getheader(name) or "")
         except _TemporaryError as error:
-            raise ImageError(f"cannot ask for {url}: {error}") from None
+            raise ImageError(f"cannot request {url}: {error}") from None
 
     def _ask_while_busy(self, url: str, method: str, read: Callable[[http.client.HTTPResponse], Value]) -> Value:
         """Repeat a request that the server is too busy for, unless it asks for a long wait. A machine without a network
@@ -192,23 +192,21 @@ class Web:
             if resume_offset and not _is_continuation(response, resume_offset, part.mark):
                 part.restart("")
                 if response.status != http.client.OK:
-                    raise _TemporaryError("the file there has changed")
+                    raise _TemporaryError("the file has changed on the server")
             total_size = _read_content_length(response) if response.status == http.client.OK else size
             if total_size not in (None, size):
-                raise ImageError(
-                    f"size of {url} is {total_size} bytes, the list has {size}: one has changed. Try again later"
-                )
+                raise ImageError(f"size of {url} is {total_size} bytes, but the list says {size}. Try again later")
             if response.status == http.client.OK:
                 part.restart(_read_validator(response.headers))
             emit(part.size)  # so that existing bytes do not count for the rate
             for piece in self._read_chunks(response):
                 if part.size + len(piece) > size:
                     part.restart("")
-                    raise ImageError(f"{url} has more than {size} bytes, the size in the list. Try again later")
+                    raise ImageError(f"{url} is larger than its listed size of {size} bytes. Try again later")
                 part.append(piece)
                 emit(part.size)
         if part.size < size:
-            raise _TemporaryError("the connection ended too early")
+            raise _TemporaryError("the connection closed unexpectedly")
 
     # ── one request ─────────────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -297,14 +295,14 @@ def _translate_download_errors(url: str) -> Iterator[None]:
         yield
     except urllib.error.URLError as error:
         if isinstance(error.reason, ssl.SSLCertVerificationError):
-            advice = CERTIFICATE_ADVICE.get(error.reason.verify_code, "Check the address, and your proxy")
+            advice = CERTIFICATE_ADVICE.get(error.reason.verify_code, "Check the URL and your proxy")
             raise ImageError(f"{url}: invalid certificate ({error.reason.verify_message}). {advice}") from None
         reason = error.reason
         raise _TemporaryError(reason.strerror or str(reason) if isinstance(reason, OSError) else str(reason)) from None
     except TimeoutError:
         raise _TemporaryError("timed out") from None
     except http.client.HTTPException as error:
-        raise _TemporaryError(f"the connection ended too early ({type(error).__name__})") from None
+        raise _TemporaryError(f"the connection closed unexpectedly ({type(error).__name__})") from None
     except OSError as error:
         raise _TemporaryError(error.strerror or str(error)) from None
 
@@ -335,7 +333,7 @@ def _raise_for_status(response: http.client.HTTPResponse, url: str, *, ranged: b
     if response.status in accepted_statuses:
         return
     message = (
-        f"the server answered with HTTP status {response.status} ({http.client.responses.get(response.status, 'unknown')})"
+        f"the server responded with HTTP status {response.status} ({http.client.responses.get(response.status, 'unknown')})"
     )
     seconds = response.headers.get("Retry-After", "")
     wait_s = int(seconds) if re.fullmatch(r"\d{1,7}", seconds) else 0
@@ -373,4 +371,4 @@ def _read_content_length(response: http.client.HTTPResponse) -> int | None:
 
 
 def _describe_partial_download(part: Part, size: int) -> str:
-    return f"{part.size} of {size} bytes are kept; run the command again to continue"
+    return f"{part.size} of {size} bytes downloaded; run the command again to resume"

@@ -67,7 +67,7 @@ class ImageFile:
         except OSError as error:
             raise ImageError(f"{self.place} cannot be read: {error.strerror}") from error
         if len(data) != len(into):
-            raise ImageError(f"{self.place} ends too early, at {offset + len(data)} bytes")
+            raise ImageError(f"{self.place} ended unexpectedly, at {offset + len(data)} bytes")
         into[:] = data
 
     def sync(self) -> None:

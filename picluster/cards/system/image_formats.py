@@ -45,10 +45,10 @@ MAGIC = {
     b"PK\x03\x04": Format.ZIP,
 }
 UNSUPPORTED_FORMATS = {
-    b"BZh": "is compressed by bzip2",
+    b"BZh": "is compressed with bzip2",
     b"7z\xbc\xaf": "is a 7-Zip archive",
     b"Rar!": "is a RAR archive",
-    b"QFI\xfb": "is a disk of QEMU (qcow2)",
+    b"QFI\xfb": "is a QEMU disk image (qcow2)",
     b"<": "is a web page instead of a file",
 }
 """Formats that users choose by mistake."""
@@ -71,7 +71,9 @@ def detect_image_format(path: Path) -> Format:
         (description for magic, description in UNSUPPORTED_FORMATS.items() if beginning.startswith(magic)),
         "has no partition table",
     )
-    raise ImageError(f"{path} is not an SD card image: it {problem}. Use an .img file, or one in .xz, .zst, .gz or .zip")
+    raise ImageError(
+        f"{path} is not an SD card image: it {problem}. Use an .img file, optionally compressed as .xz, .zst, .gz or .zip"
+    )
 
 
 def read_content_size(path: Path, file_format: Format) -> int | None:
@@ -119,7 +121,7 @@ def _read_exactly(descriptor: int, offset: int, length: int) -> bytes:
     """Return `length` bytes from this offset of the file. Raises `_DamagedError` if it does not have them."""
     data = read_at(descriptor, length, offset) if offset >= 0 else b""
     if len(data) != length:
-        raise _DamagedError(f"no {length} bytes at {offset}")
+        raise _DamagedError(f"cannot read {length} bytes at offset {offset}")
     return data
 
 
@@ -160,12 +162,12 @@ def _read_xz_stream_index(descriptor: int, end: int) -> tuple[int, int]:
     index_begin = end - XZ_FOOTER - index_length
     index = _read_exactly(descriptor, index_begin, index_length)
     if index[0] != 0 or zlib.crc32(index[:-4]) != int.from_bytes(index[-4:], "little"):
-        raise _DamagedError("its index is wrong")
+        raise _DamagedError("its index is invalid")
     numbers = _decode_varints(index, 1)
     blocks = [(next(numbers), next(numbers)) for _ in range(_require_at_most(next(numbers), index_length))]
     begin = index_begin - sum(-(-packed // 4) * 4 for packed, _ in blocks) - XZ_HEADER
     if _read_exactly(descriptor, begin, len(XZ_MAGIC)) != XZ_MAGIC:
-        raise _DamagedError("a part of it is missing")
+        raise _DamagedError("part of it is missing")
     return sum(content for _, content in blocks), begin
 
 
@@ -185,13 +187,13 @@ def _decode_varints(data: bytes, position: int) -> Iterator[int]:
             shift = 0
         elif shift == LONGEST_NUMBER:
             break
-    raise _DamagedError("its index is wrong")
+    raise _DamagedError("its index is invalid")
 
 
 def _require_at_most(number: int, limit: int) -> int:
     """Return a number from an xz index. Raises `_DamagedError` if it exceeds the limit."""
     if number > limit:
-        raise _DamagedError("its index is wrong")
+        raise _DamagedError("its index is invalid")
     return number
 
 

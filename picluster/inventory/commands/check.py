@@ -57,12 +57,12 @@ def describe_inventory(inventory: Inventory) -> str:
     lines = [
         f"{inventory.cluster}, epoch {configuration.epoch}: {nodes} ({', '.join(inventory.node_names)})",
         f"{format_count(len(voters), 'voter')} ({', '.join(voters)}{gateway}): "
-        f"{configuration.majority} must run, {may_fail} may fail",
+        f"{configuration.majority} must be up, {may_fail} may fail",
     ]
     for floating in configuration.addresses:
         names = floating.candidate_names
         possible_holders = ", ".join(filter(floating.is_home, names))
-        failback = "; returns to the preferred one" if floating.failback else ""
+        failback = "; returns to the preferred node" if floating.failback else ""
         cost = (floating.timing or timing).datagrams_per_second(len(voters), len(set(names).difference(voters)))
         heading = f"{floating.name}: {floating.address}{'' if floating.interface == AUTO else f' on {floating.interface}'}"
         lines.append(f"{heading}, held by one of {possible_holders}{failback}; costs {cost:.0f} datagrams a second")
@@ -106,7 +106,7 @@ def describe_service_placement(inventory: Inventory, service: Service) -> str:
     if len(homes) < 2:
         return f"{prefix} where {address} is, only on {nodes or 'a node with all of its data'}"
     outage_s = (floating.timing or inventory.configuration.timing).longest_outage_ms() / 1_000
-    fencing = ", or as soon as its silent holder is switched off" if floating.fence else ""
+    fencing = ", or as soon as its unresponsive holder is powered off" if floating.fence else ""
     takeover = f"after a power cut it starts elsewhere within {outage_s:.1f} s{fencing}"
     return f"{prefix} where {address} is, on one of {nodes}; {takeover}"
 

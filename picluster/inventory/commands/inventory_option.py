@@ -23,7 +23,7 @@ from picluster.errors import PiclusterError
 ENVIRONMENT = "PICLUSTER_INVENTORY"
 SEARCH_DIRECTORIES = (Path(), Path("inventory"))
 FORMS = "its name, such as home, or its file"
-ONLY_ONE = "the only one, here or in inventory/"
+ONLY_ONE = "the only one here or in inventory/"
 
 
 def resolve_inventory_name(word: str) -> Path:
@@ -35,8 +35,8 @@ def resolve_inventory_name(word: str) -> Path:
             if path.exists() and not path.is_dir():
                 return path
     available = ", ".join(map(str, list_inventories()))
-    hint = f"There are {available}" if available else "There is none; make one with `picluster new NAME`"
-    raise PiclusterError(f'there is no inventory "{word}"{", neither here nor in inventory/" if is_bare else ""}. {hint}')
+    hint = f"Available: {available}" if available else "None exists; create one with `picluster new NAME`"
+    raise PiclusterError(f'there is no inventory "{word}"{" here or in inventory/" if is_bare else ""}. {hint}')
 
 
 def inventory_option(description: str = "the inventory", default: str = ONLY_ONE, *, also_word: bool = False) -> Path | None:
@@ -52,7 +52,7 @@ def inventory_option(description: str = "the inventory", default: str = ONLY_ONE
         help=f"{description}: {FORMS} (default: {default})",
         completes=Completion.INVENTORIES,
         also_word=also_word,
-        if_conflicting="two inventories were given; give one",
+        if_conflicting="two inventories were given; specify only one",
     )
 
 
@@ -81,8 +81,10 @@ def find_inventory(explicit_path: Path | None) -> Path:
     if len(candidates) == 1:
         return candidates[0]
     if candidates:
-        raise PiclusterError(f"which inventory? There are {', '.join(map(str, candidates))}; specify one")
-    raise PiclusterError("no inventory is here or in inventory/; make one with `picluster new NAME`, or give its path")
+        raise PiclusterError(f"found several inventories: {', '.join(map(str, candidates))}; specify one")
+    raise PiclusterError(
+        "no inventory found here or in inventory/; create one with `picluster new NAME`, or specify its path"
+    )
 
 
 def format_up_command(path: Path) -> str:
@@ -111,7 +113,7 @@ def split_inventory_and_names(explicit_path: Path | None, arguments: Sequence[st
             raise
         return find_inventory(explicit_path), list(arguments)
     if explicit_path not in (None, named_path):
-        raise PiclusterError("two inventories were given; give one")
+        raise PiclusterError("two inventories were given; specify only one")
     return named_path, list(arguments[1:])
 
 

@@ -29,8 +29,10 @@ TOKEN = re.compile(
 )
 """Strings, comments, brackets and line ends. A string that is never closed matches too, so that the text is read once."""
 ESCAPE = re.compile(r"\\.", re.DOTALL)
-NEWER_HELP = "Use the picluster that wrote it, or a newer one; on nodes, `picluster upgrade` installs it"
-SYNTAX_HELP = 'Text needs double quotes, a list [ ], and a section starts with a line such as [nodes.pi1]; comments with "#"'
+NEWER_HELP = "Use the picluster version that wrote it, or newer; on nodes, `picluster upgrade` installs it"
+SYNTAX_HELP = (
+    'Put text in double quotes and lists in [ ]. Start a section with a line such as [nodes.pi1], and a comment with "#"'
+)
 
 
 def normalize_toml_text(text: str) -> str:
@@ -83,14 +85,14 @@ def _find_lookalike_character(line: str, column: int) -> tuple[str, str] | None:
     if quote := TYPOGRAPHIC_QUOTES.search(line):
         return (
             f'a curly quote, {quote[0]}, is used where TOML needs a straight one, "',
-            "Type the quotes again in a plain text editor",
+            "Retype the quotes in a plain text editor",
         )
     character = line[column - 1 : column] if column else ""
     if character and not character.isascii() and (character.isspace() or unicodedata.category(character) == "Cf"):
         name = unicodedata.name(character, "unknown character").lower()
         return (
             f"column {column} has a {name}, which is not a plain space",
-            "Delete it, and type a plain blank",
+            "Replace it with a plain space",
         )
     return None
 
@@ -110,13 +112,13 @@ def _find_toml_1_1_syntax(text: str, source: str) -> Mistake | None:
             del open_brackets[-1:]
         elif token[0] == "\n" and open_brackets[-1:] == ["{"]:
             problem = "an inline table { } must be on one line"
-            fix = "Write it on one line, or as a section [{}] with a line for each key"
+            fix = "Put it on one line, or use a section [{}] with a line for each key"
         elif token[0].startswith(","):
             problem = "an inline table { } must not end with a comma"
             fix = "Delete the last comma"
         elif escapes := [escape for escape in ESCAPE.findall(token["escaping"] or "") if escape[1] in "ex"]:
             problem = f"{escapes[0]} is not allowed in double quotes"
-            fix = r"Write \\ for a backslash, or \u001b for that character"
+            fix = r"Use \\ for a backslash, or \u001b for that character"
         if problem:
             preceding = [statement for statement in KeyLines(text).statements if statement.begin <= token.start()]
             key = ".".join(preceding[-1].path) if preceding else ""
@@ -127,11 +129,7 @@ def _find_toml_1_1_syntax(text: str, source: str) -> Mistake | None:
 def _explain_duplicate(first: Statement, duplicate: Statement, source: str) -> Mistake:
     """Return the mistake for a key or section that is defined a second time. `source` names the file in error messages."""
     key = ".".join(duplicate.path)
-    problem = f"is defined a second time; the first is on line {first.line}"
+    problem = f"is already defined on line {first.line}"
     is_named_section = duplicate.path[:1] in (("nodes",), ("addresses",)) and len(duplicate.path) == 2
-    fix = (
-        "Names must be unique: rename one of the two, or delete it"
-        if is_named_section
-        else "Move everything into one of the two"
-    )
+    fix = "Names must be unique: rename one of the two, or delete it" if is_named_section else "Merge the two definitions"
     return Mistake(source, duplicate.line, key, problem, fix)

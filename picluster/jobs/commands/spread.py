@@ -60,21 +60,19 @@ class TaskOptions(Options):
     retries: str | None = option(
         "--retries", metavar="N", help="run a failed command up to N times, on another node if possible (default: once)"
     )
-    delay: str | None = option(
-        "--delay", metavar="S", help="wait this many seconds between the starts of two pieces (default: 0)"
-    )
+    delay: str | None = option("--delay", metavar="S", help="wait this many seconds between starting pieces (default: 0)")
     halt: str | None = option(
         "--halt", metavar="WHEN", help="end the job early on this condition, such as now,fail=1 (default: never)"
     )
     colsep: str | None = option("-C", "--colsep", metavar="REGEX", help="split each input at this pattern into {1}, {2} …")
     keep_order: bool = flag("-k", "--keep-order", help="print the output in the order of the inputs")
     tag: bool = flag("--tag", help="print the input before each line of output")
-    link: bool = flag("--link", help="pair the values of several input lists one by one, instead of in all combinations")
+    link: bool = flag("--link", help="pair the values of several input lists by position, instead of using all combinations")
     max_args: int = option(
         "-N", "--max-args", parse=int, default=1, metavar="N", help="use N inputs for each piece (default: 1)"
     )
     arg_file: tuple[str, ...] = repeated("-a", "--arg-file", metavar="FILE", help="read inputs from this file")
-    null: bool = flag("-0", "--null", help="inputs in files end with a NUL instead of a new line")
+    null: bool = flag("-0", "--null", help="inputs in files end with a NUL instead of a newline")
     basefile: tuple[str, ...] = repeated(
         "--basefile", "--bf", metavar="FILE", help="send this file to the node with every piece"
     )
@@ -105,26 +103,24 @@ class SpreadOptions(TaskOptions, InventoryOption, LimitOption, JsonOption):
         metavar="TIME",
         help="kill a piece that takes longer than this, such as 10m (default: no limit)",
     )
-    again: bool = flag("--again", help="also repeat the pieces that an earlier run has finished")
-    verbose: bool = flag("-v", "--verbose", help="show the standard error of all pieces, not only of those that fail")
+    again: bool = flag("--again", help="also rerun pieces that finished in an earlier run")
+    verbose: bool = flag("-v", "--verbose", help="show the standard error of all pieces, not just those that fail")
     dry_run: bool = flag("--dry-run", help="only show how many pieces each node would run at once")
     example: int | None = option(
         "--example",
         parse=int,
         metavar="WIDTH",
         bare=1280,
-        help="render a picture of this width (default: 1280) with more and more nodes, and plot the speed-up",
+        help="render a picture of this width (default: 1280) on an increasing number of nodes, and plot the speed-up",
     )
-    command: tuple[str, ...] = remainder(
-        "-- COMMAND ::: INPUTS", help="the command and its inputs, written as for GNU parallel"
-    )
+    command: tuple[str, ...] = remainder("-- COMMAND ::: INPUTS", help="the command and its inputs, in GNU parallel syntax")
 
 
 def run(options: SpreadOptions) -> int:
     settings = JobSettings(options.jobs, options.timeout, again=options.again, verbose=options.verbose, in_json=options.json)
     with interrupt_on_termination():
         if options.example and options.dry_run:
-            raise PiclusterError("--example has no --dry-run, so nothing was done. To run it, omit that option")
+            raise PiclusterError("--example does not support --dry-run, so nothing was done. To run it, omit that option")
         if options.example:
             return compute_example(
                 options.inventory, options.limit, options.example, options.build_parallel_arguments(), settings

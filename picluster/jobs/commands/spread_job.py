@@ -66,7 +66,7 @@ class Job:
         except KeyboardInterrupt:
             self._shut_down()
             progress = f"{self._runs.done} of {self._piece_count} pieces are done"
-            show_message(f"\ninterrupted: {progress}, and nothing is left on the nodes. Run it again to continue")
+            show_message(f"\ninterrupted: {progress}, and nothing is left on the nodes. Run the command again to resume")
             raise
         finally:
             self._shut_down()
@@ -143,9 +143,9 @@ class Job:
 
     def _format_summary(self, speed_factor: float | None) -> str:
         runs = self._runs
-        earlier = f", {runs.earlier} of them before (--again reruns them)" if runs.earlier else ""
+        earlier = f", {runs.earlier} of them earlier (--again reruns them)" if runs.earlier else ""
         lost = f"; {runs.lost} restarted because their node was lost" if runs.lost else ""
-        speed = "" if speed_factor is None else f", {speed_factor:.1f} times as fast as one node alone"
+        speed = "" if speed_factor is None else f", {speed_factor:.1f} times as fast as a single node"
         return f"{runs.done} of {self._piece_count} pieces done{earlier} in {format_duration(self.elapsed_s)}{speed}{lost}"
 
     def _build_json_summary(self, speed_factor: float | None) -> dict[str, object]:
@@ -188,7 +188,7 @@ def record_directory() -> Path:
 def suggest_remedy(obstacles: str) -> str:
     """Return a line of advice for a missing program or a refused login, or an empty string for other obstacles."""
     if "not installed" in obstacles:
-        return '\nname its package under [system] in the inventory, packages = ["…"], and run: picluster up'
+        return '\nadd its package to packages = ["…"] under [system] in the inventory, then run: picluster up'
     if "Permission denied" in obstacles or "Host key verification" in obstacles:
         return "\nset the nodes up first; run: picluster up"
     return ""

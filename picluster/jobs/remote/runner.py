@@ -104,7 +104,7 @@ def receive_message(stream: IO[bytes]) -> tuple[int, bytes, bytes]:
     """
     number, kind, length = HEAD.unpack(_read_exactly(stream, HEAD.size))
     if length > MAX_MESSAGE_BYTES:
-        raise EOFError("a login there prints text, which confuses programs: check its ~/.bashrc")
+        raise EOFError("the node's shell prints text at login, which breaks the connection: check its ~/.bashrc")
     return number, kind, _read_exactly(stream, length)
 
 
@@ -223,7 +223,7 @@ class Piece:
             for path in sorted(path for path, fingerprint in files_after.items() if files_before.get(path) != fingerprint):
                 self._send_result_file(path)
         if self._cancelled:  # only now, since its folder may have been removed meanwhile
-            return UNABLE, "the piece was cancelled there"
+            return UNABLE, "the piece was cancelled on the node"
         return END, f"{code if code >= 0 else 128 - code} {took_s} {int(timed_out)}"
 
     def _forward_output(self, pid: int, kinds: Mapping[int, bytes], deadline_s: float) -> bool:

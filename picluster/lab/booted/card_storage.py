@@ -102,7 +102,7 @@ class CardStorage:
         process = subprocess.run(command, pass_fds=files, capture_output=True, text=True, check=False)
         if process.returncode != 0:
             location = self._directory or "memory"
-            raise LabError(f"cannot make a Pi's card in {location}, on a loop device: {process.stderr.strip()}")
+            raise LabError(f"cannot create a Pi's card in {location}, on a loop device: {process.stderr.strip()}")
 
     @property
     def device(self) -> str:

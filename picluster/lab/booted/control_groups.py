@@ -196,7 +196,7 @@ def find_control_group_obstacle(*, memory: bool = False, disks: bool = False, pr
         limits_processor = group.find_directory_with(CPU_QUOTA_FILE) or group.find_directory_with("cpu.max")
         group.remove()
     except OSError as error:
-        return f"this system refuses control groups ({error})"
+        return f"this system does not allow control groups ({error})"
     if processor and not limits_processor:
         return NO_PROCESSOR_CONTROLLER
     if disks and not limits_disks:
@@ -286,5 +286,7 @@ def _wait_until(condition: Callable[[], bool], timeout_s: float = CHANGE_TIMEOUT
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:
-            raise LabError(f"a control group did not change within {timeout_s:g} s: a process hangs in the kernel; see ps")
+            raise LabError(
+                f"a control group did not change within {timeout_s:g} s: a process is stuck in the kernel; see ps"
+            )
         time.sleep(POLL_INTERVAL_S)

@@ -108,7 +108,7 @@ class FreshWorld(MachineWorld):
         deadline = time.monotonic() + BOOT_TIMEOUT_S
         while not self.is_ssh_reachable(name):
             if time.monotonic() > deadline or self.list_crashed_pis():
-                raise LabError(f"{name} cannot be reached over SSH within {BOOT_TIMEOUT_S:.0f} s. See its log")
+                raise LabError(f"{name} was not reachable over SSH within {BOOT_TIMEOUT_S:.0f} s. See its log")
             self.handle_shutdowns()
             time.sleep(POLL_INTERVAL_S)
 

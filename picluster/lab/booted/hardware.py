@@ -90,9 +90,9 @@ def read_releases(choices: Sequence[str], names: Collection[str]) -> tuple[int, 
     for choice in choices:
         name, equals, number = choice.rpartition("=")
         if not number.isdecimal():
-            raise LabError(f"--debian {choice}: that is not a release number. Write --debian 12, or --debian pi2=12")
+            raise LabError(f"--debian {choice}: not a release number. Use --debian 12, or --debian pi2=12")
         if equals and name not in names:
-            raise LabError(f"--debian {choice}: there is no {name!r} in this lab. There are: {', '.join(names)}")
+            raise LabError(f"--debian {choice}: there is no {name!r} in this lab. Available Pis: {', '.join(names)}")
         if name:
             releases[name] = int(number)
         else:

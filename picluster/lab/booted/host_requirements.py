@@ -24,7 +24,7 @@ def find_booted_lab_obstacle(hardware: Hardware = DEFAULT_HARDWARE) -> str:
     can. It needs root, the lab's programs, and control groups with the hardware's limits, for which a trial group is
     created."""
     if os.geteuid() != 0:
-        return "Pis that boot need root"
+        return "booting Pis requires root"
     missing_packages = sorted({package for program, package in PROGRAMS.items() if shutil.which(program) is None})
     try:
         if not all(map(root_system.is_built, hardware.systems)) and shutil.which("mmdebstrap") is None:
@@ -32,6 +32,6 @@ def find_booted_lab_obstacle(hardware: Hardware = DEFAULT_HARDWARE) -> str:
     except LabError as error:
         return str(error)
     if missing_packages:
-        return f"programs are missing. Run: apt install {' '.join(missing_packages)}"
+        return f"required programs are missing. Run: apt install {' '.join(missing_packages)}"
     is_small = bool(hardware.like)
     return control_groups.find_control_group_obstacle(disks=hardware.slow or is_small, memory=is_small, processor=is_small)

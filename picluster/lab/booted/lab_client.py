@@ -48,12 +48,12 @@ def ask_lab(**request: str) -> Mapping[str, Any]:
     """Send a request to the lab's daemon, and return its answer. Raises LabError if no lab runs or it refuses the
     request."""
     if not RUN_DIR.exists():
-        raise LabError("no lab is up. Run: picluster lab up")
+        raise LabError("no lab is running. Run: picluster lab up")
     try:
         return ask(RUN_DIR, request, timeout_s=ANSWER_TIMEOUT_S)
     except ControlError as error:
         if isinstance(error.__cause__, OSError):
-            raise LabError(f"the lab does not answer ({error.__cause__}). Run: picluster lab down") from error
+            raise LabError(f"the lab is not responding ({error.__cause__}). Run: picluster lab down") from error
         raise LabError(str(error)) from error
 
 
@@ -70,7 +70,7 @@ def bring_up(
         raise LabError(f"this machine cannot boot virtual Pis: {obstacle}")
     if is_up():
         raise LabError(
-            "a lab is already running. Inspect it with `picluster lab status`, or end it with `picluster lab down`"
+            "a lab is already running. Inspect it with `picluster lab status`, or stop it with `picluster lab down`"
         )
     hardware.prepare(emit)
     emit(f"booting {size} Pis …")
@@ -100,7 +100,7 @@ def take_down() -> bool:
     deadline = time.monotonic() + SHUTDOWN_TIMEOUT_S
     while RUN_DIR.exists():
         if time.monotonic() > deadline:
-            raise LabError(f"the lab did not end within {SHUTDOWN_TIMEOUT_S:.0f} s. See its log: {RUN_DIR / 'log'}")
+            raise LabError(f"the lab did not stop within {SHUTDOWN_TIMEOUT_S:.0f} s. See its log: {RUN_DIR / 'log'}")
         time.sleep(POLL_INTERVAL_S)
     return True
 
@@ -120,7 +120,7 @@ def build_controller_command(command: Sequence[str]) -> list[str]:
     """
     for pid in _list_machine_pids(CONTROLLER):
         return ["nsenter", f"--net=/proc/{pid}/ns/net", "--", *(command or SHELL)]
-    raise LabError("the lab's network cannot be entered: its controller has no process. Run: picluster lab down")
+    raise LabError("cannot enter the lab's network: its controller is not running. Run: picluster lab down")
 
 
 def _list_machine_pids(name: str) -> Iterator[int]:

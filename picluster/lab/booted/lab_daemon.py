@@ -172,7 +172,7 @@ class LabDaemon:
                 self._require_pi(name, powered=True)
                 return {"group": str(world.pi(name).group)}
             case unknown:
-                raise LabError(f"cannot do {unknown!r} to a lab")
+                raise LabError(f"unknown lab action {unknown!r}")
 
     def _switch_ports(self, turn: Callable[..., None], name: str) -> dict[str, Plain]:
         """Turn the named Pi's switch port off or on by calling `turn`, or all ports if `name` is empty.
@@ -194,7 +194,7 @@ class LabDaemon:
         """Put a new card into the Pi, boot it, and wait for SSH. The card gets its keys from `secrets_dir` unless that is
         empty."""
         if not isinstance(self._world, FreshWorld):
-            raise LabError("these Pis have no cards to flash. Bring up a lab of fresh ones: picluster lab up --fresh")
+            raise LabError("these Pis have no cards to flash. Start a lab with fresh cards: picluster lab up --fresh")
         self._world.flash(name, read_card_from_secrets(Path(secrets_dir), name) if secrets_dir else Card())
         self._world.plug(name)
         self._world.wait_for_ssh(name)
@@ -203,10 +203,10 @@ class LabDaemon:
         """Raise LabError unless the lab has the named Pi and, if `powered` is given, its power is in that state."""
         names = self._world.stack.names
         if name not in names:
-            raise LabError(f"there is no {name!r} in this lab. There are: {', '.join(names)}")
+            raise LabError(f"there is no {name!r} in this lab. Available Pis: {', '.join(names)}")
         if powered is not None and (name in self._world.powered) is not powered:
             raise LabError(
-                f"{name} has no power. Run: picluster lab plug {name}" if powered else f"{name} has power already"
+                f"{name} has no power. Run: picluster lab plug {name}" if powered else f"{name} already has power"
             )
 
     def _run_and_measure(self, operation: Callable[[], object], *, revives: bool = False) -> dict[str, Plain]:

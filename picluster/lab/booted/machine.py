@@ -104,10 +104,10 @@ class Machine:
             )
         except subprocess.TimeoutExpired as error:
             raise LabError(
-                f"on {self.name} a command took longer than {COMMAND_TIMEOUT_S:.0f} s: {' '.join(arguments)}"
+                f"a command on {self.name} took longer than {COMMAND_TIMEOUT_S:.0f} s: {' '.join(arguments)}"
             ) from error
         if check and process.returncode != 0:
-            raise LabError(f"on {self.name} a command failed: {' '.join(arguments)}. Its error: {process.stderr.strip()}")
+            raise LabError(f"a command failed on {self.name}: {' '.join(arguments)}. Error: {process.stderr.strip()}")
         return process.stdout.strip()
 
     @property

@@ -129,7 +129,7 @@ def lab_system(debian: int) -> System:
     if debian not in RELEASES:
         raise LabError(f"a virtual Pi cannot boot Debian {debian}. Choose one of: {', '.join(map(str, RELEASES))}")
     if debian != DEBIAN and not _has_debian_mirrors():
-        raise LabError("this machine does not run Debian, so its mirrors have only its own release. Omit --debian")
+        raise LabError("this machine does not run Debian, so its mirrors only provide its own release. Omit --debian")
     return replace(LAB, debian=debian)
 
 
@@ -186,7 +186,7 @@ def _build_root_system(target: Path, system: System, emit: Callable[[str], None]
     _remove_unfinished(unfinished)
     for part in ("root", "packages"):
         (unfinished / part).mkdir(parents=True)
-    emit(f"building the root file system of the Pis; later labs reuse it: {target}")
+    emit(f"building the Pis' root file system; later labs reuse it: {target}")
     log_lines: list[str] = []
     with subprocess.Popen(
         _build_mmdebstrap_command(unfinished, system),
@@ -217,7 +217,7 @@ def _remove_unfinished(unfinished: Path) -> None:
     its content would be deleted, too."""
     mounts = find_mounts_below(unfinished.resolve(), MOUNTS.read_text(encoding="utf-8"))
     if mounts:
-        raise LabError(f"something is mounted in {unfinished}, which is to be removed. Run: umount {' '.join(mounts)}")
+        raise LabError(f"something is mounted in {unfinished}, which must be removed. Run: umount {' '.join(mounts)}")
     shutil.rmtree(unfinished, ignore_errors=True)
 
 
@@ -256,7 +256,7 @@ def _read_apt_sources(system: System) -> list[str]:
             ["apt-get", "indextargets", "--format", line_format], capture_output=True, text=True, check=True
         )
     except (OSError, subprocess.CalledProcessError) as error:
-        raise LabError(f"cannot read the mirrors of this machine's apt ({error}). The lab needs Debian or Ubuntu") from error
+        raise LabError(f"cannot read this machine's apt mirrors ({error}). The lab needs Debian or Ubuntu") from error
     lines = build_source_lines(process.stdout, _read_host_code_name(), code_name(system))
     if not lines:
         raise LabError(f"this machine's apt has no mirror of {_read_host_code_name()}. Add one to its sources")

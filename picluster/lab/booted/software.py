@@ -114,5 +114,5 @@ def _find_package_directory(name: str) -> Path:
     """Return the directory of an installed Python package. Raises LabError if it is not installed."""
     spec = importlib.util.find_spec(name)
     if spec is None or spec.origin is None:
-        raise LabError(f"this Python has no {name}, which the Pis need. Run: pip install {name}")
+        raise LabError(f"the Pis need {name}, which is not installed in this Python. Run: pip install {name}")
     return Path(spec.origin).parent

@@ -111,7 +111,7 @@ def read_card_from_secrets(secrets: Path, name: str) -> Card:
     controller_key = secrets / "controller.pub"
     for file in (host_key, controller_key):
         if not file.is_file():
-            raise LabError(f"there is no {file}. Give the secrets folder next to the inventory")
+            raise LabError(f"{file} does not exist. Specify the secrets folder next to the inventory")
     return Card(host_key=host_key, lets_in=controller_key.read_text(encoding="utf-8"))
 
 

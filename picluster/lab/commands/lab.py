@@ -29,12 +29,12 @@ from picluster.lab.booted.stock_system import PASSWORD
 from picluster.lab.cluster_files import FEWEST_PIS, FLOATING, MOST_PIS, Stack
 
 FRESH_LAB_INSTRUCTIONS = f"""
-Each has the host name raspberrypi, and the user pi.
-The password, also for sudo, is {PASSWORD}
+Each has the host name raspberrypi and the user pi.
+The login and sudo password is {PASSWORD}
 Their network has no internet. Continue as with real Pis:
   picluster lab run picluster new lab
   picluster lab run picluster up
-To let picluster pull their plugs, add to lab.toml what this prints:
+To let picluster pull their plugs, add this command's output to lab.toml:
   picluster lab plugs"""
 UP_DETAILS = """\
     picluster lab up                       boot three Pis that run picluster
@@ -57,7 +57,7 @@ class LabUpOptions(JsonOption):
         default=FEWEST_PIS,
         help=f"the number of Pis, {FEWEST_PIS} to {MOST_PIS} (default: %(default)s)",
     )
-    fresh: bool = flag("--fresh", help="boot the Pis from fresh cards, on which picluster is not installed")
+    fresh: bool = flag("--fresh", help="boot the Pis from fresh cards, without picluster installed")
     slow: bool = flag("--slow", help="limit the Pis' cards and network links to 10 MB/s")
     like: str = option(
         "--like",
@@ -66,7 +66,7 @@ class LabUpOptions(JsonOption):
         help="limit CPU, memory and card to those of this board (default: no limits)",
     )
     debian: tuple[str, ...] = repeated(
-        "--debian", metavar="[PI=]RELEASE", help="the release of Debian, 12 or 13, for all Pis or for one (default: 13)"
+        "--debian", metavar="[PI=]RELEASE", help="the Debian release, 12 or 13, for all Pis or for one (default: 13)"
     )
 
 
@@ -96,7 +96,7 @@ class LabFlashOptions(PiOptions):
 
 
 class StallOptions(PiOptions):
-    seconds: float = word("SECONDS", parse=float, help="how many seconds the card is blocked, at most 120")
+    seconds: float = word("SECONDS", parse=float, help="how many seconds to block the card for, at most 120")
 
 
 class SwitchOptions(JsonOption):
@@ -129,7 +129,7 @@ def run_up(options: LabUpOptions) -> int:
 def run_down(_options: Options) -> int:
     """End the running lab, or say that there is none."""
     become_root()
-    print("the lab is gone" if lab_client.take_down() else "no lab is up")
+    print("the lab has been removed" if lab_client.take_down() else "no lab is running")
     return 0
 
 
@@ -159,7 +159,7 @@ def run_plugs(_options: Options) -> int:
 def run_power_action(action: str, options: CableOptions) -> int:
     """Cut or restore the power of one Pi or of all, and print the outage. `action` is `cut` or `plug`."""
     if not (options.pi or options.all):
-        raise LabError(f"which Pi? Specify one, or all: picluster lab {action} --all")
+        raise LabError(f"specify a Pi, or use --all: picluster lab {action} --all")
     return ask_and_show({"do": f"{action}-all"} if options.all else {"do": action, "pi": options.pi}, in_json=options.json)
 
 
@@ -245,7 +245,7 @@ def print_answer(answer: Mapping[str, Any], *, in_json: bool) -> None:
     elif "pis" in answer:
         print(describe_status(answer))
     elif "stall_s" in answer:
-        print(f"the card of {answer['pi']} pauses for {answer['stall_s']:g} s from now")
+        print(f"the card of {answer['pi']} is blocked for the next {answer['stall_s']:g} s")
     elif "without_link" in answer:
         print(describe_ports(answer["without_link"]))
     else:
@@ -256,7 +256,7 @@ def describe_status(status: Mapping[str, Any]) -> str:
     """Return the lab's status as text: a line for each Pi, the holder of the address, and the ports that are off."""
     lines = format_table((pi["name"], pi["power"], pi["state"], "  ".join(pi["addresses"])) for pi in status["pis"])
     if all(pi["state"] == "fresh" for pi in status["pis"]):
-        lines.append("picluster runs on no Pi, so there is no floating address")
+        lines.append("picluster is not running on any Pi, so there is no floating address")
     else:
         holder = status["answering"] or "nobody"
         lines.append(
@@ -276,8 +276,8 @@ def describe_ports(without_link: list[str]) -> str:
     """Return a sentence that says that the switch is off for the Pis named in `without_link`, or that all ports are on if it
     is empty."""
     if not without_link:
-        return "all ports of the switch are on"
-    return f"the switch is off for {', '.join(without_link)}, until: picluster lab switch on"
+        return "all switch ports are on"
+    return f"the switch is off for {', '.join(without_link)}. To undo: picluster lab switch on"
 
 
 def describe_outcome(outcome: Mapping[str, Any]) -> str:
@@ -293,7 +293,7 @@ def describe_outcome(outcome: Mapping[str, Any]) -> str:
     if outcome["held"] == outcome["then"]:
         holders_text = f"{outcome['held']} keeps answering for {address}"
     duration = f"{outcome['outage_ms']:,.0f} ms{'' if outcome['then'] else ' so far'}"
-    outage_text = f"no answer for {duration}, {outcome['lost']:,} requests lost" if outcome["lost"] else "no request lost"
+    outage_text = f"no answer for {duration}, {outcome['lost']:,} requests lost" if outcome["lost"] else "no requests lost"
     return f"{holders_text}\n{outage_text}; two at once: {outcome['double_ms']:.0f} ms"
 
 
@@ -332,7 +332,7 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "thaw",
-        "let a frozen virtual Pi continue",
+        "resume a frozen virtual Pi",
         Command(PiOptions, partial(run_pi_action, "thaw")),
         "    picluster lab thaw pi1    resume all processes of pi1",
     ),
@@ -344,7 +344,7 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "stall",
-        "block the reads and writes of a virtual Pi's card for some seconds",
+        "block reads and writes on a virtual Pi's card for a few seconds",
         Command(StallOptions, run_stall),
         "    picluster lab stall pi1 5    block the card of pi1 for 5 seconds, in the background",
     ),
@@ -371,7 +371,7 @@ COMMAND = CommandGroup(
         "flash",
         "put a new card into a Pi of a lab that was started with --fresh, and boot it",
         Command(LabFlashOptions, run_flash),
-        "    picluster lab flash pi2    replace the card of pi2, whose files are lost",
+        "    picluster lab flash pi2    replace pi2's card; its files are lost",
     ),
     Subcommand(
         "plugs",
@@ -381,8 +381,8 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "down",
-        "end the lab and delete the Pis' cards; the cached root file system stays",
+        "stop the lab and delete the Pis' cards; the cached root file system is kept",
         Command(Options, run_down),
-        "    picluster lab down    end the running lab",
+        "    picluster lab down    stop the running lab",
     ),
 )

@@ -24,7 +24,7 @@ from picluster.lab.client_log import RATE, Outage
 from picluster.lab.demo.script import START_TIMEOUT_S
 from picluster.lab.world import ANSWER_TIMEOUT_S, Fault, World
 
-BUSY_NOTICE = "This computer is busy: outages may be longer, and web may move by itself."
+BUSY_NOTICE = "This computer is busy: outages may be longer, and web may move on its own."
 LOSS_PERCENT = 20
 PROMPT_S = 4.0
 WINDOW_NS = 1_100_000_000
@@ -233,7 +233,7 @@ class DemoOperator:
         self._require_fault_support(Fault.PARTITION)
         if self._world.isolated_pis:
             self._world.heal()
-            return "the network is whole again"
+            return "the network is restored"
         holder = self._require_holder()
         self._world.partition([holder])
         return f"{holder}: cut off from the others"
@@ -283,7 +283,7 @@ class DemoOperator:
     def _send_to_agent(self, name: str, request: Activate | Move | Standby) -> None:
         """Send a request to the Pi's agent. Raises LabError if the Pi has no power or is frozen."""
         if name not in self._world.powered or name in self._world.frozen:
-            raise LabError(f"{name} does not run, so it cannot receive commands")
+            raise LabError(f"{name} is not running, so it cannot receive commands")
         ask(self._world.run_dir(name), request, timeout_s=ANSWER_TIMEOUT_S)
 
     # ── results ─────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -326,7 +326,7 @@ class DemoOperator:
         elif node.name in world.isolated_pis:
             note = "cut off"
         elif node.name in world.list_crashed_pis():
-            note = "agent has ended"
+            note = "agent has exited"
         elif self._is_booting(node):
             return replace(node, state=NodeState.STARTING)
         return replace(node, note=note) if note else node
@@ -355,5 +355,5 @@ def describe_outage(action: str, outage: Outage) -> str:
     if not outage.over:
         return f"{action}: nobody answered within {outage.outage_ms / 1e3:.1f} s, {lost}"
     if outage.before == outage.after or not outage.before:
-        return f"{action}: {lost}" if outage.lost else f"{action}: no request lost"
+        return f"{action}: {lost}" if outage.lost else f"{action}: no requests lost"
     return f"{outage.before} → {outage.after} in {outage.outage_ms:.0f} ms, {lost}"

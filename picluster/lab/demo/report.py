@@ -10,7 +10,7 @@ from pathlib import Path
 from picluster.lab.cluster_files import Stack
 from picluster.lab.demo.script import SceneResult
 
-COLUMNS = ((28, "what happens"), (7, "held"), (10, "took over"), (9, "outage"), (15, "lost of asked"))
+COLUMNS = ((28, "what happens"), (7, "held"), (10, "took over"), (9, "outage"), (15, "requests lost"))
 """The columns are wide enough for pi10 and for seconds; with the last one they fit into 80 characters."""
 ROW_WIDTH = 80
 HEADING = "".join(title.ljust(width) for width, title in COLUMNS) + "two at once"

@@ -202,13 +202,13 @@ class Director:
         self._world.plug(previous_node)
         is_healthy = self.wait(self.is_cluster_healthy, START_TIMEOUT_S)
         runs = sample_service.read_runs(self._world.diary)
-        failure = "" if successor else "the service started nowhere else"
+        failure = "" if successor else "the service did not start on another Pi"
         if runs.overlap_ms():
             failure = f"the service ran twice for {runs.overlap_ms():.0f} ms"
         elif not failure and not is_healthy:
             failure = f"not all Pis were healthy again within {START_TIMEOUT_S:.0f} s"
         downtime_ms = runs.longest_downtime_ms(began_ns - 1_000_000_000)
-        remark = "processes stand in for systemd's units here" if not failure else ""
+        remark = "processes stand in for systemd units here" if not failure else ""
         return SceneResult(
             scene.name, title, previous_node, successor, downtime_ms, 0, 0, runs.overlap_ms(), failure, remark=remark
         )

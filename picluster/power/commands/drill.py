@@ -105,16 +105,14 @@ class DrillOptions(InventoryOption, DryRunOption, YesOption):
         help="cut the node's power, or crash its kernel by sysrq (default: power, if the node has a plug)",
     )
     force: bool = flag("--force", help="run the drill even if the cluster already has problems")
-    history: bool = flag("--history", help="show the results of earlier drills, and run none")
+    history: bool = flag("--history", help="show the results of earlier drills instead of running one")
     json: bool = flag("--json", help="print the result as JSON (needs --yes)")
 
 
 def run(options: DrillOptions) -> int:
     """Run `picluster drill`: choose the service and address and test their failover, or show earlier results."""
     if options.json and not (options.yes or options.dry_run or options.history):
-        raise PiclusterError(
-            "--json asks no questions; add --yes to run the drill, or --dry-run to check whether it could run"
-        )
+        raise PiclusterError("--json cannot prompt; add --yes to run the drill, or --dry-run to check whether it could run")
     path, name = resolve_inventory_and_service(options.inventory, options.names)
     inventory = read_inventory(path)
     if options.history:
@@ -124,7 +122,7 @@ def run(options: DrillOptions) -> int:
     service = None if name is None else find_measurable_service(inventory, name)
     floating = choose_drill_address(inventory, options.address if service is None else service.address)
     if options.address not in (None, floating.name):
-        show_message(f"! --address {options.address} is ignored, since {name} has the address {floating.name}")
+        show_message(f"! --address {options.address} is ignored because {name} has the address {floating.name}")
     # Lines instead of a live display: drawing would delay the prober's requests.
     watcher = QuietWatcher(inventory.nodes) if options.json else LogWatcher(inventory.nodes)
     with (
@@ -157,7 +155,7 @@ def show_history(path: Path, *, as_json: bool) -> int:
     if as_json:
         print(json.dumps(history.entries, indent=2))
     else:
-        print("\n".join(drill_text.describe_past_drills(history.entries)) or "there was no drill yet")
+        print("\n".join(drill_text.describe_past_drills(history.entries)) or "no drills have been run yet")
     if history.not_understood:
         show_message(f"{file}: skipped {history.not_understood} malformed lines")
     return 0
@@ -247,7 +245,9 @@ class DrillRun:
         self._print_lines(drill_text.describe_drill_plan(plan, self._service))
         if plan.troubles and not force:
             troubles = "; ".join(plan.troubles)
-            raise PiclusterError(f"the cluster has problems, so a drill is unreliable: {troubles}. --force runs it anyway")
+            raise PiclusterError(
+                f"the cluster has problems, so a drill would be unreliable: {troubles}. Use --force to run it anyway"
+            )
         if dry_run:
             if self._in_json:
                 print(json.dumps(drill_text.drill_plan_as_json(plan), indent=2))
@@ -262,9 +262,9 @@ class DrillRun:
         """Ask the user to type the name of the node that will be cut, and return whether they did."""
         name = plan.holder.name
         try:
-            return ask_at_terminal(f"Type {name} to cut it: ", secret=False) == name
+            return ask_at_terminal(f"Type {name} to crash it: ", secret=False) == name
         except AccessError as error:
-            raise PiclusterError(f"there is no terminal to confirm crashing {name}. Confirm with --yes") from error
+            raise PiclusterError(f"crashing {name} needs confirmation, but there is no terminal. Add --yes") from error
 
     def _measure_and_report(self, plan: DrillPlan) -> int:
         """Cut the holder, measure, record and print the outage, and wait for the node's return. Return the exit code."""

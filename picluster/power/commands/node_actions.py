@@ -59,6 +59,6 @@ def run_node_action(operation: NodeAction, options: NodeActionOptions) -> int:
         if len(other_nodes) < len(nodes) and all(outcome.ok for outcome in outcomes.values()):
             outcomes |= operation.do(session, [node for node in nodes if node.name == local_node])
         elif len(other_nodes) < len(nodes):
-            show_message(f"{local_node}, this machine, was left as it is, since not all others succeeded")
+            show_message(f"{local_node} (this machine) was skipped because another node failed")
     show_lines(*describe_outcomes(outcomes, operation.done))
     return exit_code_of_outcomes(outcomes.values())

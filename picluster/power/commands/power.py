@@ -47,7 +47,7 @@ from picluster.provision.nodes.pool import Outcome
 
 ALL = "all"
 ACTIONS = ("on", "off", "cycle", "status")
-QUESTIONS = {"off": "Switch off the power of {}?", "cycle": "Switch the power of {} off and on?"}
+QUESTIONS = {"off": "Cut the power to {}?", "cycle": "Power-cycle {}?"}
 """The questions before power is cut."""
 
 
@@ -55,9 +55,7 @@ class PowerOptions(InventoryOption, YesOption, OwnMachineOption):
     nodes: tuple[str, ...] = word(
         "NODES", parse=split_names, completes=Completion.NODES, help=f"the nodes to switch, such as pi1,pi2, or {ALL}"
     )
-    action: str = word(
-        "|".join(ACTIONS), choices=ACTIONS, help="switch the power on, off, or off and on again, or show its state"
-    )
+    action: str = word("|".join(ACTIONS), choices=ACTIONS, help="turn the power on or off, cycle it, or show its state")
     force: bool = flag("--force", help="skip the checks, and cut the power even if no majority of voters is left")
     dry_run: bool = flag("--dry-run", help="only show the outlets that would be switched, and their current state")
     json: bool = flag("--json", help="print the result as JSON (off and cycle need --yes)")
@@ -71,7 +69,7 @@ def run(options: PowerOptions) -> int:
     cuts_power = options.action in QUESTIONS
     show_outcomes = partial(print_outcomes, outlets, in_json=options.json)
     if cuts_power and options.json and not (options.yes or options.dry_run):
-        raise PiclusterError("--json asks no questions; add --yes to switch, or --dry-run to see the current state")
+        raise PiclusterError("--json cannot prompt; add --yes to switch, or --dry-run to see the current state")
     with lock_cluster(path, "power") if cuts_power and not options.dry_run else nullcontext():
         if cuts_power and not options.force:
             require_majority_without(path, inventory, nodes, as_json=options.json)
@@ -102,7 +100,7 @@ def select_switchable_nodes(inventory: Inventory, node_names: Sequence[str]) -> 
     unswitchable = list_nodes_without_outlet(nodes)
     if len(unswitchable) == len(nodes) or (unswitchable and tuple(node_names) != (ALL,)):
         subject = "any node" if tuple(node_names) == (ALL,) else " and ".join(unswitchable)
-        raise PiclusterError(f"the inventory has no outlet for {subject}; docs/guides/power.md says how to add one")
+        raise PiclusterError(f"the inventory has no outlet for {subject}; docs/guides/power.md shows how to add one")
     return [node for node in nodes if node.power is not None]
 
 
@@ -111,7 +109,7 @@ def require_majority_without(path: Path, inventory: Inventory, nodes: Sequence[N
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=as_json)) as session:
         objection = find_objection_to_power_cut(session.pool, inventory, nodes, read_local_boot_id())
     if objection:
-        raise PiclusterError(f"{objection}. --force does it anyway")
+        raise PiclusterError(f"{objection}. Use --force to do it anyway")
 
 
 def switch_outlet_on(_name: str, node_outlet: Outlet) -> bool:
@@ -146,7 +144,7 @@ def print_outcomes(
         rows = []
         for name, outcome in outcomes.items():
             text = describe_outcome(outcome.value, action, is_status) if outcome.ok else str(outcome.failure)
-            rows.append((f"✓ {name}", text, f"by {outlets[name]}") if outcome.ok else (f"✗ {name}", text))
+            rows.append((f"✓ {name}", text, f"via {outlets[name]}") if outcome.ok else (f"✗ {name}", text))
         show_lines(*format_table(rows))
     return exit_code_of_outcomes(outcomes.values())
 
@@ -157,10 +155,10 @@ def describe_outcome(value: bool | None, action: str, is_status: bool) -> str:
     if is_status:
         return "on" if value else "off"
     if action == "cycle":
-        return "was switched off and on"
+        return "was power-cycled"
     if value:
         return f"is {action}"
-    return f"was {action} already" + ("; to start a node that was shut down, use cycle" if action == "on" else "")
+    return f"was already {action}" + ("; to start a node that was shut down, use cycle" if action == "on" else "")
 
 
 def outcome_as_json(outcome: Outcome[bool], node_outlet: Outlet, is_status: bool) -> dict[str, Any]:

@@ -26,7 +26,7 @@ from picluster.provision.nodes.pool import Outcome
 
 class RebootOptions(NodeActionOptions):
     rolling: bool = flag(
-        "--rolling", help="reboot one node after the other, so that the addresses stay available (default: all at once)"
+        "--rolling", help="reboot one node at a time, so that the addresses stay available (default: all at once)"
     )
 
 
@@ -42,11 +42,11 @@ def format_confirmation(rolling: bool, inventory: Inventory, nodes: Sequence[Nod
     `rolling`, the nodes reboot one after the other, and there is never a warning."""
     names = [node.name for node in nodes]
     if rolling:
-        return f"Reboot {', '.join(names)} one after the other?"
+        return f"Reboot {', '.join(names)} one at a time?"
     configuration = inventory.configuration
     remaining_voters = [voter for voter in configuration.voters if voter not in names]
     keeps_quorum = configuration.has_quorum(remaining_voters)
-    outage_warning = "" if keeps_quorum else " at once (no floating address answers meanwhile; --rolling avoids that)"
+    outage_warning = "" if keeps_quorum else " at once (all floating addresses go down; --rolling avoids this)"
     return f"Reboot {', '.join(names)}{outage_warning}?"
 
 

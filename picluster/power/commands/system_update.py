@@ -46,7 +46,7 @@ VERB = "system-update"
 
 class SystemUpdateOptions(InventoryOption, LimitOption, JsonOption, YesOption):
     dry_run: bool = flag("--dry-run", help="only refresh the package lists, and list the updates")
-    no_reboot: bool = flag("--no-reboot", help="install the updates without rebooting, and say which nodes need a reboot")
+    no_reboot: bool = flag("--no-reboot", help="install the updates without rebooting, and report which nodes need a reboot")
 
 
 @dataclass(slots=True)
@@ -96,7 +96,7 @@ def run(options: SystemUpdateOptions) -> int:
         ]
         will_install = bool(due_nodes) and not options.dry_run and not any(result.error for result in results.values())
         if will_install and not confirm(
-            f"Update {', '.join(node.name for node in due_nodes)}, one after the other?", yes=options.yes
+            f"Update {', '.join(node.name for node in due_nodes)} one at a time?", yes=options.yes
         ):
             show_message("nothing was done")
             return 0
@@ -128,7 +128,7 @@ def exclude_non_pi_witnesses(session: Session, nodes: Sequence[Node]) -> list[No
     )
     guests = [name for name, outcome in boards.items() if outcome.value is False]
     for name in guests:
-        show_message(f"{name} is skipped, since it is not a Pi and only votes. To update it: --limit {name}")
+        show_message(f"{name} is skipped because it is a witness and not a Pi. To update it: --limit {name}")
     return [node for node in nodes if node.name not in guests]
 
 
@@ -201,7 +201,9 @@ def describe_pending_updates(results: Mapping[str, NodeResult]) -> Iterator[str]
             remarks += [
                 "needs a reboot" if bool(updates.reboot) or any(package.boot for package in updates.packages) else ""
             ]
-            remarks += [f"{' and '.join(result.pauses)} cannot move, and will pause meanwhile" if result.pauses else ""]
+            remarks += [
+                f"{' and '.join(result.pauses)} cannot move, and will pause during the update" if result.pauses else ""
+            ]
             yield f"  {name}  {'; '.join(filter(None, remarks))}"
         elif not updates.stale_lists:
             yield f"! {name}  needs a reboot, because {updates.reboot}" if updates.reboot else f"✓ {name}  is up to date"
@@ -220,7 +222,7 @@ def describe_results(results: Mapping[str, NodeResult]) -> Iterator[str]:
             ]
             yield f"✓ {name}  {'; '.join(filter(None, remarks))}"
         elif result.updates.packages:
-            yield f"! {name}  left as it was"
+            yield f"! {name}  left unchanged"
         if result.reboot_reason and result.turn.after is not None:
             yield f"! {name}  needs a reboot, because {result.reboot_reason}. Run: picluster reboot --rolling --limit {name}"
         yield from describe_apt_warnings(name, result.updates)
@@ -228,9 +230,12 @@ def describe_results(results: Mapping[str, NodeResult]) -> Iterator[str]:
 
 def describe_apt_warnings(name: str, updates: PendingUpdates) -> Iterator[str]:
     if updates.stale_lists:
-        yield f"! {name}  more updates may wait, since {updates.stale_lists}"
+        yield f"! {name}  more updates may be available, because {updates.stale_lists}"
     if updates.held_back:
-        yield f"! {name}  apt holds back {', '.join(updates.held_back)}. To see why, run there: sudo apt full-upgrade"
+        yield (
+            f"! {name}  apt is holding back {', '.join(updates.held_back)}. "
+            "To see why, run on that node: sudo apt full-upgrade"
+        )
 
 
 def describe_package_count(updates: PendingUpdates) -> str:

@@ -57,4 +57,4 @@ class CrashNode(CommandRequest[None]):
 
     def read(self, reply: Reply) -> None:
         if reply.code:
-            raise ProvisionError(f"{self.node} was not cut: {' '.join(reply.lines) or reply.problem}")
+            raise ProvisionError(f"could not crash {self.node}: {' '.join(reply.lines) or reply.problem}")

@@ -113,10 +113,10 @@ class Drill:
         if not successors:
             cut_names = " and ".join(cut_nodes)
             raise ProvisionError(
-                f"no node but {cut_names} could hold {floating.name} now; it would not answer until {name} is back"
+                f"no node other than {cut_names} could hold {floating.name} now; it would not answer until {name} is back"
             )
         if floating.once and all(accounts[successor].maintained for successor in successors):
-            text = f"{' and '.join(successors)} would start no service of {floating.name}: maintenance is on"
+            text = f"{' and '.join(successors)} would not start the services of {floating.name}: maintenance is on"
             raise ProvisionError(f"{text}. End it first: picluster maintenance off")
         troubles = (*describe_failures_by_reason(failures), *health.describe_problems())
         boot_id = self._fetch_boot_id(holder)
@@ -203,8 +203,8 @@ class Drill:
         trip_ms = median_round_trip_ms(prober.probes(began_ns))
         if trip_ms is None:
             raise ProvisionError(
-                f"{plan.floating.name} ({plan.floating.address}) does not answer this machine, though "
-                f"{plan.holder.name} holds it; if a firewall is in between, give a port that it allows: --port"
+                f"{plan.floating.name} ({plan.floating.address}) is unreachable from this machine, although "
+                f"{plan.holder.name} holds it; if a firewall is in between, use --port with a port that it allows"
             )
         return trip_ms
 
@@ -318,7 +318,9 @@ def _require_outlet_on(outlet: Outlet, holder: Node) -> None:
     except PowerError as error:
         raise PowerError(f"{error}; to drill without the outlet: --by {SYSRQ}") from error
     if not is_on:
-        raise PowerError(f"{outlet} is off, but {holder.name} runs: correct the outlet of {holder.name} in the inventory")
+        raise PowerError(
+            f"{outlet} is off, but {holder.name} is running: correct the outlet of {holder.name} in the inventory"
+        )
 
 
 def _explain_missing_outage(plan: DrillPlan) -> str:
@@ -326,4 +328,4 @@ def _explain_missing_outage(plan: DrillPlan) -> str:
     name = plan.holder.name
     if plan.outlet is None:
         return f"every request was answered: {name} has not rebooted, or another node took over without an outage"
-    return f"every request was answered though {plan.outlet} was off: is {name} on another outlet, or a battery?"
+    return f"every request was answered although {plan.outlet} was off: is {name} on another outlet, or a battery?"

@@ -94,11 +94,11 @@ def judge_outage(outage: Outage, timing: Timing, trip_ms: float, interval_ms: fl
     length_ms = outage.length_ms
     pause_ms = outage.pause_ns / NS_PER_MS
     if length_ms is None:
-        return Verdict(False, longest_ms, f"no answer since; at most {formula}")
-    comparison = f"{length_ms:.1f} ms, at most {formula}"
+        return Verdict(False, longest_ms, f"no answer yet; the limit is {formula}")
+    comparison = f"{length_ms:.1f} ms; the limit is {formula}"
     # A pause hides at most its own length of the outage.
     if pause_ms > max(LONGEST_PAUSE_MS, 2 * interval_ms) and length_ms + pause_ms > longest_ms:
-        caveat = f"this machine sent no request for {pause_ms:.0f} ms meanwhile; repeat the drill when it is less busy"
+        caveat = f"this machine sent no requests for {pause_ms:.0f} ms during the drill; try again when it is less busy"
         return Verdict(None, longest_ms, f"{comparison}; but {caveat}")
     if length_ms <= longest_ms + interval_ms:
         return Verdict(True, longest_ms, comparison)
@@ -109,15 +109,15 @@ def _explain_long_outage(move: MoveView | None, longest_ms: float) -> str:
     """Return the likely reason why the outage was longer than the formula allows, or where to look for it. `longest_ms` is
     that limit: if the agents' `move` stayed within it, the switch or this machine is blamed."""
     if move is None:
-        return "picluster events shows what the agents did meanwhile"
+        return "picluster events shows what the agents did during the outage"
     if move.outage_ms <= longest_ms:
         return (
-            f"{move.holder} took it {move.outage_ms:.1f} ms after last hearing from {move.previous}: "
-            "the network switch, or this machine, was slow to learn its new location"
+            f"{move.holder} took over {move.outage_ms:.1f} ms after last hearing from {move.previous}: "
+            "the network switch, or this machine, was slow to learn the address's new location"
         )
     return (
-        f"{move.holder} took it only {move.outage_ms:.1f} ms after last hearing from {move.previous}: "
-        "picluster events shows what else happened, picluster docs events explains it"
+        f"{move.holder} did not take over until {move.outage_ms:.1f} ms after last hearing from {move.previous}: "
+        "picluster events shows what else happened, and picluster docs events explains it"
     )
 
 

@@ -128,7 +128,7 @@ def adjust_verdict_for_port(port: int, services: Iterable[Service], verdict: Ver
     if service is None or verdict.met is not False or move is None or move.outage_ms > verdict.longest_ms:
         return verdict
     explanation = f"connections to port {port} may wait until {service.name} has started"
-    return replace(verdict, met=None, reason=f"{move.holder} took it in time, but {explanation}; try another --port")
+    return replace(verdict, met=None, reason=f"{move.holder} took over in time, but {explanation}; try another --port")
 
 
 def _list_tcp_ports(service: Service) -> Iterator[int]:

@@ -20,23 +20,23 @@ LATE_MS = 100.0
 """A takeover that exceeds its limit by more than this was not only a matter of the lease."""
 CHART_LABELS = {
     OutagePhase.ADDRESS: "the lease ends, the address moves",
-    OutagePhase.OTHERS: "the services before it start",
+    OutagePhase.OTHERS: "its dependencies start",
     OutagePhase.VOLUME: "the volume is opened",
     OutagePhase.UNIT: "systemd prepares the unit",
     OutagePhase.CONTAINER: "the container starts",
     OutagePhase.PROGRAM: "the program starts and answers",
     OutagePhase.NETWORK: "the network finds the new holder",
-    OutagePhase.UNKNOWN: "not known",
+    OutagePhase.UNKNOWN: "unknown",
 }
 PHASE_NAMES = {
-    OutagePhase.ADDRESS: "the move of the address",
-    OutagePhase.OTHERS: "the start of other services",
+    OutagePhase.ADDRESS: "moving the address",
+    OutagePhase.OTHERS: "starting other services",
     OutagePhase.VOLUME: "opening the volume",
     OutagePhase.UNIT: "preparing the unit",
-    OutagePhase.CONTAINER: "the start of the container",
-    OutagePhase.PROGRAM: "the program's own start",
+    OutagePhase.CONTAINER: "starting the container",
+    OutagePhase.PROGRAM: "starting the program",
     OutagePhase.NETWORK: "the network",
-    OutagePhase.UNKNOWN: "not known",
+    OutagePhase.UNKNOWN: "unknown",
 }
 
 
@@ -66,10 +66,10 @@ class ServiceResult:
         if not outage.reached:
             target = f"{self.floating.address}, port {find_client_port(self.service)}"
             target = "the reverse proxy, which may need picluster up" if is_behind_door(self.service) else target
-            text = f"? {name} was not timed: even before the crash it accepted no connection from this machine at {target}"
+            text = f"? {name} was not timed: even before the crash, it accepted no connections from this machine at {target}"
             return _wrap_with_command(text, width)
         if outage.away_ms is None:
-            return [f"✗ {name} does not answer yet: picluster services logs {name}"]
+            return [f"✗ {name} is not responding yet: picluster services logs {name}"]
         heading = f"{name} was down for {_format_seconds(outage.away_ms)}"
         if outage.longest_phase is None:
             return [heading]
@@ -142,20 +142,22 @@ class ServiceResult:
         return {
             OutagePhase.ADDRESS: self._advise_on_address_move(),
             OutagePhase.OTHERS: Advice(
-                f"It waits for {' and '.join(service.after)}. List only what it needs to start in its `after` key."
+                f"It waits for {' and '.join(service.after)}. In its `after` key, list only the services that it "
+                "needs to start."
             ),
             OutagePhase.VOLUME: Advice("A faster card or an SSD may shorten it", "picluster docs volumes"),
             OutagePhase.UNIT: Advice("Look for a slow ExecStartPre in its unit", f"systemctl cat {service.unit}"),
             OutagePhase.CONTAINER: Advice(
-                "That time is spent in Podman. A faster Pi or card shortens it; a service from a package needs none."
+                "That time is spent in Podman. A faster Pi or card shortens it; a service installed from a package "
+                "skips this step."
             ),
             OutagePhase.PROGRAM: Advice(
-                "A faster Pi or disk may shorten it, as may loading less at startup. See what it does", logs
+                "A faster Pi or disk may shorten it, as may loading less at startup. Check its logs", logs
             ),
             OutagePhase.NETWORK: Advice(
                 "Your switch or this machine was slow to learn the address's new location. Try it over Ethernet."
             ),
-            OutagePhase.UNKNOWN: Advice(f"Look for what happened meanwhile in picluster events and {logs}"),
+            OutagePhase.UNKNOWN: Advice(f"To see what happened, check picluster events and {logs}"),
         }[phase]
 
     def _advise_on_address_move(self) -> Advice:
@@ -167,12 +169,12 @@ class ServiceResult:
         if not floating.once:
             return Advice(f"A lease below {lease_ms} ms shortens it. Find the shortest safe one", "picluster docs tune")
         if floating.fence and self.away.parts_ms.get(OutagePhase.ADDRESS, 0.0) < self.timing.slack_ms:
-            return Advice("The plug was quicker than the lease already, so no setting shortens it.")
+            return Advice("The plug was already faster than the lease, so no setting shortens it.")
         if floating.fence:
             return Advice(
                 "It seems to have waited for the lease despite fence = true. See what the plug did", "picluster events"
             )
-        fencing_hint = "Fencing by smart plugs does not wait for the lease"
+        fencing_hint = "Fencing with smart plugs does not wait for the lease"
         if lease_ms > SHORTEST_ONCE_LEASE_MS:
             setting = f"lease_ms in [addresses.{floating.name}]"
             return Advice(

@@ -23,14 +23,14 @@ def describe_drill_plan(plan: DrillPlan, service: Service | None = None) -> list
     expected = f"an outage of at most {plan.longest_ms:.0f} ms is expected"
     consequence = "services are not stopped, and all connections to it are lost"
     if plan.outlet is None:
-        method = f"{holder} reboots instantly, as if its plug was pulled: {consequence}"
+        method = f"{holder} reboots instantly, as if its plug were pulled: {consequence}"
     else:
-        method = f"{holder} loses power for a few seconds, by {plan.outlet}: {consequence}"
+        method = f"{holder} loses power for a few seconds, via {plan.outlet}: {consequence}"
     return [
         f"{floating.name} ({floating.address}) is held by {holder}; {' or '.join(plan.successors)} could take over",
         method,
-        *([f"{' and '.join(plan.going_too)} on the same outlet loses its power too"] if plan.going_too else []),
-        expected if service is None else f"the drill measures how long {service.app_name} does not answer",
+        *([f"{' and '.join(plan.going_too)} on the same outlet will lose power too"] if plan.going_too else []),
+        expected if service is None else f"the drill measures how long {service.app_name} is down",
         *(f"✗ {trouble}" for trouble in plan.troubles),
     ]
 
@@ -63,9 +63,9 @@ def describe_timeline(plan: DrillPlan, measurement: DrillMeasurement, *, with_le
             (outage.began_ns - measurement.ordered_ns, "the first request without an answer"),
         ]
         if outage.ended_ns is not None:
-            request_counts = f"{outage.unanswered} requests unanswered of {measurement.requests_a_second:.0f} a second"
+            request_counts = f"{outage.unanswered} requests lost at {measurement.requests_a_second:.0f} per second"
             text = f"the next answer: {outage.length_ms:.1f} ms without an answer, {request_counts}"
-            text = text if with_length else "the next answer of the address"
+            text = text if with_length else "the next answer from the address"
             moments.append((outage.ended_ns - measurement.ordered_ns, text))
     if power_cut is not None:
         moments.append((power_cut.off_ns - measurement.ordered_ns, "the outlet reports that it is off"))
@@ -81,7 +81,7 @@ def _describe_cut(plan: DrillPlan) -> str:
     holder = plan.holder.name
     if plan.outlet is None:
         return f"{holder} is told to reboot, in {CUT_DELAY_S * 1_000:.0f} ms"
-    return f"the power of {holder} is switched off, by {plan.outlet}"
+    return f"{holder} is powered off via {plan.outlet}"
 
 
 def describe_node_return(plan: DrillPlan, recovery: NodeReturn) -> list[str]:

@@ -61,18 +61,18 @@ class HttpDevice:
         if status == UNAUTHORIZED:
             raise self.build_login_error(purpose)
         if status != http.client.OK:
-            raise PowerError(f"{self} answered with HTTP status {status} when asked {purpose}: {self.format_excerpt(body)}")
+            raise PowerError(f"{self} responded with HTTP status {status} when asked {purpose}: {self.format_excerpt(body)}")
         return self._parse_json(body, purpose)
 
     def build_login_error(self, purpose: str) -> PowerError:
         """Return the error for a missing or wrong password. `purpose` says what the device was asked."""
         if self.password:
             return PowerError(
-                f"{self} refused {self.user} with the password from the cluster's secrets when asked {purpose}"
+                f"{self} rejected the login of {self.user} with the password from the cluster's secrets when asked {purpose}"
             )
         return PowerError(
             f"{self} requires a password when asked {purpose}; "
-            "set secret = to its file in the inventory (docs/guides/power.md)"
+            "set `secret` in the inventory to the password's file name (docs/guides/power.md)"
         )
 
     def _parse_json(self, body: bytes, purpose: str) -> dict[str, Any]:
@@ -82,7 +82,7 @@ class HttpDevice:
         except ValueError:
             answer = None
         if not isinstance(answer, dict):
-            raise PowerError(f"{self} sent an unexpected answer when asked {purpose}: {self.format_excerpt(body)}")
+            raise PowerError(f"{self} sent an unexpected response when asked {purpose}: {self.format_excerpt(body)}")
         return answer
 
     def _send_request(
@@ -100,13 +100,13 @@ class HttpDevice:
                 response = connection.getresponse()
                 body = response.read(MOST_BYTES)
         except TimeoutError as error:
-            raise SilentError(f"{self} did not answer within {self._longest_s:g} s when asked {purpose}") from error
+            raise SilentError(f"{self} did not respond within {self._longest_s:g} s when asked {purpose}") from error
         except http.client.RemoteDisconnected as error:
-            raise SilentError(f"{self} closed the connection without an answer when asked {purpose}") from error
+            raise SilentError(f"{self} closed the connection without responding when asked {purpose}") from error
         except OSError as error:
-            raise PowerError(f"{self} cannot be reached when asked {purpose}: {error.strerror or error}") from error
+            raise PowerError(f"{self} was unreachable when asked {purpose}: {error.strerror or error}") from error
         except http.client.HTTPException as error:
-            raise PowerError(f"{self} sent no valid HTTP when asked {purpose}: {type(error).__name__}") from error
+            raise PowerError(f"{self} sent an invalid HTTP response when asked {purpose}: {type(error).__name__}") from error
         finally:
             connection.close()
         return response.status, response.headers.get("WWW-Authenticate", ""), body

@@ -68,7 +68,7 @@ class Shelly:
         purpose = f"for the state of outlet {outlet}"
         state = self._ask(path, purpose).get(key)
         if not isinstance(state, bool):
-            raise PowerError(f"{self.device} did not report the state of outlet {outlet}: its answer has no {key}")
+            raise PowerError(f"{self.device} did not report the state of outlet {outlet}: its response has no {key}")
         return state
 
     def _is_first_generation(self) -> bool:
@@ -114,7 +114,7 @@ class Tasmota:
         state = next((str(answer[name]) for name in names if name in answer), "")
         if state.lower() not in STATES:
             raise PowerError(
-                f"{self.device} did not report {purpose.removeprefix('for ')}; its answer: {self._describe_answer(answer)}"
+                f"{self.device} did not report {purpose.removeprefix('for ')}; its response: {self._describe_answer(answer)}"
             )
         return STATES[state.lower()]
 
@@ -130,7 +130,7 @@ class Tasmota:
         try:
             return self._http.get_json(f"/cm?{query}", purpose, as_own_page=True)
         except SilentError as error:
-            fix = "If it answers a browser, type SetOption128 1 in its console, so that it accepts other requests"
+            fix = "If it works in a browser, enter SetOption128 1 in its console to allow other clients"
             raise PowerError(f"{error}. {fix}") from error
 
     def _send_checked_command(self, command: str, purpose: str) -> dict[str, Any]:

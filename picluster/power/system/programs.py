@@ -77,7 +77,7 @@ class FenceOutlet:
 
     def _build_error(self, action: str, process: PowerProgramResult) -> PowerError:
         return PowerError(
-            f"{self} failed at {action} with exit code {process.code}: {process.summarize_output(self._secrets)}"
+            f"{self} failed to run {action}, with exit code {process.code}: {process.summarize_output(self._secrets)}"
         )
 
     def __str__(self) -> str:
@@ -130,6 +130,6 @@ def run_power_program(
     try:
         return PowerProgramResult(*capture(command, timeout_s, text=input_text, apart=True))
     except TimeoutError as error:
-        raise PowerError(f"{program_name} timed out at {action} after {timeout_s:g} s") from error
+        raise PowerError(f"{program_name} timed out running {action} after {timeout_s:g} s") from error
     except OSError as error:
         raise PowerError(f"{command[0]} cannot be started on this machine: {error.strerror}") from error

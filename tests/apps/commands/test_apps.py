@@ -50,7 +50,7 @@ def test_an_app_is_added_and_removed(desk, capsys):
 @pytest.mark.parametrize(
     ("words", "compose", "cause"),
     [
-        (["--set", "nodes=pi1"], NEWS, "its data is only on pi1. Add a second node to nodes in [apps.news]."),
+        (["--set", "nodes=pi1"], NEWS, "its data is only on pi1. Add a second node to `nodes` in [apps.news]."),
         (
             [],
             "services: {news: {image: 'postgres:17', read_only: true}}",
@@ -109,7 +109,7 @@ def test_a_volume_leaves_the_free_space_that_its_program_demands(desk, capsys):
     desk.write({"news/compose.yml": "services: {news: {image: jellyfin/jellyfin, ports: [80], volumes: ['./data:/d']}}"})
     assert last_line(capsys, *ADD).startswith("✓")
     desk.write({"home.toml": desk.path.read_text().replace("keep =", 'size = "2 GB"\nkeep =')})
-    assert "does not start with less than 2.1 GB free. Write a larger size in [apps.news]" in last_line(capsys, "check")
+    assert "will not start with less than 2.1 GB free. Set a larger size in [apps.news]" in last_line(capsys, "check")
 
 
 def test_a_named_share_is_left_and_a_name_of_traefik_becomes_a_site(desk, capsys):

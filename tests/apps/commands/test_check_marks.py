@@ -41,7 +41,7 @@ def judge(capsys):
         ("image: me/bot, build: ., pull_policy: build, ports: [80]", "", "✓", "me/bot. Build it"),
         ("image: nicolargo/glances, pid: host, ports: [80]", "", "✓", "only its own processes"),
         ("image: node-exporter, pid: host, command: --collector.processes, ports: [80]", "", "✓", "only its own processes"),
-        ("image: ddclient}, web: {image: a", "", "!", "nobody can reach it"),
+        ("image: ddclient}, web: {image: a", "", "!", "it is unreachable"),
         ("image: ghcr.io/you/bot, build: 'https://example.org/you/bot.git', ports: [80]", "", "✓", "If none has it"),
         (f"{WEB}, volumes: ['/run/podman/podman.sock:/var/run/docker.sock']", "", "✓", "has /run/podman/podman.sock"),
         (f"{WEB}, volumes: ['/var/run/tailscale/tailscaled.sock:/ts.sock']", "", "✓", "has /var/run/tailscale/"),
@@ -59,16 +59,16 @@ def judge(capsys):
             for keys, mark, words in (
                 (WEB, "!", "may not work on these Pis: news has no Docker socket"),
                 ("image: gitea/act_runner", "!", "may not work"),
-                ("image: a", "!", "nobody can reach it"),
+                ("image: a", "!", "it is unreachable"),
                 ("image: ghcr.io/scanopy/scanopy/daemon, ports: [80]", "✓", "but news has no Docker socket"),
                 ("image: me/daemon, ports: [80]", "!", "may not work"),
                 ("image: louislam/uptime-kuma, ports: [80]", "✓", "but news has no Docker socket"),
             )
         ),
-        ("image: busybox", "", "!", "nobody can reach it"),
-        ("image: redis", "", "!", "nobody can reach it"),
+        ("image: busybox", "", "!", "it is unreachable"),
+        ("image: redis", "", "!", "it is unreachable"),
         (f"{WEB}, pull_policy: never", "", "✓", "a registry has to have a"),
-        (f"{WEB}, volumes: ['./a.conf:/a.conf:ro']", "", "!", "does not start yet: it needs news/a.conf"),
+        (f"{WEB}, volumes: ['./a.conf:/a.conf:ro']", "", "!", "cannot start yet: it needs news/a.conf"),
         (f"{WEB}, secrets: [key]", "\nsecrets: {key: {external: true}}", "!", "it needs home.secrets/news-key"),
         (f"{WEB}, environment: ['MODE=$MODE']", "", "✓", "MODE has no value"),
         (f"{WEB}, environment: [MODE]", "", "✓", "MODE has no value"),
@@ -80,8 +80,8 @@ def judge(capsys):
             for name in ("ttyUSB0", "ttyAMA0", "zigbee", "video0")
         ),
         (f"{WEB}, volumes: ['/dev/bus/usb/001/004:/dev/stick']", "", "!", "is plugged in"),
-        ("image: a, ports: ['100.64.0.3:80:80']", "", "!", "nobody can reach it"),
-        ("image: a, ports: ['172.17.0.1:80:80']", "", "!", "nobody can reach it"),
+        ("image: a, ports: ['100.64.0.3:80:80']", "", "!", "it is unreachable"),
+        ("image: a, ports: ['172.17.0.1:80:80']", "", "!", "it is unreachable"),
         ("image: a, ports: ['10.8.0.1:80:80', 81]", "", "✓", "at 10.8.0.1 no longer do"),
         (f"{WEB}, networks: {{front: {{ipv4_address: 192.168.1.53}}}}", FRONT, "✓", "it was at 192.168.1.53"),
         (f"{WEB}, dns: [172.18.0.1]", "", "✓", "dns has 172.18.0.1"),
@@ -295,7 +295,7 @@ def test_what_is_left_of_a_proxy_is_not_told_to_add_that_proxy(desk, capsys, too
     write_service(desk, keys, FRONT, app="side")
     assert main(["services", "add", "./side", "--yes"]) == 0
     output = " ".join(capsys.readouterr().out.split())
-    assert ("nobody can reach it" in output, "add the proxy" in output) == (True, is_advised)
+    assert ("it is unreachable" in output, "add the proxy" in output) == (True, is_advised)
 
 
 @pytest.mark.parametrize(

@@ -57,7 +57,7 @@ def add(tmp_path, monkeypatch, capsys):
             "✓",
         ),
         ("a: {image: dns, ports: ['10.1.1.1:53:53/udp']}", "", 0, "For other machines, remove 10.1.1.1", "Add a site"),
-        ("a: {image: links}", "", 0, "nobody can reach it", "proxy"),
+        ("a: {image: links}", "", 0, "it is unreachable", "proxy"),
         ("a: {build: ., networks: [proxy]}", PROXY, 2, "--from", "do not resolve"),
         (f"a: {{image: pad, {WEB}, env_file: /opt/none/pad.env}}", "", 2, "write only its name", "beside"),
     ],

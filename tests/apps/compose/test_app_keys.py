@@ -171,6 +171,4 @@ def test_advice_for_a_key_of_an_app_names_only_keys_that_apps_have(desk, key):
 def test_a_table_to_which_nodes_could_not_add_the_sections_of_an_app_is_refused(desk):
     text = desk.path.read_text()
     assert desk.write({"home.toml": f'{text}[addresses]\nweb = {{ address = "192.168.1.9" }}'}).services()
-    assert (
-        "a table in braces" in desk.write({"home.toml": f'addresses = {{ web.address = "192.168.1.9" }}\n{text}'}).mistake()
-    )
+    assert "an inline table" in desk.write({"home.toml": f'addresses = {{ web.address = "192.168.1.9" }}\n{text}'}).mistake()

@@ -11,7 +11,7 @@ from picluster.apps.routes.route import Route
     [
         ("✓ notes can fail over", ", but"),
         ("✓ notes can fail over, but it starts slowly", ", and"),
-        ("! notes has no port and no site. If it should answer, publish a port or add a site", ". Also,"),
+        ("! notes has no port and no site. To make it reachable, publish a port or add a site", ". Also,"),
     ],
 )
 def test_a_doubt_fits_the_sentence_before_it(verdict, joint):

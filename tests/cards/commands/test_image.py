@@ -87,7 +87,9 @@ def test_an_image_is_fetched_once(place: Path, server: Server) -> None:
     words = ("fetch", "own.toml", "--from", f"{server.base}/list.json")
     first = picluster(place, *words)
     assert first.returncode == 0
-    assert first.stdout == f"{cached(place)}: My own system, of 2026-09-15; downloaded; file and content match the list\n"
+    assert (
+        first.stdout == f"{cached(place)}: My own system, released 2026-09-15; downloaded; file and content match the list\n"
+    )
     assert first.stderr.splitlines() == [
         f"{NAME}: downloading, {len(FILE) / 1000:.0f} kB",
         f"{NAME}: checking the file, {len(FILE) / 1000:.0f} kB",
@@ -115,7 +117,7 @@ def test_without_the_network_what_is_here_is_taken(place: Path, server: Server) 
     done = picluster(place, *words)
     assert done.returncode == 0
     assert "404" in done.stderr
-    assert "it was already downloaded, and was checked" in done.stdout
+    assert "already downloaded and verified" in done.stdout
 
 
 def test_what_is_wrong_is_told_and_ends_with_2(place: Path, server: Server) -> None:
@@ -131,12 +133,12 @@ def test_what_is_wrong_is_told_and_ends_with_2(place: Path, server: Server) -> N
     [
         (["fetch", "--from", "http://127.0.0.1:9/list.json"], "The cache has no image of trixie-arm64"),
         (["fetch", "trixie"], "there is no recipe trixie and no file of that name. Recipes: bookworm-arm64"),
-        (["fetch", "own.toml", "--from", "ftp://example.com/list.json"], "expected an address that begins with https://"),
-        (["fetch", "own.toml", "--from", "list.json"], "expected an address that begins with https://"),
+        (["fetch", "own.toml", "--from", "ftp://example.com/list.json"], "expected a URL that starts with https://"),
+        (["fetch", "own.toml", "--from", "list.json"], "expected a URL that starts with https://"),
         (["fetch", "broken.toml"], "broken.toml: "),
         (["fetch", "empty.img"], "empty.img is not an SD card image: it has no partition table"),
         (["fetch", "cache"], "cache cannot be read: Is a directory"),
-        (["list", "--from", "x"], "expected an address that begins with https://"),
+        (["list", "--from", "x"], "expected a URL that starts with https://"),
     ],
 )
 def test_wrong_words_are_explained(place: Path, words: list[str], said: str) -> None:
@@ -185,7 +187,7 @@ def test_ctrl_c_says_what_is_kept_and_the_next_fetch_goes_on(place: Path, server
         _, said = process.communicate(timeout=30)
     assert process.returncode == 130
     assert "interrupted; 100 kB of 30" in said
-    assert "are kept; run the command again to continue" in said
+    assert "downloaded; run the command again to resume" in said
     server.pages[f"/{NAME}"].stalls_after = None
     assert picluster(place, *words).returncode == 0
     assert server.ranges()[-1] == "bytes=100000-"
@@ -237,7 +239,7 @@ def test_the_list_shows_every_recipe_with_what_is_new_and_what_is_here(place: Pa
     assert (done.returncode, done.stderr) == (0, "")
     for recipe in load_image_recipes():
         assert f"{recipe.key} " in done.stdout
-    assert f"newest of 2026-09-15, {len(FILE) / 1000:.0f} kB · here: none" in done.stdout
+    assert f"newest: 2026-09-15, {len(FILE) / 1000:.0f} kB · cached: none" in done.stdout
 
     answer = rows(picluster(place, "list", "--from", address, "--json"))
     first, *others = answer["images"]
@@ -253,12 +255,12 @@ def test_without_the_network_the_list_says_so_and_is_that_of_last_time(place: Pa
     server.pages.clear()
     done = picluster(place, "list", "--from", address)
     assert done.returncode == 0
-    assert "Using the list of 20" in done.stderr
-    assert "newest of 2026-09-15" in done.stdout
+    assert "Using the cached list from 20" in done.stderr
+    assert "newest: 2026-09-15" in done.stdout
     never = picluster(place, "list", "--from", f"{server.base}/never.json")
     assert never.returncode == 0
     assert "404" in never.stderr
-    assert "newest: not known" in never.stdout
+    assert "newest: unknown" in never.stdout
 
 
 def rows(done: subprocess.CompletedProcess[str]) -> dict[str, Any]:

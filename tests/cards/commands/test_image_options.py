@@ -19,7 +19,9 @@ def test_the_default_has_64_bits_where_the_board_has():
 
 
 def test_an_image_that_does_not_boot_on_the_board_is_refused():
-    with pytest.raises(ImageError, match=r"does not boot on a Raspberry Pi Zero and Zero W\. These do: .*trixie-armhf"):
+    with pytest.raises(
+        ImageError, match=r"does not boot on a Raspberry Pi Zero and Zero W\. Compatible images: .*trixie-armhf"
+    ):
         choose_image_name("ubuntu-arm64", "pi0")
 
 

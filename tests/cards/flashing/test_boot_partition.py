@@ -79,10 +79,10 @@ def test_what_differs_is_said_but_no_secret(image: Path) -> None:
     for name, content in {"one": b"a\nX\nc\n", "two": b"key: 2\n", "four": b"a\n"}.items():
         boot.write(name, content)
     assert describe_boot_differences(boot, wanted) == [
-        "one differs in line 2: expected “b”, found “X”",
-        "two differs in line 1",
+        "one differs at line 2: expected “b”, found “X”",
+        "two differs at line 1",
         "three is missing",
-        "four differs in line 2: expected “b”, found nothing",
+        "four differs at line 2: expected “b”, found nothing",
     ]
 
 

@@ -181,7 +181,7 @@ def test_a_file_that_somebody_has_laid_there_is_checked_and_taken(stall: Stall) 
     stall.cache.path(NAME).write_bytes(FILE)
     assert stall.fetch().anew
     assert stall.asked() == [LIST]
-    assert "was not checked" in stall.said[0]
+    assert "has not been checked" in stall.said[0]
     assert not stall.fetch().anew
 
 
@@ -202,7 +202,7 @@ def test_another_file_than_the_list_says_is_set_aside_and_the_next_fetch_begins_
 def test_another_content_than_the_list_says_is_set_aside(stall: Stall) -> None:
     """The file is what the list says, and yet it is not what was meant."""
     stall.offer(extract_sha256="0" * 64)
-    with pytest.raises(ImageError, match=f"content mismatch of {NAME}.*{sha256(CONTENT)}.*moved to"):
+    with pytest.raises(ImageError, match=f"content mismatch for {NAME}.*{sha256(CONTENT)}.*moved to"):
         stall.fetch()
     assert stall.cache.list_records() == []
 
@@ -223,7 +223,7 @@ def test_what_is_no_image_is_set_aside_though_the_list_says_so(stall: Stall, fil
 
 def test_a_file_of_another_size_is_not_fetched(stall: Stall) -> None:
     stall.offer(image_download_size=len(FILE) + 5)
-    with pytest.raises(ImageError, match="one has changed"):
+    with pytest.raises(ImageError, match="but the list says"):
         stall.fetch()
     assert stall.names() == []
 
@@ -265,7 +265,7 @@ def test_without_the_server_the_list_is_that_of_last_time(stall: Stall) -> None:
     stall.server.pages.clear()
     fetcher = stall.fetcher()
     assert fetcher.find_newest(stall.recipe).file_name == NAME
-    assert "Using the list of 20" in fetcher.unreached
+    assert "Using the cached list from 20" in fetcher.unreached
     assert not fetcher.fetch(stall.recipe).anew
     assert stall.said == [fetcher.unreached]
 
@@ -277,7 +277,7 @@ def test_without_any_list_the_newest_that_is_here_is_taken(stall: Stall) -> None
         path.unlink()
     fetched = stall.fetch()
     assert (fetched.anew, fetched.image.name) == (False, NAME)
-    assert "Using the newest image in the cache, of 2026-09-15" in stall.said[0]
+    assert "Using the newest cached image, from 2026-09-15" in stall.said[0]
 
 
 def test_without_anything_it_is_told(stall: Stall) -> None:

@@ -94,7 +94,7 @@ def test_a_card_that_is_too_small_is_not_touched(image: Path, tmp_path: Path) ->
     card = CardboardCard(tmp_path / "sdb", size=32_000_000)
     card.path.write_bytes(b"an older system")
     [outcome] = make(FileSource(image, image.stat().st_size), [(card_of("pi1"), card)])
-    assert "is too small: card.img needs 50.3 MB, the card has 32.0 MB. Nothing was written" in str(outcome.failure)
+    assert "is too small: card.img needs 50.3 MB, but the card holds 32.0 MB. Nothing was written" in str(outcome.failure)
     assert not outcome.touched
     assert card.path.read_bytes() == b"an older system"
 
@@ -128,7 +128,7 @@ def test_a_card_that_does_not_keep_its_boot_files(image: Path, tmp_path: Path) -
     card = CardboardCard(tmp_path / "sdb", loses=b"instance-id: picluster-one")
     [outcome] = make(FileSource(image), [(card_of("pi1"), card)])
     assert "differ from those written" in str(outcome.failure)
-    assert "meta-data differs in line" in str(outcome.failure)
+    assert "meta-data differs at line" in str(outcome.failure)
     assert not is_bootable(card.path)
 
 

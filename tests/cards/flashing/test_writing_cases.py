@@ -145,9 +145,9 @@ def test_the_last_sector_has_nothing_of_an_earlier_block(length, sector, zeros):
     [
         (b"a\nb", False, []),
         (None, False, ["file is missing"]),
-        (b"\x1bc\nb", False, ["file differs in line 1: expected “a”, found “c”"]),
-        (b"a", False, ["file differs in line 2: expected “b”, found nothing"]),
-        (b"a\nc", True, ["file differs in line 2"]),
+        (b"\x1bc\nb", False, ["file differs at line 1: expected “a”, found “c”"]),
+        (b"a", False, ["file differs at line 2: expected “b”, found nothing"]),
+        (b"a\nc", True, ["file differs at line 2"]),
     ],
 )
 def test_a_difference_is_shown_unless_it_is_secret(found, secret, lines):

@@ -182,7 +182,7 @@ def test_a_write_protected_one(tmp_path: Path) -> None:
 
 
 def test_its_end(card: Path) -> None:
-    with opened(card) as device, pytest.raises(ImageError, match=r"too small: it has 4.0 GB"):
+    with opened(card) as device, pytest.raises(ImageError, match=r"too small: the image is larger than its 4.0 GB"):
         device.write(CARD_SIZE - 512, page(bytes(1024)))
 
 

@@ -98,7 +98,7 @@ def test_a_line_that_is_cut_goes_on_where_it_was(server: Server, cache: ImageCac
 
 def test_the_next_run_goes_on_where_the_last_one_was_cut(server: Server, cache: ImageCache) -> None:
     page = Page(DATA, cuts=[200_000, *[0] * (TRIES - 1)])
-    with pytest.raises(ImageError, match="200000 of 300000 bytes are kept; run the command again"):
+    with pytest.raises(ImageError, match="200000 of 300000 bytes downloaded; run the command again"):
         fetched(server, cache, page)
     server.asked.clear()
     assert fetched(server, cache, page) == DATA
@@ -157,7 +157,7 @@ def test_more_than_there_is_begins_anew(server: Server, cache: ImageCache) -> No
 def test_a_server_that_has_less_than_is_here_is_asked_anew(server: Server, cache: ImageCache) -> None:
     """It answers 416, then sends what it has, which is not what the list says."""
     begun(cache, server, OTHER[:200_000], Page(DATA[:100_000]).tag)
-    with pytest.raises(ImageError, match="is 100000 bytes, the list has 300000"):
+    with pytest.raises(ImageError, match="is 100000 bytes, but the list says 300000"):
         fetched(server, cache, Page(DATA[:100_000]))
     assert server.ranges() == ["bytes=200000-", None]
 
@@ -167,7 +167,7 @@ def test_chunks_are_put_together(server: Server, cache: ImageCache) -> None:
 
 
 def test_more_than_the_list_says_is_refused(server: Server, cache: ImageCache) -> None:
-    with pytest.raises(ImageError, match="more than 300000 bytes"):
+    with pytest.raises(ImageError, match="larger than its listed size of 300000 bytes"):
         fetched(server, cache, Page(DATA, length=False, extra=b"more"))
 
 
@@ -210,7 +210,7 @@ def test_a_server_that_stalls_is_given_up_and_what_came_is_kept(server: Server, 
         """On a busy machine the short timeout may come before the first bytes."""
         with pytest.raises(ImageError, match="timed out") as failure:
             fetched(server, cache, Page(DATA, stalls_after=1000), impatient())
-        return bool(re.search(r"timed out.*bytes are kept", str(failure.value)))
+        return bool(re.search(r"timed out.*bytes downloaded", str(failure.value)))
 
     until(has_stalled, "some bytes have come")
     with cache.lock_download(NAME, f"{server.base}/{NAME}", nobody) as part:
@@ -307,7 +307,7 @@ def test_a_redirection_leads_nowhere_else(server: Server, cache: ImageCache, tar
 def test_plain_http_is_asked_only_where_somebody_says_so(server: Server) -> None:
     server.pages["/list.json"] = Page(b"{}")
     assert web().get(f"{server.base}/list.json", 100) == b"{}"
-    with pytest.raises(ImageError, match="expected an address that begins with https://"):
+    with pytest.raises(ImageError, match="expected a URL that starts with https://"):
         Web().get(f"{server.base}/list.json", 100)
 
 
@@ -345,7 +345,7 @@ def test_https_is_believed_with_a_certificate_and_never_leads_to_http(server: Se
         assert all("invalid certificate" in line and "SSL_CERT_FILE" in line and "clock" not in line for line in said())
         assert said(SSL_CERT_FILE=str(certificate)) == [
             "b'{}'",
-            f"cannot download from {server.base}/list.json: expected an address that begins with https://",
+            f"cannot download from {server.base}/list.json: expected a URL that starts with https://",
         ]
     assert server.asked == []
 
@@ -361,9 +361,9 @@ def test_a_document_is_bounded_and_whole(server: Server) -> None:
         "/chunks": Page(DATA, length=False),
     }
     assert web().get(f"{server.base}/exact", len(DATA)) == web().get(f"{server.base}/chunks", len(DATA)) == DATA
-    with pytest.raises(ImageError, match="more than the expected 299999 bytes"):
+    with pytest.raises(ImageError, match="larger than the expected 299999 bytes"):
         web().get(f"{server.base}/long", len(DATA) - 1)
-    with pytest.raises(ImageError, match="ended too early"):
+    with pytest.raises(ImageError, match="closed unexpectedly"):
         web().get(f"{server.base}/cut", len(DATA))
 
 

@@ -76,6 +76,6 @@ def test_a_name_that_a_directory_took_meanwhile(tmp_path: Path) -> None:
 def test_its_end(tmp_path: Path) -> None:
     file = ImageFile(tmp_path / "pi1.img")
     file.write(0, memoryview(b"x" * 100))
-    with pytest.raises(ImageError, match="ends too early, at 100 bytes"):
+    with pytest.raises(ImageError, match="ended unexpectedly, at 100 bytes"):
         file.read(50, memoryview(bytearray(512)))
     file.close()

@@ -188,7 +188,7 @@ def test_the_check_before_a_removal_accepts_a_voter_and_writes_nothing(text: str
 def test_the_check_before_a_removal_refuses_a_node_with_a_copy_of_a_volume() -> None:
     members = Prompts(App(nodes=("pi1", "pi2")).text).run()
     members.require_removable("pi3")
-    with pytest.raises(InventoryError, match="pi2 has the data of data"):
+    with pytest.raises(InventoryError, match="pi2 stores the data of data"):
         members.require_removable("pi2")
 
 

@@ -79,7 +79,7 @@ def test_a_dry_run_writes_nothing(tmp_path: Path) -> None:
         (["home", "--node", "pi one", "--yes"], "pi one"),
         (["../home", "--yes"], "cannot be a cluster's name"),
         (["home", "--voters", "pi9", "--yes"], "pi9"),
-        (["home", "--time-zone", "Europe/Munich", "--yes"], 'Write "Europe/Berlin"'),
+        (["home", "--time-zone", "Europe/Munich", "--yes"], 'Use "Europe/Berlin"'),
     ],
 )
 def test_what_cannot_be_done_is_said_and_nothing_is_written(tmp_path: Path, words: list[str], said: str) -> None:
@@ -143,9 +143,9 @@ def test_what_is_wrong_is_told_at_once_and_asked_again(tmp_path: Path) -> None:
     code, _, shown = conversation(tmp_path, answers)
     assert code == 0, shown
     for sentence in (
-        "lacks its prefix length",
+        "is missing its prefix length",
         "outside network.subnet",
-        "Write pi1",
+        "Use pi1",
         "is not an IP address",
         "not a time zone",
     ):

@@ -39,14 +39,14 @@ def test_where_no_lab_is_up_nobody_needs_to_be_root(
     monkeypatch.setattr(os, "geteuid", lambda: 1_000)
     monkeypatch.setattr(lab_client, "RUN_DIR", tmp_path / "none")
     assert main(["lab", "status"]) == 2
-    assert "no lab is up. Run: picluster lab up" in capsys.readouterr().err
+    assert "no lab is running. Run: picluster lab up" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
     ("held", "then", "lost", "beginning"),
     [
         ("pi1", "pi2", 164, "pi1 answered for 10.77.0.253, then pi2\nno answer for 164 ms, 164 requests lost"),
-        ("pi1", "pi1", 0, "pi1 keeps answering for 10.77.0.253\nno request lost"),
+        ("pi1", "pi1", 0, "pi1 keeps answering for 10.77.0.253\nno requests lost"),
         ("pi1", "", 9_000, "pi1 answered for 10.77.0.253, then nobody\nno answer for 9,000 ms so far"),
         ("pi1", "", 0, "pi1 answered for 10.77.0.253; now no Pi has power"),
         ("", "", 0, "done; nobody answered for 10.77.0.253"),

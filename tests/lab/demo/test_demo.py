@@ -253,7 +253,7 @@ def test_a_freeze_costs_a_thousand_requests_on_a_busy_machine_too(kind, stack):
 def test_too_many_pis_are_refused_with_what_to_do() -> None:
     done = subprocess.run(demo("--nodes", "11"), capture_output=True, text=True, timeout=20, check=False)
     assert done.returncode == 2
-    assert "a lab has 3 to 10 Pis, not 11: use --nodes with such a number" in done.stderr
+    assert "a lab has 3 to 10 Pis, not 11: set --nodes within that range" in done.stderr
 
 
 @pytest.mark.parametrize("mode", ALL_MODES)

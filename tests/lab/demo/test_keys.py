@@ -109,7 +109,7 @@ def test_without_namespaces_every_key_works_too() -> None:
         second = answered_by(until(operator, lambda seen: answered_by(seen) not in ("", first)))
         assert {node.name: node.note for node in operator.snapshot().nodes}[first] == "cut off"
         operator.press("p")
-        assert operator.prompt == "the network is whole again"
+        assert operator.prompt == "the network is restored"
         until(operator, all_know_each_other)
         operator.press("l")
         assert operator.prompt == "20 % of the packets between the Pis are dropped"

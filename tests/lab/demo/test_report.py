@@ -68,13 +68,13 @@ def test_nobody_taking_over_is_a_failure_only_where_somebody_has_to() -> None:
 
 def test_programs_get_every_figure_and_the_reasons() -> None:
     results = [judge_scene(CUT, "cut", "pi10", TOOK_OVER, 0.0), SceneResult("freeze", "freeze", skipped="no kernel")]
-    read = json.loads(demo_report.format_json("loopback", "as you asked", Stack(3), 1.234, results))
+    read = json.loads(demo_report.format_json("loopback", "as requested", Stack(3), 1.234, results))
     assert (read["ok"], read["failures"], read["started_s"]) == (True, [], 1.23)
     cut, freeze = read["scenes"]
     assert (cut["held"], cut["took_over"], cut["outage_ms"], cut["lost"]) == ("pi10", "pi9", 143.2, 141)
     assert (freeze["skipped"], freeze["held"]) == ("no kernel", None)
     failed = json.loads(
-        demo_report.format_json("loopback", "as you asked", Stack(3), 0.0, [], "they did not find each other")
+        demo_report.format_json("loopback", "as requested", Stack(3), 0.0, [], "they did not find each other")
     )
     assert (failed["ok"], failed["failures"]) == (False, ["they did not find each other"])
 

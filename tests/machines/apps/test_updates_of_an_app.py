@@ -135,7 +135,7 @@ def test_an_app_and_its_schema_go_back_together(stage):
         assert set(schema(home, first)) == {*before, news.table(1)}
 
         home.must("backup")
-        assert "passed its check" in home.must("rehearse", "news").output
+        assert "passed its health check" in home.must("rehearse", "news").output
         stage.until(lambda: has_copy_of_update(stage.pi(second)), "the other node has the new data", 60.0)
         promised = cut_under_load(home, first, reader, numbers)
         home.ask(lambda: reader.write(0) or True, "the other node answers")

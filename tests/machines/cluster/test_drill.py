@@ -93,7 +93,7 @@ def answered(stage: FreshStage, *words: str) -> Any:
 def test_the_holder_is_cut_another_one_takes_over_and_it_comes_back(stage: FreshStage) -> None:
     before = answered(stage, "drill", "--dry-run")
     assert before["troubles"] == []
-    refused = stage.picluster("drill", answers=[(r"Type \S+ to cut it: ", "somebody else")])
+    refused = stage.picluster("drill", answers=[(r"Type \S+ to crash it: ", "somebody else")])
     assert "nothing was done" in refused.text
     for name in stage.names:
         expect_apart(stage.pi(name))

@@ -108,9 +108,9 @@ def test_up_cut_plug_freeze_thaw_reboot_shell_down() -> None:
     until(lambda: set(states().values()) <= HEALTHY_STATES, "all are back")
     assert "there is no 'pi9'" in lab("cut", "pi9").stderr
 
-    assert lab("down").stdout == "the lab is gone\n"
-    assert lab("down").stdout == "no lab is up\n"
-    assert "no lab is up. Run: picluster lab up" in lab("status").stderr
+    assert lab("down").stdout == "the lab has been removed\n"
+    assert lab("down").stdout == "no lab is running\n"
+    assert "no lab is running. Run: picluster lab up" in lab("status").stderr
     assert not RUN_DIR.exists()
     assert not groups(marks)
 
@@ -134,7 +134,7 @@ def test_a_lab_whose_caretaker_is_killed_takes_everything_with_it() -> None:
     until(lambda: not running(marks), "all that ran in the lab is gone")
     until(lambda: backing_file(card) != file, "the card's space is free again")
     assert "Run: picluster lab down" in lab("status").stderr
-    assert lab("down").stdout == "the lab is gone\n"
+    assert lab("down").stdout == "the lab has been removed\n"
     assert not groups(marks)
 
 
@@ -151,11 +151,11 @@ def test_a_lab_of_fresh_cards_and_the_way_into_its_network(tmp_path: Path) -> No
     answer("flash", "pi1")
     assert host_key_of("10.77.0.11") != key
     assert states() == dict.fromkeys(("pi1", "pi2", "pi3"), "fresh")
-    assert "Give the secrets folder" in lab("flash", "pi1", "--secrets", str(tmp_path)).stderr
+    assert "Specify the secrets folder" in lab("flash", "pi1", "--secrets", str(tmp_path)).stderr
     assert lab("run", "--", "picluster", "--version").returncode == 0
     check_plugs(tmp_path / "home.toml")
     assert answer("cut", "pi2")["lost"] == 0, "an address that nobody has is not watched"
-    assert lab("down").stdout == "the lab is gone\n"
+    assert lab("down").stdout == "the lab has been removed\n"
     assert not groups(marks)
 
 
@@ -173,10 +173,10 @@ def test_a_small_pi_whose_card_pauses_and_whose_switch_goes_off() -> None:
     assert answer("switch", "off")["without_link"] == ["pi1", "pi2", "pi3"]
     assert not answer("status")["answering"]
     assert "is off for pi1, pi3" in lab("switch", "on", "pi2").stdout
-    assert lab("switch", "on").stdout == "all ports of the switch are on\n"
+    assert lab("switch", "on").stdout == "all switch ports are on\n"
     until(lambda: answer("status")["answering"], "the address is back")
     answer("stall", "pi1", "30")
-    assert lab("down").stdout == "the lab is gone\n"
+    assert lab("down").stdout == "the lab has been removed\n"
     assert not groups(marks)
 
 
@@ -236,7 +236,7 @@ def test_without_root_it_says_so() -> None:
     own = os.geteuid()
     os.seteuid(own or 65_534)
     try:
-        with pytest.raises(LabError, match="Pis that boot need root"):
+        with pytest.raises(LabError, match="booting Pis requires root"):
             bring_up(3, print)
     finally:
         os.seteuid(own)

@@ -86,7 +86,7 @@ def test_the_lines_of_the_readme_lead_to_a_survived_drill(stage):
         assert inbox.titles
         for name in stage.names:
             expect_apart(stage.pi(name))
-        confirmation = (r"Type \S+ to cut it: ", lambda question: question.split()[1])
+        confirmation = (r"Type \S+ to crash it: ", lambda question: question.split()[1])
         said = type_line(stage, *lines["drill"], answers=[confirmation], codes=(0,) if real_time.is_judged() else (0, 1))
         check_survived(stage.desk, said)
         assert f"{folder.name}-server was down for" in said

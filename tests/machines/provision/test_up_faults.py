@@ -170,7 +170,7 @@ def test_two_nodes_with_one_address_and_then_with_one_name(stage: FreshStage) ->
     written = inventory.read_text()
     inventory.write_text(written.replace("10.77.0.12", "10.77.0.11"))
     said = stage.picluster("up", "--yes", code=2).text
-    assert "nodes.pi2.address: 10.77.0.11 belongs to node pi1 already" in said
+    assert "nodes.pi2.address: 10.77.0.11 is already used by node pi1" in said
     inventory.write_text(written)
     for name in ("pi1", "pi2"):
         stage.pi(name).run("sh", "-ec", "echo pi1 >/etc/hostname; hostname pi1; systemctl restart avahi-daemon")

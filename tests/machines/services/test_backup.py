@@ -60,7 +60,7 @@ def test_lost_data_comes_back_from_another_node(stage):
 
     # A second copy passes its check beside the first one, on the same port, and leaves nothing.
     told = stage.picluster("rehearse", "pages", most_s=120.0).text
-    assert "passed its check" in told
+    assert "passed its health check" in told
     assert "picluster-rehearsal" not in shell("cat /proc/mounts; ls /run /run/systemd/system; systemctl list-units --all")
 
     # Whoever takes the service over goes on with its versions.

@@ -66,7 +66,7 @@ def test_a_container_comes_with_its_data_and_goes(stage):
 
         # A second copy runs with restored data, in a network of its own.
         assert "✓ notes" in stage.picluster("backup", most_s=120.0).text
-        assert "passed its check" in stage.picluster("rehearse", "notes", most_s=120.0).text
+        assert "passed its health check" in stage.picluster("rehearse", "notes", most_s=120.0).text
         assert len(stage.pi("pi2").run("podman", "ps", "--all", "--quiet").split()) == 1
         assert starts(stage) == 1
 

@@ -91,7 +91,7 @@ def test_off_and_on(home: Path) -> None:
     assert (done.returncode, state(home, "pi1"), state(home, "pi2")) == (0, "off", "on"), done.stderr
     assert done.stdout.startswith("✓ pi1  is off")
     assert power(home, "pi1", "on").stdout.startswith("✓ pi1  is on")
-    assert power(home, "pi1", "on").stdout.startswith("✓ pi1  was on already; to start a node that was shut down, use cycle")
+    assert power(home, "pi1", "on").stdout.startswith("✓ pi1  was already on; to start a node that was shut down, use cycle")
     assert orders(home, "pi1") == ["off", "on"]
 
 
@@ -106,8 +106,8 @@ def test_nothing_is_taken_unless_somebody_says_so(home: Path) -> None:
     assert (dry.returncode, len(dry.stdout.splitlines())) == (0, 2)
     unasked = power(home, "pi1", "off", "--force")
     assert unasked.returncode == 2
-    assert "Switch off the power of pi1? Unwritten data is lost. Confirm with --yes" in unasked.stderr
-    assert "--json asks no questions" in power(home, "pi1", "cycle", "--json").stderr
+    assert "Cut the power to pi1? Unwritten data is lost. Confirm with --yes" in unasked.stderr
+    assert "--json cannot prompt" in power(home, "pi1", "cycle", "--json").stderr
     assert orders(home, "pi1") == []
 
 
@@ -149,7 +149,7 @@ def test_a_plug_is_opened_with_the_password_from_the_secrets_which_nobody_sees(h
         assert off.stdout == f"✓ pi3  is off  by shelly 127.0.0.1 port {port}, outlet 0\n"
         secret.write_text("open-barley\n")
         refused = power(home, "pi3", "on")
-    assert "refused admin with the password" in refused.stdout
+    assert "rejected the login of admin with the password" in refused.stdout
     assert "open" not in refused.stdout + refused.stderr
     assert device.on == {0: False, 1: True}
 
@@ -159,7 +159,7 @@ def test_a_shutdown_says_what_brings_the_nodes_back(home: Path) -> None:
         return call("shutdown", "--limit", ",".join(nodes), cwd=home.parent, HOME=str(home.parent)).stderr
 
     assert "Shut down pi1, pi2? `picluster power pi1,pi2 cycle` brings them back." in asked("pi1", "pi2")
-    assert "Shut down pi1, pi3? You must switch them on manually." in asked("pi1", "pi3")
+    assert "Shut down pi1, pi3? You must turn them on manually." in asked("pi1", "pi3")
 
 
 @pytest.mark.scenario
@@ -204,4 +204,4 @@ def test_who_is_told_to_outlive_its_terminal_does(home: Path) -> None:
         process.kill()
         process.wait()
     assert (process.returncode, orders(home, "pi1")) == (0, ["off", "on"]), said
-    assert "✓ pi1  was switched off and on" in said
+    assert "✓ pi1  was power-cycled" in said

@@ -58,7 +58,7 @@ def test_an_outage_that_is_too_long_is_told_with_its_reason() -> None:
     stack.outage_ns, stack.took_ms = 900 * MS, 902.0
     _, seen = measured(stack)
     assert seen.verdict.met is False
-    assert "pi2 took it only 902.0 ms after last hearing from pi1" in seen.verdict.reason
+    assert "pi2 did not take over until 902.0 ms after last hearing from pi1" in seen.verdict.reason
 
 
 @pytest.mark.scenario

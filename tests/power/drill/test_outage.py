@@ -87,7 +87,7 @@ def moved(took_ms):
 def test_within_the_formula_the_promise_is_met() -> None:
     verdict = judge_outage(dark_for(146), TIMING, 0.4, EVERY_MS, moved(149.0))
     assert (verdict.met, verdict.word, verdict.longest_ms) == (True, "met", LONGEST_MS)
-    assert verdict.reason == "146.0 ms, at most 163.6 ms = lease 160 ms × 1.01 + 2 × 1.0 ms round trip"
+    assert verdict.reason == "146.0 ms; the limit is 163.6 ms = lease 160 ms × 1.01 + 2 × 1.0 ms round trip"
 
 
 def test_what_lies_between_two_requests_is_nobody_s_fault() -> None:
@@ -105,9 +105,9 @@ def test_a_slow_network_has_a_longer_promise() -> None:
     [
         (
             moved(151.2),
-            "pi2 took it 151.2 ms after last hearing from pi1: the network switch, or this machine, was slow to learn",
+            "pi2 took over 151.2 ms after last hearing from pi1: the network switch, or this machine, was slow to learn",
         ),
-        (moved(420.0), "pi2 took it only 420.0 ms after last hearing from pi1"),
+        (moved(420.0), "pi2 did not take over until 420.0 ms after last hearing from pi1"),
         (None, "picluster events"),
     ],
 )
@@ -120,13 +120,13 @@ def test_a_broken_promise_says_where_the_time_went(move: MoveView | None, said: 
 def test_who_was_kept_from_asking_judges_nobody() -> None:
     verdict = judge_outage(dark_for(430, pause_ms=250), TIMING, 0.4, EVERY_MS, None)
     assert (verdict.met, verdict.word) == (None, "unclear")
-    assert "sent no request for 250 ms" in verdict.reason
+    assert "sent no requests for 250 ms" in verdict.reason
 
 
 def test_without_an_answer_it_is_broken() -> None:
     verdict = judge_outage(Outage(0, MS, None, 500, 2 * MS), TIMING, 0.4, EVERY_MS, None)
     assert verdict.met is False
-    assert "no answer since" in verdict.reason
+    assert "no answer yet" in verdict.reason
 
 
 def test_a_pause_that_cannot_hide_a_missed_limit_leaves_the_verdict_clear() -> None:

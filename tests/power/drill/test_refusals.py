@@ -31,7 +31,7 @@ def nobody_fit(stack: Stack) -> None:
     [
         (voter_missing, "without pi1 no majority of the voters is left"),
         (nobody_holds, "no node holds web"),
-        (nobody_fit, "no node but pi1 could hold web"),
+        (nobody_fit, "no node other than pi1 could hold web"),
     ],
 )
 def test_what_would_stay_dark_is_not_cut(happens: Callable[[Stack], None], said: str) -> None:
@@ -48,7 +48,9 @@ def test_where_maintenance_would_keep_its_services_down_nobody_is_cut() -> None:
     assert stack.drill().survey(once).successors == ("pi2", "pi3"), "pi3 starts them"
     stack.maintained.add("pi3")
     assert stack.drill().survey(WEB).successors == ("pi2", "pi3"), "an address alone moves as ever"
-    with pytest.raises(ProvisionError, match=r"pi2 and pi3 would start no service of web: .* picluster maintenance off"):
+    with pytest.raises(
+        ProvisionError, match=r"pi2 and pi3 would not start the services of web: .* picluster maintenance off"
+    ):
         stack.drill().survey(once)
     assert CUT not in stack.commands
 
@@ -57,7 +59,7 @@ def test_only_a_node_with_the_data_counts_as_a_successor() -> None:
     stack, copied = Stack(), replace(WEB, once=True, homes=("pi1", "pi3"))
     assert stack.drill().survey(copied).successors == ("pi3",)
     stack.states["pi3"] = "standby"
-    with pytest.raises(ProvisionError, match="no node but pi1 could hold web"):
+    with pytest.raises(ProvisionError, match="no node other than pi1 could hold web"):
         stack.drill().survey(copied)
 
 
@@ -77,7 +79,7 @@ def test_what_is_not_well_is_told_beforehand() -> None:
 def test_an_address_that_does_not_answer_here_is_not_measured_and_nobody_is_cut() -> None:
     stack = Stack()
     stack.answers = False
-    with pytest.raises(ProvisionError, match="does not answer this machine"):
+    with pytest.raises(ProvisionError, match="is unreachable from this machine"):
         measured(stack)
     assert CUT not in stack.commands
 
@@ -85,5 +87,5 @@ def test_an_address_that_does_not_answer_here_is_not_measured_and_nobody_is_cut(
 def test_a_node_that_cannot_be_cut_says_why() -> None:
     stack = Stack()
     stack.refusal = "sh: setsid: not found"
-    with pytest.raises(ProvisionError, match=r"pi1 was not cut: sh: setsid: not found"):
+    with pytest.raises(ProvisionError, match=r"could not crash pi1: sh: setsid: not found"):
         measured(stack)

@@ -35,7 +35,7 @@ def test_the_chart():
         "  the volume is opened               0.70 s  ·························█████····",
         "  the program starts and answers     0.50 s  ·······························███",
     ]
-    assert lines[5].startswith("The largest part is the move of the address (72%). To shorten it")
+    assert lines[5].startswith("The largest part is moving the address (72%). To shorten it")
     assert lines[-1].endswith("picluster docs power")
 
 
@@ -54,7 +54,7 @@ def test_it_fits_the_terminal_and_its_encoding(part, width):
     [
         (HOME, 5_000, 4_500, f"[addresses.home] from 5000 to {SHORTEST_ONCE_LEASE_MS}", "shortest"),
         (HOME, SHORTEST_ONCE_LEASE_MS, 1_800, "Fencing", "lease_ms"),
-        (replace(HOME, fence=True), 5_000, 1_800, "plug was quicker", "lease_ms"),
+        (replace(HOME, fence=True), 5_000, 1_800, "plug was already faster", "lease_ms"),
         (replace(HOME, fence=True), 5_000, 5_000, "despite fence", "lease_ms"),
         (HOME, 4_000, 9_000, "picluster events", "lease_ms"),
         (WEB, 160, 140, "picluster docs tune", "Fencing"),
@@ -68,7 +68,7 @@ def test_the_advice_follows_the_inventory(floating, lease_ms, length_ms, said, n
 
 def test_an_outage_without_parts():
     assert result(ServiceOutage(0.0)).describe_outage() == ["home was down for 0.00 s"]
-    assert result(ServiceOutage(None)).describe_outage() == ["✗ home does not answer yet: picluster services logs home"]
+    assert result(ServiceOutage(None)).describe_outage() == ["✗ home is not responding yet: picluster services logs home"]
     said = " ".join(result(ServiceOutage(None, reached=False)).describe_outage())
     assert said.startswith("? home was not timed")
     assert said.endswith("192.0.2.50, port 1883")

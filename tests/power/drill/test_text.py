@@ -17,10 +17,10 @@ def test_the_timeline_and_the_verdict_are_told() -> None:
         "     0.0 ms  pi1 is told to reboot, in 300 ms",
         "   298.5 ms  the last answer",
         "   300.0 ms  the first request without an answer",
-        "   446.5 ms  the next answer: 146.5 ms without an answer, 73 requests unanswered of 500 a second",
+        "   446.5 ms  the next answer: 146.5 ms without an answer, 73 requests lost at 500 per second",
         "             pi2 holds web: taken from pi1 (silence)",
     ]
-    assert text.describe_verdict(seen).startswith("✓ met: 146.5 ms, at most 163.6 ms")
+    assert text.describe_verdict(seen).startswith("✓ met: 146.5 ms; the limit is 163.6 ms")
     returned = drill.wait_for_return(prospect, seen, stack.now_ns)
     assert [line.partition(" s ")[2].strip() for line in text.describe_node_return(prospect, returned)] == [
         "pi1 is back",
@@ -36,14 +36,14 @@ def test_the_timeline_and_the_verdict_are_told() -> None:
 
 def test_the_timeline_of_a_power_cut() -> None:
     prospect, seen = measured(plugged()[0])
-    assert text.describe_drill_plan(prospect)[1].startswith("pi1 loses power for a few seconds, by the plug, outlet 0: ")
+    assert text.describe_drill_plan(prospect)[1].startswith("pi1 loses power for a few seconds, via the plug, outlet 0: ")
     lines = text.describe_timeline(prospect, seen)
     assert lines[:6] == [
-        "     0.0 ms  the power of pi1 is switched off, by the plug, outlet 0",
+        "     0.0 ms  pi1 is powered off via the plug, outlet 0",
         "    38.5 ms  the last answer",
         "    40.0 ms  the first request without an answer",
         "    40.0 ms  the outlet reports that it is off",
-        "   186.5 ms  the next answer: 146.5 ms without an answer, 73 requests unanswered of 500 a second",
+        "   186.5 ms  the next answer: 146.5 ms without an answer, 73 requests lost at 500 per second",
         "             pi2 holds web: taken from pi1 (silence)",
     ]
     assert lines[6].endswith(" ms  pi1 has power again")

@@ -79,7 +79,7 @@ def test_a_single_relay_of_tasmota_has_no_number() -> None:
 def test_a_tasmota_that_takes_its_address_for_another_is_told_how_to_obey() -> None:
     device = PlayedTasmota()
     device.address = "192.0.2.7"
-    with at(device, 1) as outlet, pytest.raises(PowerError, match=r"closed the connection .*type SetOption128 1"):
+    with at(device, 1) as outlet, pytest.raises(PowerError, match=r"closed the connection .*enter SetOption128 1"):
         outlet.is_on()
 
 
@@ -119,11 +119,11 @@ def test_an_outlet_that_is_not_there_is_told(kind: type[Played]) -> None:
 @pytest.mark.parametrize(
     ("reply", "said"),
     [
-        ((200, {}, b"<html>\n<b>Login\x1b[2J</b>"), r"sent an unexpected answer.*<html> <b>Login"),
-        ((200, {}, b'["a", "list"]'), "sent an unexpected answer"),
+        ((200, {}, b"<html>\n<b>Login\x1b[2J</b>"), r"sent an unexpected response.*<html> <b>Login"),
+        ((200, {}, b'["a", "list"]'), "sent an unexpected response"),
         ((200, {}, b'{"gen": "two"}'), "did not report its generation"),
-        ((200, {}, b'{"gen": 2}'), "its answer has no output"),
-        ((200, {}, b"{}"), "its answer has no ison"),
+        ((200, {}, b'{"gen": 2}'), "its response has no output"),
+        ((200, {}, b"{}"), "its response has no ison"),
         ((503, {}, b"busy"), "HTTP status 503 when asked for its type: busy"),
         ((302, {"Location": "http://127.0.0.1:1/"}, b""), "HTTP status 302"),
         ((401, {}, b""), "requires a password"),
@@ -148,7 +148,7 @@ def test_what_is_no_tasmota_is_told() -> None:
 def test_one_that_says_nothing_is_not_waited_for(kind: type[Shelly | Tasmota]) -> None:
     with listening() as port:
         outlet = kind(plug(PlugKind.SHELLY, port, 1), HttpDevice("127.0.0.1", port, longest_s=SOON_S))
-        with pytest.raises(PowerError, match=r"did not answer within 0\.3 s"):
+        with pytest.raises(PowerError, match=r"did not respond within 0\.3 s"):
             outlet.is_on()
 
 
@@ -156,7 +156,7 @@ def test_one_that_drips_is_not_waited_for() -> None:
     """Every byte comes in time, and the whole would take minutes."""
     with listening(b"HTTP/1.1 200 OK\r\nX-Padding: " + b"x" * 10_000) as port:
         device = HttpDevice("127.0.0.1", port, longest_s=SOON_S)
-        with pytest.raises(PowerError, match=r"did not answer within 0\.3 s"):
+        with pytest.raises(PowerError, match=r"did not respond within 0\.3 s"):
             device.get_json("/shelly", "for its type")
 
 
@@ -164,7 +164,7 @@ def test_one_that_is_gone_is_told() -> None:
     device = LaterShelly()
     with at(device, 0) as outlet:
         assert outlet.is_on()
-    with pytest.raises(PowerError, match=r"127\.0\.0\.1 port \d+ cannot be reached when asked to switch outlet 0 off"):
+    with pytest.raises(PowerError, match=r"127\.0\.0\.1 port \d+ was unreachable when asked to switch outlet 0 off"):
         outlet.turn(False)
 
 
@@ -228,10 +228,10 @@ def test_a_fence_agent_is_told_on_its_input(tmp_path: Path) -> None:
 
 def test_a_fence_agent_that_fails_is_told_and_its_password_is_not(tmp_path: Path) -> None:
     outlet = fencing(tmp_path, "password=opensaysme", "")
-    with pytest.raises(PowerError, match="failed at off with exit code 1: Unable to connect") as caught:
+    with pytest.raises(PowerError, match="failed to run off, with exit code 1: Unable to connect") as caught:
         outlet.turn(False)
     assert "opensaysme" not in str(caught.value)
-    with pytest.raises(PowerError, match="failed at status with exit code 1"):
+    with pytest.raises(PowerError, match="failed to run status, with exit code 1"):
         outlet.is_on()
 
 
@@ -325,7 +325,7 @@ def test_a_program_that_hangs_is_ended_with_all_that_it_started(tmp_path: Path) 
     line = f"sleep 600 & echo $! >{tmp_path}/pid; wait"
     words = ("sh", "-c", line)
     began = time.monotonic()
-    with pytest.raises(PowerError, match="timed out at off after 3 s"):  # the shell has to start its child before that
+    with pytest.raises(PowerError, match="timed out running off after 3 s"):  # the shell has to start its child before that
         CommandOutlet(Commands(words, words, words), longest_s=3.0).turn(False)
     assert time.monotonic() - began < 60.0
     pid = int((tmp_path / "pid").read_text())
