@@ -21,19 +21,19 @@ from picluster.services.old_addresses.section import KEY
 def check_old_side(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]:
     for side in (one for one in examined.gathered if isinstance(one, OldSide)):
         if side.failure:
-            yield unknown(f"Docker could not be asked {side.failure}")
+            yield unknown(f"Docker could not be queried {side.failure}")
         if side.running:
             names = shlex.join(side.running)
             yield bad(
-                f"{join_with_and(side.running)} runs under Docker too, on its old data",
-                "Stop it there. What it has written since the migration is not on the Pis",
+                f"{join_with_and(side.running)} is also running under Docker, on its old data",
+                "Stop it in Docker. Anything it has written since the migration is not on the Pis",
                 evidence.build_root_command(shlex.quote(f"docker update --restart=no {names} && docker stop {names}")),
             )
         if side.startable:
             line = " && ".join(f"docker network connect {MOVED_NETWORK} {shlex.quote(name)}" for name in side.startable)
             yield warning(
                 f"Docker can still start {join_with_and(side.startable)}",
-                "Connect it to a network that does not exist, so that a start fails",
+                "Connect it to a network that does not exist, so that it cannot start",
                 evidence.build_root_command(shlex.quote(line)),
             )
         for sentence, advice in side.lines:
@@ -47,8 +47,8 @@ def check_old_side(examined: ExaminedNode, evidence: Evidence) -> Iterator[Findi
 def _warn_of_bypass(inventory: Inventory, address: str, bypassed: Sequence[str]) -> Finding:
     keys = dict.fromkeys(ports.format_key() for ports in list_passed_ports(inventory) if ports.old_address == address)
     return warning(
-        f"its firewall limits who reaches {join_with_and(bypassed)}, but {address} forwards that for every sender",
-        f"List {join_with_and(keys)} with their senders in [{format_toml_key((KEY, address, 'ports'))}]",
+        f"its firewall restricts access to {join_with_and(bypassed)}, but {address} forwards traffic from any source",
+        f"List {join_with_and(keys)} with their allowed sources in [{format_toml_key((KEY, address, 'ports'))}]",
         "picluster docs old-address",
     )
 
@@ -69,8 +69,8 @@ def check_old_addresses(evidence: Evidence) -> Iterator[Finding]:
             if isinstance(side, OldSide)
         ]
         clients = [client for side in sides for client in side.clients]
-        uses = [f"{file.path} has it" for file in list_dns_files(inventory, old, own.files)]
-        uses += [f"in the last day it was used by {join_first_few(clients)}"] if clients else []
+        uses = [f"{file.path} contains it" for file in list_dns_files(inventory, old, own.files)]
+        uses += [f"{join_first_few(clients)} used it in the last 24 hours"] if clients else []
         if uses:
             changes = "; ".join(line.strip() for line in lines[2:])
             command = f"picluster float {old}{f' -i {evidence.place}' if evidence.place else ''}"
@@ -78,7 +78,7 @@ def check_old_addresses(evidence: Evidence) -> Iterator[Finding]:
                 f"{old} does not fail over, and {' and '.join(uses)}", f"Replace it {changes}. Or let it float", command
             )
         elif sides:
-            yield good(f"no device has used a migrated app at {old} within a day")
+            yield good(f"no device has used a migrated app at {old} in the last 24 hours")
     if not tasks and not any(node.new_address for node in inventory.nodes):
         yield good("no app depends on the address of its old machine")
 
@@ -88,7 +88,10 @@ PART = Checks(
     (
         Check("old Docker", "services", WHY, for_each_node(check_old_side)),
         Check(
-            "old address", "services", "devices that use it lose their apps when that machine is off", check_old_addresses
+            "old address",
+            "services",
+            "devices that use it cannot reach their apps when that machine is off",
+            check_old_addresses,
         ),
     )
 )

@@ -26,7 +26,7 @@ SYSTEM_FOLDER = re.compile(
     r"/(?:etc|usr|usr/(?:lib|local|share)|var|var/lib|s?bin|lib\w*|tmp|(?:dev|proc|run|sys)(?:/.*)?)?"
 )
 """These are too large or too special to be copied into a volume."""
-ADVICE = "Mount its folder instead: `picluster docs compose-support`, A database in a single file"
+ADVICE = 'Mount its folder instead: see "A database in a single file" in `picluster docs compose-support`'
 
 
 def find_database_files(draft: ServiceDraft, all_drafts: Collection[ServiceDraft], stack: Stack) -> None:
@@ -44,7 +44,7 @@ def find_database_files(draft: ServiceDraft, all_drafts: Collection[ServiceDraft
         if _can_get_folder(draft, target) and not _is_shared(mount, draft, all_drafts):
             draft.database_files.append(target)
         elif not can_keep_layer(draft.container, None):
-            problem = f"{target} {'looks like' if may_be_sqlite else 'is'} an SQLite database, whose log is in no volume"
+            problem = f"{target} {'looks like' if may_be_sqlite else 'is'} an SQLite database whose log is not in a volume"
             stack.notes.add_unsupported(path, f"{problem}. A crash loses its latest changes", ADVICE, Weight.LOSES_DATA)
 
 

@@ -36,7 +36,7 @@ def leave_out_tools(project: ComposeProject) -> tuple[ComposeProject, list[str]]
     tools = _find_project_tools(project)
     if len(tools) == len(project.parts):
         return project, []
-    return project.leave_out(tools), [f"The service {part} is left out, since {reason}." for part, reason in tools.items()]
+    return project.leave_out(tools), [f"The service {part} is skipped because {reason}." for part, reason in tools.items()]
 
 
 def has_only_tools(project: ComposeProject) -> bool:

@@ -89,7 +89,7 @@ def _list_lost_jobs(app: AppSource, service: Service) -> Iterator[str]:
     timers = {timer.name for timer in app.timers}
     for job in list_scheduled_jobs(dict(service.container.labels) if service.container else {}):
         if job not in timers:
-            yield f"nothing runs the job {job} of its labels. Write it as [apps.{app.name}.timers.{job}]"
+            yield f"nothing runs the job {job} from its labels. Define it as [apps.{app.name}.timers.{job}]"
 
 
 def _read_variables(app: AppSource, service: Service) -> dict[str, str]:
@@ -121,7 +121,7 @@ def _list_lost_addresses(app: AppSource, service: Service, inventory: Inventory)
         for address in DOCKER_ADDRESS.findall(text):
             is_translated = address == DOCKER_GATEWAY and old_address
             if "/" not in address and not is_translated and not _is_at_home(address, inventory):
-                yield f"{name} has {address}, which only Docker's machine had. Write a floating address instead"
+                yield f"{name} contains {address}, which existed only on the Docker host. Use a floating address instead"
     if old_address:
         return
     floating_addresses = {str(floating.address) for floating in inventory.configuration.addresses}
@@ -129,7 +129,10 @@ def _list_lost_addresses(app: AppSource, service: Service, inventory: Inventory)
     for name, value in variables.items() if own_address else ():
         addresses = HOME_ADDRESS.findall(value) if OWN_NAME_VARIABLE.search(name) else ()
         if addresses and floating_addresses.isdisjoint(addresses):
-            yield f"{name} has {addresses[0]}. If clients reached the app there, write {own_address and own_address.address}"
+            yield (
+                f"{name} contains {addresses[0]}. If clients reached the app there, change it to "
+                f"{own_address and own_address.address}"
+            )
     yield from _list_calls_to_the_machine(service, " ".join(settings.values()), inventory)
 
 
@@ -154,7 +157,7 @@ def _list_calls_to_the_machine(service: Service, settings: str, inventory: Inven
                 if other is not service
             )
         if not is_answered:
-            yield f"{host.name} is now whichever Pi runs it. Call other apps at their floating addresses"
+            yield f"{host.name} now points to whichever Pi runs the app. Call other apps at their floating addresses"
 
 
 def _list_node_ports(service: Service) -> list[int]:
@@ -175,9 +178,12 @@ def _list_unknown_hosts(app: AppSource, service: Service, hosts: set[tuple[str, 
         if not host or host in known_names or any((network, host) in hosts for network in shared_networks):
             continue
         if shared_networks:
-            yield f"{variable} names {host}, which no app has in {' or '.join(shared_networks)}. Add that app too"
+            yield f"{variable} refers to {host}, which no app provides in {' or '.join(shared_networks)}. Add that app too"
         else:
-            yield f"{variable} names {host}, which is no container of the app. Add it, or write a full name or an address"
+            yield (
+                f"{variable} refers to {host}, which is not a container in this app. Add it, or use a full host name "
+                "or address"
+            )
 
 
 def _find_called_host(variable: str, value: str) -> str:

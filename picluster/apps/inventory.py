@@ -22,7 +22,7 @@ def expand(root: Table, content: Mapping[str, Any]) -> Expansion:
     urls = tuple((app, keys["url"]) for app, keys in content["apps"].items() if "url" in keys)
     for app, url in urls:
         if not (isinstance(url, str) and url.isprintable() and URL.fullmatch(url)):
-            fix = 'Write one such as "https://photos.example.org/"'
+            fix = 'Use a URL such as "https://photos.example.org/"'
             root.findings.add(("apps", app, "url"), "this is not the URL of a web page", fix)
     root.findings.raise_if_any()
     return replace(expansion, settings=(*expansion.settings, AppUrls(urls))) if urls else expansion
@@ -43,11 +43,11 @@ def complete(root: Table, inventory: Inventory) -> Inventory:
     from picluster.services.links.peers import get_network  # noqa: PLC0415  as above
 
     for link in (link for link in list_links(inventory) if not link.works):
-        problem = f"{link.caller.name} cannot reach {link.target}, since links need IPv4 and the usual network of containers"
+        problem = f"{link.caller.name} cannot reach {link.target} because links need IPv4 and the default container network"
         fix = f"Publish that port of {link.callee.app}, and call it at its floating address"
         if any(ports.at == GATEWAY for ports in get_network(link.callee).unmanaged_ports):
             problem = f"{link.caller.name} cannot reach {link.target}, which is open only to containers on the same Pi"
-            fix = f'Write address = "{link.callee.address}" in [apps.{link.caller.app}]'
+            fix = f'Set address = "{link.callee.address}" in [apps.{link.caller.app}]'
         root.findings.warn(("apps", link.caller.app, "compose"), problem, fix)
     settings = (
         replace(setting, sections=format_app_sections(setting)) if isinstance(setting, AppSource) else setting

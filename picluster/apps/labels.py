@@ -11,11 +11,11 @@ from collections.abc import Iterator, Mapping
 from picluster.inventory.apps import Weight
 
 READERS: tuple[tuple[str, str, Weight | None], ...] = (
-    (r"ofelia|chadburn|deck-chores", "Write its jobs as timers: picluster docs timers", None),
+    (r"ofelia|chadburn|deck-chores", "Define its jobs as timers: picluster docs timers", None),
     (r"com\.centurylinklabs\.watchtower|diun|wud", "Use picluster update", None),
     (r"autoheal|deunhealth", "picluster acts on health checks itself", None),
     (r"docker-volume-backup|nautical-backup|(?:restic|stack)-(?:compose-)?back(?:up)?", "Use picluster backup", None),
-    (r"homepage|glance|flame|kuma|plugsy|dashy", "Enter the app in that program's own settings", None),
+    (r"homepage|glance|flame|kuma|plugsy|dashy", "Add the app in that program's own settings", None),
     (r"sh\.acme\.autoload", "Use a site, which gets its own certificate", Weight.DOUBTFUL),
     (r"tsdproxy|tsbridge|dockflare|pangolin|cloudflare\.tunnel|sablier", "Add a site for the app", Weight.DOUBTFUL),
 )
@@ -53,7 +53,7 @@ def _advise_on_unknown_labels(labels: Mapping[str, str]) -> tuple[str, Weight | 
     """A label that gives the container a host name is probably for a reverse proxy."""
     for label, value in labels.items():
         if HOST_LABEL.fullmatch(label) and (name := HOST_NAME.match(value)):
-            return f"If a proxy did, add a site for {name[0]} and delete them", Weight.DOUBTFUL
+            return f"If they were for a proxy, add a site for {name[0]} and delete them", Weight.DOUBTFUL
     return "Check whether the app depends on that program", None
 
 

@@ -54,7 +54,7 @@ def _describe_mosquitto_saving(program: ProgramSettings) -> str:
         missing_settings.append(f"autosave_interval {min(15, longest_interval)}")
     if not missing_settings:
         return ""
-    problem = "saves retained and queued messages rarely, by default every 30 min"
+    problem = "saves retained and queued messages infrequently (every 30 min by default)"
     if "persistence true" in missing_settings:
         problem = "by default does not save retained and queued messages"
     return f"{problem}. Its mosquitto.conf needs: {', '.join(missing_settings)}"
@@ -84,7 +84,7 @@ def _describe_redis_saving(program: ProgramSettings) -> str:
         return ""
     place = "REDIS_ARGS" if program_of(program.image).startswith("redis-stack") else "its command"
     option = f"--save {LONGEST_SAVE_INTERVAL_S} 1"
-    return f"saves rarely, by default after up to an hour. Unless it is a cache, add to {place}: {option}"
+    return f"saves infrequently (up to an hour apart by default). Unless it is a cache, add to {place}: {option}"
 
 
 def _read_config_file(program: ProgramSettings, default_file: str = "") -> list[list[str]]:

@@ -64,7 +64,7 @@ def add_app(
         return 0
     verdict = describe_survival(after, name, services, obstacle=images.obstacles.get(name, ""))
     show_lines(
-        f"{path}  has the app {name} now (previous version: {backup_file.name})" if backup_file else f"{path}  would get",
+        f"{path}  now has the app {name} (previous version: {backup_file.name})" if backup_file else f"{path}  would get",
         *(f"    {line}" for line in planned.sections.splitlines()),
         *describe_conversion_notes(
             replace(planned.imported, left=find_new_warnings(planned.text, document.text, str(path)))
@@ -123,7 +123,7 @@ def _collect_facts(
 def _offer_shared_address(planned: PlannedApp) -> str:
     """Return the address of the app whose calls would cross the network, if the owner wants the new app there."""
     for partner in list_distant_partners(planned.after, planned.name)[:1]:
-        risk = f"What {planned.name} exchanges with {partner.app} would cross your network unencrypted"
+        risk = f"Traffic between {planned.name} and {partner.app} would cross your network unencrypted"
         if confirm(f"{risk}. Give it the address of {partner.app}, so that they stay on one Pi?", yes=False):
             return partner.address or ""
     return ""
@@ -134,10 +134,10 @@ def _describe_next_steps(path: Path, planned: PlannedApp) -> Iterator[str]:
     has_volume = bool(apps_of(planned.after)[name].volume)
     data_bytes = planned.data_bytes
     if planned.obstacle or find_app_needs(planned.after, name).missing_files:
-        yield "Fix that, and run: picluster check"
+        yield "Fix the errors, then run: picluster check"
     yield f"To deploy it, now and after each edit: {format_up_command(path)}"
     if has_volume and data_bytes == 0:
         yield f"If it has data on another machine: picluster services copy {name} --from USER@HOST:FOLDER"
     elif has_volume:
         amount = f"its {format_size(data_bytes)} of data" if data_bytes else "its data (only root can see the size)"
-        yield f"To bring {amount}: picluster services copy {name}"
+        yield f"To copy {amount}: picluster services copy {name}"

@@ -48,13 +48,15 @@ class AddOptions(InventoryOption, AnswerOptions, JsonOption, VerboseOption):
     name: str | None = word(
         "RECIPE|FOLDER",
         default=None,
-        help="a recipe, a Compose file, its folder, or a folder of such folders (default: list the recipes); "
-        "with --from, one Compose project on that machine (default: all)",
+        help=(
+            "a recipe, a Compose file, its folder, or a folder of Compose projects (default: list the recipes); with "
+            "--from, one Compose project on that machine (default: all)"
+        ),
     )
     docker_host: str | None = option(
         "--from",
         metavar="USER@HOST",
-        help="add the apps that Docker runs on the named machine; `picluster up` then migrates them",
+        help="add the apps that Docker runs on the given machine; `picluster up` then migrates them",
     )
 
 
@@ -139,7 +141,7 @@ def add_recipe(
             )
         )
         return 0
-    print(f"{path}  has the service {recipe.key} now (previous version: {backup_file.name})")
+    print(f"{path}  now has the service {recipe.key} (previous version: {backup_file.name})")
     for file in files:
         print(f"{file}  its settings")
     for question in recipe.questions:

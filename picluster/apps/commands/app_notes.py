@@ -82,5 +82,5 @@ def describe_local_data(
 def _describe_copied_disks(imported: ConvertedProject, placed_folders: Mapping[str, str]) -> Iterator[str]:
     """Yield lines on the folders of disks that go into the app's volume. Those in `placed_folders` have another place."""
     if paths := [one.origin for one in imported.volumes if guess_disk(one.origin) and one.folder not in placed_folders]:
-        yield f"These go into its volume, with copies and backups, and have to fit on its Pis: {', '.join(paths)}"
-        yield f'  To leave one on a NAS, add it to the key shares, as in shares = ["{paths[0]}"]'
+        yield f"These go into its volume, are replicated and backed up, and must fit on its Pis: {', '.join(paths)}"
+        yield f'  To leave one on a NAS, add it to shares, as in shares = ["{paths[0]}"]'

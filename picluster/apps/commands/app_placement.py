@@ -50,7 +50,7 @@ def propose_address_and_nodes(
             raise PiclusterError("no floating address is free. Add the app alone, with --set address=…")
     floating = inventory.configuration.find_address(answers.get("address", ""))
     if floating and folders.node and folders.node not in (floating.homes or floating.candidate_names):
-        problem = f"it needs a folder of {folders.node}, where the apps at the address {floating.name} do not run"
+        problem = f"it needs a folder on {folders.node}, where the apps at the address {floating.name} do not run"
         raise PiclusterError(f"{problem}. Add {folders.node} to their nodes first")
     return answers
 
@@ -83,10 +83,10 @@ def choose_address_and_nodes(
     """
     sticks = [device for service in imported.services for device in service.devices if is_attached_device(device)]
     which_nodes = (
-        f"Pi that has {sticks[0]}, and one for a copy of its data" if sticks else "Pis that run it and keep its data"
+        f"Pi that has {sticks[0]}, and one for a replica of its data" if sticks else "Pis that run it and store its data"
     )
     questions = (
-        RecipeQuestion("address", "Floating address for it, a new one or one of the inventory", FREE_ADDRESS),
+        RecipeQuestion("address", "Floating address for it (new, or already in the inventory)", FREE_ADDRESS),
         RecipeQuestion("nodes", which_nodes, NODES),
     )
 

@@ -66,7 +66,7 @@ def check_answers(preset_answers: Mapping[str, str]) -> None:
     `preset_answers` are the values of `--set` by name. Only the names are checked.
     """
     if unknown := [key for key in preset_answers if key not in SETTINGS]:
-        raise PiclusterError(f"--set {unknown[0]}: an app has no such setting. Use one of {', '.join(SETTINGS)}")
+        raise PiclusterError(f"--set {unknown[0]}: unknown app setting. Use one of {', '.join(SETTINGS)}")
 
 
 def plan_app(
@@ -206,12 +206,8 @@ def _propose_app_name(project: ComposeProject, inventory: Inventory) -> str:
 def _refuse_existing_app(inventory: Inventory, name: str, project: ComposeProject, path: Path) -> None:
     """Raise PiclusterError if the inventory already has an app with this name."""
     if (app := apps_of(inventory).get(name)) is not None:
-        fix = (
-            "After an edit of its Compose file, run picluster up"
-            if app.folder == str(project.folder)
-            else "Add --set name=…"
-        )
-        raise PiclusterError(f"{path} has the app {name} already. {fix}")
+        fix = "After editing its Compose file, run picluster up" if app.folder == str(project.folder) else "Add --set name=…"
+        raise PiclusterError(f"{path} already has the app {name}. {fix}")
 
 
 def _make_relative_compose_path(project: ComposeProject, inventory: Path) -> str:

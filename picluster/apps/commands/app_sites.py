@@ -45,7 +45,7 @@ class AppSites:
         names = self.given.get("site", "").replace(",", " ").split()
         if not names and not routes and not is_reached and self.asks:
             names = ask_at_terminal(
-                "It publishes no port. Name of a site for it, such as photos.home [none]: ", secret=False
+                "It publishes no port. Site name for it, such as photos.home [none]: ", secret=False
             ).split()
         new_sites: list[tuple[Route, Keys]] = []
         for route in self._choose_routes(routes, names) if names else routes:
@@ -94,7 +94,7 @@ class AppSites:
         known_keys = {route.key for route in self.plan.routes}
         file_routes = (route for route in read_routes(self.imported.labelled) if DOMAIN.fullmatch(route.name))
         file_only_routes = [
-            route.close("the proxy does not get these labels") for route in file_routes if route.key not in known_keys
+            route.close("the proxy does not read these labels") for route in file_routes if route.key not in known_keys
         ]
         proxy_routes = [
             route for route in self.plan.routes if self.project in route.projects and not self._is_left_out(route)
@@ -118,7 +118,7 @@ class AppSites:
         first_name = next((route.name for route in routes if DOMAIN.fullmatch(route.name)), "")
         for name in dict.fromkeys(name for name, _ in names_and_paths):
             if not DOMAIN.fullmatch(name):
-                raise PiclusterError(f"{name!r} is not a site name. Write one such as photos.home")
+                raise PiclusterError(f"{name!r} is not a valid site name. Use a name such as photos.home")
             matching_routes = [route for route in routes if route.name == name]
             if not matching_routes:
                 matching_routes = [replace(route, name=name) for route in routes if route.name == first_name]
@@ -131,14 +131,14 @@ class AppSites:
                     else route
                 )
         yield from (
-            route.close("--set site does not name it") for route in routes if route.name not in dict(names_and_paths)
+            route.close("--set site does not list it") for route in routes if route.name not in dict(names_and_paths)
         )
 
     def _advise_on_closed_route(self, route: Route) -> str:
         """Return how the owner can open a closed route, or "" if `--set site` was used or the route has no host name."""
         if "site" in self.given or not DOMAIN.fullmatch(route.name):
             return ""
-        return f'If the app has its own login, add the app with --set site={route.key}, or write [sites."{route.key}"] later'
+        return f'If the app has its own login, add the app with --set site={route.key}, or add [sites."{route.key}"] later'
 
     def _guess_web_service(self) -> str:
         """Return the service of the Compose file that most likely serves the app's web pages."""
@@ -182,7 +182,7 @@ class AppSites:
         named_part, _, number = answer.rpartition(":")
         if not number.isdecimal() or (named_part or part) not in self.imported.names:
             raise PiclusterError(
-                f"--set port: write a number, or SERVICE:NUMBER with one of {', '.join(self.imported.names)}"
+                f"--set port: expected NUMBER or SERVICE:NUMBER, where SERVICE is one of {', '.join(self.imported.names)}"
             )
         return named_part or part, int(number)
 
@@ -198,7 +198,7 @@ class AppSites:
             return "its port is unknown. Add it with --set port=NUMBER"
         published = self.imported.services[self.imported.names.index(part)].published
         is_taken = any(outer == port != inner and protocol == "tcp" for (inner, protocol), outer in published.items())
-        return f"another port is published as {port}. Change that" if is_taken and "port" not in self.given else ""
+        return f"another port is published as {port}. Change that mapping" if is_taken and "port" not in self.given else ""
 
 
 def has_guards(route: Route) -> bool:
@@ -213,11 +213,11 @@ def warn_of_unread_proxy(routes: Sequence[Route]) -> str:
     """
     first_route = routes[0]
     if len(routes) == 1:
-        guarded_state = "has only its labels' access rules"
-        fix = f'If they have a login for it, add users to [sites."{first_route.key}"] before picluster up'
+        guarded_state = "has only the access rules from its labels"
+        fix = f'If they require a login, add users to [sites."{first_route.key}"] before picluster up'
     else:
-        guarded_state = "have only their labels' access rules"
-        fix = 'If they have a login for a site, add users to its [sites."NAME"] before picluster up'
+        guarded_state = "have only the access rules from their labels"
+        fix = 'If they require a login for a site, add users to its [sites."NAME"] before picluster up'
     state = guarded_state if has_guards(first_route) else "will be open to your whole network"
     return (
         f"! {', '.join(route.key for route in routes)} {state}, and {first_route.proxy}'s own settings were not read. {fix}"

@@ -59,7 +59,7 @@ def _replace_password_in_secrets(
         if not placeholders:
             continue
         file = secrets / name
-        lines = read_file(file, "Put it back, or remove the service and add it again").text.splitlines()
+        lines = read_file(file, "Restore it, or remove the service and add it again").text.splitlines()
         for line, match in placeholders:
             prefix = line[: match.start()]
             suffix = line[match.end() :]
@@ -67,7 +67,7 @@ def _replace_password_in_secrets(
                 number for number, old_line in enumerate(lines) if old_line.startswith(prefix) and old_line.endswith(suffix)
             ]
             if len(line_numbers) != 1:
-                raise PiclusterError(f"nothing was changed, since {file} has no single line of the form {line}")
+                raise PiclusterError(f"nothing was changed because {file} does not have exactly one line of the form {line}")
             formatted_password = FORMS[match[2]](password, os.urandom(SALT_BYTES)) if match[2] else password
             lines[line_numbers[0]] = f"{prefix}{formatted_password}{suffix}"
         yield file, "".join(f"{line}\n" for line in lines)

@@ -45,7 +45,7 @@ class CopyOptions(InventoryOption, YesOption, DryRunOption):
         "APP",
         completes=Completion.SERVICES,
         if_missing="which app?",
-        help="the app that gets the data, by its name in the inventory",
+        help="the app to copy the data to, as named in the inventory",
     )
     source: str | None = option(
         "--from",
@@ -70,7 +70,7 @@ def run(options: CopyOptions) -> int:
     except UseUnknownError as error:
         risk = f"{error}. A copy of a running database may be unusable"
         if options.yes or not has_keyboard() or not confirm(f"{risk}. Have you stopped it?", yes=options.yes):
-            raise PiclusterError(f"{risk}. Run docker compose stop there, then add --stopped") from error
+            raise PiclusterError(f"{risk}. Run docker compose stop on the old machine, then add --stopped") from error
         old_folders = _find_old_folders(machine, app, folder, asks_docker=False)
     volumes = {volume.name: volume for service in services for volume in service.mounted_volumes}
     target_volumes = {volumes[data_folder.volume] for data_folder in old_folders}
@@ -79,7 +79,7 @@ def run(options: CopyOptions) -> int:
         or not all(volume.is_copied for volume in target_volumes)
         or not all(data_folder.path for data_folder in old_folders)
     ):
-        problem = f"the key volumes of [apps.{app.name}] puts some of this data into other volumes"
+        problem = f"the volumes key of [apps.{app.name}] puts some of this data into other volumes"
         raise PiclusterError(f"{problem}. Copy it with `picluster ssh` and tar")
     [volume] = target_volumes
     show_lines(
@@ -91,7 +91,7 @@ def run(options: CopyOptions) -> int:
     if options.dry_run:
         return 0
     if not confirm(
-        f"Replace these folders of {app.name}? It is stopped meanwhile, and its current data is kept.", yes=options.yes
+        f"Replace these folders of {app.name}? It is stopped during the copy, and its current data is kept.", yes=options.yes
     ):
         show_message("nothing was done")
         return 0
@@ -110,7 +110,7 @@ def _find_app_with_data(inventory: Inventory, name: str, path: Path) -> AppSourc
         fix = suggest_option(name, tuple(apps)) if apps else "Add one: picluster services add FOLDER"
         raise PiclusterError(f"there is no app {name} in {path}. {fix}")
     if not any(folder.origin for folder in apps[name].data):
-        raise PiclusterError(f"the Compose file of {name} has no folder and no named volume, so there is nothing to copy")
+        raise PiclusterError(f"the Compose file of {name} mounts no folders or named volumes, so there is nothing to copy")
     return apps[name]
 
 
@@ -124,7 +124,7 @@ def _leave_out_shared_folders(app: AppSource, inventory: Inventory) -> AppSource
     if not own_data:
         return app
     for folder in (folder for folder in app.data if folder not in own_data):
-        show_message(f"! {folder.path} stays as it is, since it is in the volume of {owners[folder.volume]}")
+        show_message(f"! {folder.path} is unchanged because it is in the volume of {owners[folder.volume]}")
     return replace(app, data=own_data)
 
 
@@ -167,11 +167,11 @@ def _find_old_folders(
             old_folders.setdefault(data_folder, old_folder)
     for data_folder in app.data:
         if data_folder not in old_folders:
-            reason = f"there is no {data_folder.origin}" if data_folder.origin else "its volume has no name in Docker"
-            show_message(f"! {data_folder.path or data_folder.volume} stays as it is, since {reason}")
+            reason = f"{data_folder.origin} does not exist" if data_folder.origin else "its volume has no name in Docker"
+            show_message(f"! {data_folder.path or data_folder.volume} is unchanged because {reason}")
     if not old_folders:
         raise PiclusterError(
-            f"no data of {app.name} is there. Name the folder of its Compose file: --from [USER@HOST:]FOLDER"
+            f"no data found for {app.name}. Specify the folder of its Compose file: --from [USER@HOST:]FOLDER"
         )
     return old_folders
 
@@ -181,7 +181,7 @@ def _stage_folders(volume: Volume, machine: OldMachine, folders: Collection[Meas
     room in the volume first, and raises ProvisionError if they still do not fit."""
     total_bytes = sum(folder.size_bytes for folder in folders)
     if (free_bytes := send(shell, MakeRoom(volume))) < total_bytes:
-        problem = f"it has {format_size(total_bytes)}, and its volume has room for {format_size(free_bytes)}"
+        problem = f"it needs {format_size(total_bytes)}, but its volume only has room for {format_size(free_bytes)}"
         raise ProvisionError(f"{problem}. {advise_on_room(volume)}")
     progress = CopyProgress(total_bytes)
     for number, folder in enumerate(folders):

@@ -56,7 +56,7 @@ class DiskChoice:
         too_large = self._list_too_large(storage)
         if storage.disks:
             room = "" if self._room_bytes is None else f" The Pis have room for {format_size(self._room_bytes)}."
-            show_message(f"A copy fails over with its app and is backed up. What you leave does neither.{room}")
+            show_message(f"Copied data fails over with its app and is backed up. Data left in place is not protected.{room}")
         for disk in storage.disks:
             self._is_left |= dict.fromkeys(disk.folders, _ask_to_leave(disk, "leave" if disk in too_large else "copy"))
         return any(self._is_left[disk.folders[0]] != (disk in too_large) for disk in storage.disks)
@@ -85,7 +85,7 @@ class DiskChoice:
     def _explain_lack_of_room(self) -> str:
         if self._room_bytes is None:
             return f"no Pi reported its free space, and the data would exceed {format_size(ASSUMED_ROOM_BYTES)}"
-        return f"the data would exceed the {format_size(self._room_bytes)} for which the Pis have room"
+        return f"the data would exceed the {format_size(self._room_bytes)} available on the Pis"
 
 
 def _ask_to_leave(disk: Disk, proposal: str) -> bool:
@@ -94,7 +94,7 @@ def _ask_to_leave(disk: Disk, proposal: str) -> bool:
         answer = ask_at_terminal(question, secret=False).lower() or proposal
         if answer in ("c", "copy", "l", "leave"):
             return answer.startswith("l")
-    raise PiclusterError(f"{disk.path}: answer copy or leave, or name the folders to leave with --set shares=PATH,PATH")
+    raise PiclusterError(f"{disk.path}: answer copy or leave, or list the folders to leave with --set shares=PATH,PATH")
 
 
 def survey_local_folders(projects: Iterable[ComposeProject], inventory: Path) -> OldFolders:

@@ -62,7 +62,7 @@ def locate_imported_data(imported: ConvertedProject, replaced: Mapping[str, Serv
 def describe_replaced_services(replaced: Mapping[str, Service]) -> Iterator[str]:
     """Yield the note that the app takes the place of these services of an earlier import."""
     names = ", ".join(service.name for service in replaced.values())
-    yield f"It replaces {names}, and keeps their volumes and backups. Keys that you added to them are in the old file."
+    yield f"It replaces {names} and keeps their volumes and backups. Keys that you added to them are in the old file."
 
 
 def warn_of_similar_import(inventory: Inventory, imported: ConvertedProject) -> Iterator[str]:
@@ -73,5 +73,5 @@ def warn_of_similar_import(inventory: Inventory, imported: ConvertedProject) -> 
     ]
     twins = [service for service, image in containers if program_of(image) in programs and service.mounted_volumes]
     if twins and programs <= {program_of(image) for _, image in containers}:
-        yield f"It starts without the data of {twins[0].name}. If that was imported from this file, remove the app again,"
-        yield "  and add it with --set name=… and the name of that import."
+        yield f"It starts without the data of {twins[0].name}. If that was imported from this file, remove the app"
+        yield "  and add it again with --set name=…, using the name of that import."

@@ -34,7 +34,9 @@ class ImageFindings:
     def describe_unchecked_images(self) -> Iterator[str]:
         if self.silent_registries:
             registries = join_with_and(self.silent_registries)
-            yield f"Images from {registries} were not checked, since no answer came. They are checked when you deploy."
+            yield (
+                f"Images from {registries} were not checked because there was no response. They are checked when you deploy."
+            )
 
 
 class ImageCheck:

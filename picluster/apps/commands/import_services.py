@@ -92,8 +92,8 @@ def run(options: ImportOptions) -> int:
         print(json.dumps({**report, "answers": dict(answers), **build_conversion_report(imported)}, indent=2))
         return 0
     show_lines(
-        f"{path}  has {', '.join(names)} now, at {answers['address']} (previous version: {backup_file.name})",
-        *(["  They replace the sections of the last import, with your changes in these"] if replaced else []),
+        f"{path}  now has {', '.join(names)}, at {answers['address']} (previous version: {backup_file.name})",
+        *(["  They replace the sections from the last import, including any changes you made to them"] if replaced else []),
         *(f"{file}  a file that the Compose file mounts" for file in files),
         *(f"{file}  {describe_secret_file(text)}" for file, text in secret_files.items()),
         *describe_conversion_notes(imported),
@@ -174,10 +174,10 @@ def _list_volume_notes(
 ) -> Iterator[Mistake]:
     """Yield notes that the import reuses existing volumes, and that its new volumes are on one node only."""
     if reused_volumes := [volume.name for volume in imported.volumes if volume.name in existing_volumes]:
-        problem = f"the inventory has {', '.join(reused_volumes)} already, and that data is used"
+        problem = f"the inventory already has {', '.join(reused_volumes)}, so the existing data is reused"
         yield Mistake(str(project.path), None, "", problem, "For a second app with its own data, add --set name=…")
     if len(reused_volumes) < len(imported.volumes):
-        fix = "picluster services add keeps it on two Pis, and follows later edits of the file"
+        fix = "picluster services add keeps it on two Pis and picks up later edits to the file"
         yield Mistake(str(project.path), None, "", f"the data is on {node} only", fix)
 
 
@@ -204,9 +204,9 @@ def list_import_questions(name: str, *, with_data: bool) -> Iterator[RecipeQuest
     The node is asked for only if `with_data` is true. `name` is the default for the first question.
     """
     yield RecipeQuestion("name", "Name for them in the inventory", "domain", name)
-    yield RecipeQuestion("address", "Floating address for them, a new one or one of the inventory", FREE_ADDRESS)
+    yield RecipeQuestion("address", "Floating address for them (new, or already in the inventory)", FREE_ADDRESS)
     if with_data:
-        yield RecipeQuestion("node", "Pi that keeps their data", NODE)
+        yield RecipeQuestion("node", "Pi that stores their data", NODE)
 
 
 def resolve_floating_address(inventory: Inventory, answers: Mapping[str, str], source: str) -> tuple[str, bool]:
@@ -222,11 +222,11 @@ def resolve_floating_address(inventory: Inventory, answers: Mapping[str, str], s
             if "node" in answers and nodes and answers["node"] not in nodes:
                 problem = f"the services of {floating.name} have their data on {', '.join(sorted(nodes))}"
                 raise PiclusterError(
-                    f"{problem}, and new ones at this address need theirs there too. Add --set node={min(nodes)}"
+                    f"{problem}, so new services at this address must use the same Pi. Add --set node={min(nodes)}"
                 )
             return floating.name, False
         if floating.name == answers["name"]:
-            raise PiclusterError(f"{source} has {floating.name} already: add --set name=…, or remove its sections first")
+            raise PiclusterError(f"{source} already has {floating.name}: add --set name=…, or remove its sections first")
     return answers["name"], True
 
 
@@ -255,7 +255,7 @@ def select_files_to_write(directory: Path, texts: Mapping[str, str], replaceable
     changed_files = {path: text for path, text in paths.items() if not path.exists() or path.read_bytes() != text.encode()}
     for path in changed_files.keys() - {directory / name for name in replaceable_names}:
         if path.exists():
-            raise PiclusterError(f"{path} already exists with different content: move it away, or remove it")
+            raise PiclusterError(f"{path} already exists with different content: move or delete it")
     return changed_files
 
 
@@ -265,7 +265,7 @@ def select_files_to_write(directory: Path, texts: Mapping[str, str], replaceable
 def describe_secret_file(text: str) -> str:
     """Describe a file of secrets by the names of its variables, without their values."""
     names = re.findall(r"^([A-Za-z_][A-Za-z0-9_.]*)=", text, re.MULTILINE)
-    return f"passwords, which are not in the inventory: {', '.join(names)}" if names else "a secret of the compose file"
+    return f"passwords, which are not in the inventory: {', '.join(names)}" if names else "a secret from the Compose file"
 
 
 def describe_conversion_notes(imported: ConvertedProject) -> Iterator[str]:
@@ -289,12 +289,12 @@ def describe_next_steps(
         user = next(node.access.user for node in inventory.nodes if node.name == node_name)
         origin = volumes_with_data[0].origin
         path = volumes_with_data[0].path
-        yield f"  Copy the data that you have to {node_name}, while nothing changes it (docker compose stop):"
+        yield f"  Stop the containers (docker compose stop), then copy your existing data to {node_name}:"
         yield from format_table(((volume.origin, f"→ {volume.path}") for volume in volumes_with_data), indent="    ")
-        yield "  The first, for example, from the folder of the compose file:"
+        yield "  For example, to copy the first one, run this in the Compose file's folder:"
         yield f"    sudo tar -cz -C {quote_shell_path(origin)} . | picluster ssh {node_name} -- 'umask 77; cat > data.tgz'"
         yield f"    picluster run -l {node_name} --root -- {shlex.quote(build_unpack_command(f'~{user}/data.tgz', path))}"
-    yield f"  {format_up_command(inventory_path)}     brings the services to the Pis"
+    yield f"  {format_up_command(inventory_path)}     deploys the services to the Pis"
 
 
 def build_unpack_command(archive: str, folder: str) -> str:

@@ -84,12 +84,12 @@ class PlannedApp:
         doubts = [decision.doubt for decision in self.folders.decisions if decision.doubt][:1]
         if "from" not in self.keys:
             doubts += [
-                f"a new {draft.name} can be set up only at port {port}. Publish that, or bring its data"
+                f"a new {draft.name} can be set up only on port {port}. Publish that port, or copy its existing data"
                 for draft in self.imported.services
                 if (port := find_known_image(draft.image).setup_port) and not find_open_port(draft, port, self.after)
             ]
             if paths := self.missing_documents:
-                doubts.append(f"there is no {join_first_few(paths)}. Create what is missing, or bring the app's data")
+                doubts.append(f"there is no {join_first_few(paths)}. Create what is missing, or copy the app's data")
             if parts := self._list_parts_without_proxy():
                 doubts.append(f"no site or proxy uses the exposed ports of {join_first_few(parts)}")
         return append_doubt(verdict, ". Also, ".join(doubts)) if doubts and verdict.startswith("✓") else verdict

@@ -51,7 +51,7 @@ def run(options: RemoveOptions) -> int:
 
         return delete_leftover_data(options.inventory, options.service, dry_run=options.dry_run, yes=options.yes)
     if options.service is None:
-        raise PiclusterError("which service? Name one: picluster services remove NAME")
+        raise PiclusterError("which service? Specify one: picluster services remove NAME")
     path = find_inventory(options.inventory)
     return remove_service(path, options.service, yes=options.yes, dry_run=options.dry_run, as_json=options.json)
 
@@ -85,14 +85,14 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
     volumes = (volume for service in (old_inventory.services if old_inventory else ()) for volume in service.volumes)
     unused_volumes = [volume for volume in dict.fromkeys(volumes) if volume.name not in used_volumes]
     unused_user_files = _find_unused_user_files(path, _get_sections(content, "sites"), paths)
-    backup_note = ", and their backups end" if new_inventory.backup and unused_volumes else ""
+    backup_note = " and ends their backups" if new_inventory.backup and unused_volumes else ""
     if not as_json:
         show_lines(
             f"{path} loses {', '.join(f'[{format_key_path(section)}]' for section in paths)}",
             f"The next picluster up stops {', '.join(stopping_services)}{backup_note}."
             if stopping_services
             else f"The next picluster up closes {name}.",
-            *(f"{key} stays closed, so that its parent site does not get its requests." for key in closed_paths),
+            *(f"{key} stays closed, so that its parent site does not receive its requests." for key in closed_paths),
             *(f"No site needs {file} any more. You can delete it after picluster up." for file in unused_user_files),
             *(
                 map(_describe_remaining_data, unused_volumes)
@@ -106,7 +106,7 @@ def remove_service(path: Path, name: str, *, yes: bool, dry_run: bool, as_json: 
             return 0
         backup_file = replace_file(path, document.encode(editor.text))
         if not as_json:
-            steps = [f"To take it off the Pis: {format_up_command(path)}"]
+            steps = [f"To remove it from the Pis: {format_up_command(path)}"]
             steps += [
                 f"To delete its data too: picluster services remove {volume.name} --delete-data" for volume in unused_volumes
             ]
@@ -181,7 +181,9 @@ def _load_after_removal(text: str, source: str, name: str) -> Inventory:
         return load(text, source)
     except InventoryError as error:
         reasons = "".join(f"\n  {mistake.key}: {mistake.wrong}. {mistake.mend}." for mistake in error.mistakes)
-        raise PiclusterError(f"nothing was removed, since without {name} the inventory has errors:{reasons}") from None
+        raise PiclusterError(
+            f"nothing was removed because the inventory would have errors without {name}:{reasons}"
+        ) from None
 
 
 def _get_sections(content: Mapping[str, Any], kind: str) -> dict[str, Any]:
@@ -205,7 +207,7 @@ def _list_sections_to_remove(
         if keys_of_name := [key for key in sites if split_site_key(key)[0] == name]:
             return [("sites",)] if len(keys_of_name) == len(sites) else [("sites", key) for key in keys_of_name]
         if inventory and (parts := services_named(inventory, name)) and parts[0].app in apps:
-            raise PiclusterError(f"{name} is a part of {parts[0].app}. Delete it in the Compose file, and run picluster up")
+            raise PiclusterError(f"{name} is part of {parts[0].app}. Delete it from the Compose file, then run picluster up")
         known_names = [*apps, *services]
         raise PiclusterError(
             f"{source} has no app or service {name}{f'. {suggest_option(name, known_names)}' if known_names else ''}"

@@ -40,7 +40,7 @@ def run(options: RenewOptions) -> int:
     """Update the named service to the current version of its recipe, or all services from recipes if none is named."""
     path = find_inventory(options.inventory)
     if options.answers and options.service is None:
-        raise PiclusterError("--set answers a question of one recipe. Name it: picluster services renew NAME --set …")
+        raise PiclusterError("--set applies to a single recipe. Specify which: picluster services renew NAME --set …")
     changed = [
         _renew_service(recipe, path, dict(options.answers), yes=options.yes, dry_run=options.dry_run)
         for recipe in find_added_recipes(path, options.service)
@@ -78,7 +78,7 @@ def _renew_service(
     )
     filled = recipe.fill_in_answers({**collect_recipe_facts(inventory), **answers}, os.urandom(SALT_BYTES))
     renewal = plan_renewal(recipe, filled, document.text, files, answers.get("address", ""))
-    load(renewal.inventory, f"{path} after the renewal")
+    load(renewal.inventory, f"{path} after renewal")
     secret_files = plan_recipe_secrets(recipe, filled, answers, secrets)
     is_due = bool(renewal.files or secret_files or renewal.inventory != document.text)
     show_lines(
@@ -143,9 +143,9 @@ def _describe_changed_lines(file_name: str, old_text: str, new_text: str) -> Ite
 def _describe_kept_edits(renewal: Renewal) -> Iterator[str]:
     """Yield a line for each file and key that is not renewed, because the owner has changed it."""
     for name in renewal.kept_files:
-        yield f"! {name} stays, since you have changed it. Compare it with the recipe's, {name}.new"
+        yield f"! {name} is kept because you edited it. Compare it with the recipe's version, {name}.new"
     for key, value in renewal.kept_keys.items():
-        yield f"  {key} stays as it is; the recipe has {value}"
+        yield f"  {key} is unchanged; the recipe has {value}"
 
 
 COMMAND = Command(RenewOptions, run)

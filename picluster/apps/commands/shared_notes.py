@@ -41,7 +41,7 @@ class GroupedNotes:
             routes = {warn_of_unread_proxy([decision.route]): decision.route for decision in app.sites.decisions}
             for paragraph in join_paragraphs(app.notes):
                 if route := routes.get(paragraph):
-                    kind = f"{'guarded' if has_guards(route) else 'open'} routes of {route.proxy}"
+                    kind = f"{'restricted' if has_guards(route) else 'open'} routes of {route.proxy}"
                     self._add_note(app.name, OTHER, kind).routes.append(route)
                 else:
                     self._add_note(app.name, OTHER, paragraph)

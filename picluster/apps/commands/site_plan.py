@@ -32,7 +32,7 @@ from picluster.inventory.toml.writer import write_section
 from picluster.provision.secrets import locate_secrets
 
 FRONT_DOOR_ADDRESS_NAME = "web"
-HOME_ASSISTANT_ADVICE = "Home Assistant answers 400 until its trusted_proxies has the Pis. See picluster docs sites"
+HOME_ASSISTANT_ADVICE = "Home Assistant returns 400 until you add the Pis to its trusted_proxies. See picluster docs sites"
 UNGUARDED = (("users", EVERYONE), ("allow", [EVERYONE]))
 Keys = dict[str, Any]
 
@@ -69,7 +69,7 @@ class SitePlan:
             elif "to" in keys:
                 self.decisions.append(RouteDecision(route, RouteOutcome.EXISTS))
             else:
-                self.decisions.append(close_route(route, "the inventory has another site of that name"))
+                self.decisions.append(close_route(route, "the inventory already has a site with that name"))
         for paths in by_name.values():
             self._add_sites_of_host(paths, existing_sites)
 
@@ -107,11 +107,13 @@ class SitePlan:
             return target.to if isinstance(target, AddressTarget) else "", ""
         reason = f"{target.container.name} stays with Docker"
         if not target.container.is_running:
-            return "", f"{reason}, and is stopped"
+            return "", f"{reason} and is stopped"
         if not self.machine_address:
             return "", f"{reason}, at an unknown address"
         port = f"port {target.port}" if target.port else "its port"
-        return target.find_address(self.machine_address), f"{reason}, and does not publish {port} at a fixed number for all"
+        return target.find_address(
+            self.machine_address
+        ), f"{reason} and does not publish {port} on a fixed, externally reachable port"
 
     def _read_sites(self) -> dict[str, Keys]:
         """Return the keys of each site in the planned inventory text, by the site's name."""

@@ -127,7 +127,7 @@ def expand_apps(root: Table, content: Mapping[str, Any]) -> Expansion:
                 expanded[kind] = named_sections | {name: keys}
             else:
                 fix = "Delete that section, or rename one of the two"
-                root.findings.add(draft.table.path, f"it needs the name of [{kind}.{name}]", fix)
+                root.findings.add(draft.table.path, f"its name conflicts with [{kind}.{name}]", fix)
             origins |= _map_mistake_locations((kind, name), draft)
         app = _build_app_source(draft, sections, tuple(specs), draft.folders.volume_folders)
         doubt = warn_of_split_folders(draft.table, app, apps)
@@ -206,7 +206,7 @@ def _apply_leave_out(table: Table, keys: Mapping[str, Any], project: ComposeProj
     for name in (name for name in names if name not in project.parts):
         table.warn("leave_out", f"the Compose file has no service {quote_value(name)}", suggest_option(name, project.parts))
     if set(project.parts) <= set(names):
-        table.add("leave_out", "no service of the Compose file is left", "Delete a name from leave_out")
+        table.add("leave_out", "all services in the Compose file are excluded", "Remove a service from leave_out")
         return project
     return project.leave_out(names)
 
@@ -226,7 +226,9 @@ def _check_app_keys(table: Table, keys: Mapping[str, Any]) -> None:
     """Check these keys before they go into other sections, in which one mistake would cause others."""
     if (origin := table.read_string("from", '"me@oldpi:immich"')) is not None and not ORIGIN.fullmatch(origin):
         table.add(
-            "from", f"{quote_value(origin)} names no machine with Docker", 'Write one with its project, "me@oldpi:immich"'
+            "from",
+            f"{quote_value(origin)} does not specify a Docker host",
+            'Specify the host and project, as in "me@oldpi:immich"',
         )
     if "without" in keys:
         table.read_names("without", '["database"]')
@@ -236,7 +238,9 @@ def _check_app_keys(table: Table, keys: Mapping[str, Any]) -> None:
         try:
             ipaddress.ip_address(keys["address"])
         except ValueError:
-            table.add("address", f"{quote_value(keys['address'])} is not an IP address", 'Write one such as "192.168.1.60"')
+            table.add(
+                "address", f"{quote_value(keys['address'])} is not an IP address", 'Use an address such as "192.168.1.60"'
+            )
 
 
 def _warn_of_unused_shares(draft: _Draft) -> None:
@@ -244,7 +248,7 @@ def _warn_of_unused_shares(draft: _Draft) -> None:
     mounted_shares = [path for service in draft.imported.services for path in service.shares]
     for share in (share for share in draft.target.shares if not any(is_within(path, share) for path in mounted_shares)):
         folders = [volume.origin for volume in draft.imported.volumes if volume.origin.startswith("/")]
-        fix = f"So {folders[0]} goes into its volume. Correct the path" if folders else "Delete it"
+        fix = f"Correct the path, or {folders[0]} will go into its volume" if folders else "Delete it"
         draft.table.warn("shares", f"the Compose file mounts nothing in {share}", fix)
 
 
@@ -318,7 +322,7 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
             yield Weight.DOES_NOT_WORK, problem
         known = find_known_image(service.image)
         if len(draft.imported.services) == 1 and known.role is ImageRole.SOCKET_PROXY:
-            yield Weight.DOES_NOT_WORK, "it only forwards Docker's socket, and nodes have none"
+            yield Weight.DOES_NOT_WORK, "it only forwards Docker's socket, which nodes do not have"
         weight = Weight.DOUBTFUL if known.works_without_docker else Weight.MAY_NOT_WORK
         yield weight, f"{service.name} has no Docker socket here. Check whether it works without one"
 
@@ -326,7 +330,7 @@ def _list_compatibility_warnings(draft: _Draft, sections: Sections) -> Iterator[
 def explain_docker_tool(image: str) -> str:
     """Return why the image is of no use on the Pis and what does its job, or "" unless it is a known tool for Docker."""
     instead = find_known_image(image).instead
-    return instead and f"{program_of(image)} needs Docker's socket, and nodes have none. Instead, use {instead}"
+    return instead and f"{program_of(image)} needs Docker's socket, which nodes do not have. Instead, use {instead}"
 
 
 def build_address_keys(app: Mapping[str, Any]) -> dict[str, Any]:
@@ -474,7 +478,7 @@ def _read_service_overrides(draft: _Draft) -> Mapping[str, Mapping[str, Any]]:
     changes = draft.keys.get("services", {})
     names = draft.imported.names
     if not isinstance(changes, dict) or not all(isinstance(keys, dict) for keys in changes.values()):
-        draft.table.add("services", "expected sections", f"Write [apps.{draft.name}.services.{names[0]}], and keys below it")
+        draft.table.add("services", "expected sections", f"Put the keys under [apps.{draft.name}.services.{names[0]}]")
         return {}
     for name in changes.keys() - set(names):
         place = (*draft.table.path, "services", name)

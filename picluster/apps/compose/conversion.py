@@ -196,11 +196,14 @@ def _resolve_network_owners(services: dict[str, Section], notes: ConversionNotes
     owners = {name: names.get(mode, "") for name, mode in modes.items() if mode.startswith(SHARED_NETWORK_PREFIXES)}
     for name in [name for name, owner in owners.items() if not owner or owner in owners]:
         section = services.pop(name)
-        problem = f"{name} is left out: it needs the network of a container that has none in this file, such as a VPN"
+        problem = (
+            f"{name} is skipped: it uses the network of a container, such as a VPN, whose network is not defined in "
+            "this file"
+        )
         notes.add_unsupported(
             section.path_of("network_mode"),
             problem,
-            "Put both into one file, and write network_mode: service:NAME",
+            "Put both in one file and set network_mode: service:NAME",
             Weight.DOES_NOT_WORK,
         )
         section.skip(*section.keys)
@@ -221,7 +224,9 @@ def _report_unprintable_option(section: Section, draft: ServiceDraft, notes: Con
     options = (*format_podman_options(draft.container), *draft.peers)
     if unreadable := [option for option in options if not option.isprintable()]:
         notes.add_mistake(
-            section.path, f"{quote_value(unreadable[0])} has characters that no option may have", "Remove them"
+            section.path,
+            f"{quote_value(unreadable[0])} contains characters that are not allowed in an option",
+            "Remove them",
         )
 
 
@@ -235,16 +240,16 @@ def _can_convert_service(name: str, section: Section, stack: Stack) -> bool:
     has_image = "image" in section or name in stack.target.part_images
     active_profiles = {name.strip() for name in notes.variables.get("COMPOSE_PROFILES", "").split(",")}
     if not has_image and "build" in section:
-        fix = f"Build it for the Pis' architecture, push it to a registry, and write image: REGISTRY/{name}:1 here"
+        fix = f"Build it for the Pis' architecture, push it to a registry, and set image: REGISTRY/{name}:1 here"
         if stack.target.is_app:
             fix += ". Or use the one that Docker built: picluster services add --from USER@HOST"
         notes.add_unsupported(
-            section.path_of("build"), f"{name} is left out: picluster builds no images", fix, Weight.DOES_NOT_WORK
+            section.path_of("build"), f"{name} is skipped: picluster does not build images", fix, Weight.DOES_NOT_WORK
         )
     elif not has_image:
         notes.add_mistake(section.path, "it has no image", "Add image: with the name of an image")
     elif (profiles := section.read_texts("profiles")) and not {"*", *profiles} & active_profiles:
-        problem = f"{name} is left out: Compose starts it only with --profile"
+        problem = f"{name} is skipped: Compose starts it only with --profile"
         notes.add_unsupported(
             section.path_of("profiles"), problem, f"If it should run, add COMPOSE_PROFILES={profiles[0]} to .env"
         )
@@ -252,8 +257,8 @@ def _can_convert_service(name: str, section: Section, stack: Stack) -> bool:
         if network not in ("", "host", "bridge", "default", "none") and not network.startswith(SHARED_NETWORK_PREFIXES):
             notes.add_unsupported(
                 section.path_of("network_mode"),
-                f"picluster has no network {network}",
-                "It uses the default one now",
+                f"picluster does not support the network {network}",
+                "It now uses the default network",
                 Weight.DOUBTFUL,
             )
         return True
@@ -283,22 +288,22 @@ def _read_declared_volumes(top: Section, stack: Stack) -> None:
             fix = f"Mount {'it' if export == '.' else export} at {device} on each of its Pis, in /etc/fstab"
             stack.notes.add_documented_difference(options.path, Difference.SHARES, fix)
         elif device.startswith("/dev/"):
-            fix = f"Mount it on the node, and write the directory as path of the volume {name}"
+            fix = f"Mount it on the node and set that directory as the path of the volume {name}"
             stack.notes.add_unsupported(options.path, f"the data is on the disk {device}", fix, Weight.DOUBTFUL)
             device = ""
         elif kind == "tmpfs":
-            stack.notes.add_difference(options.path, "the data was in memory", "It is on the node's disk now")
+            stack.notes.add_difference(options.path, "the data was in memory", "It is now on the node's disk")
             device = ""
         elif device and not device.startswith("/"):
-            problem = f"picluster does not know the device {quote_value(device)}"
+            problem = f"picluster does not recognise the device {quote_value(device)}"
             stack.notes.add_unsupported(
-                options.path, problem, f"Write its directory on the node as path of the volume {name}"
+                options.path, problem, f"Set its directory on the node as the path of the volume {name}"
             )
         elif driver != "local":
             stack.notes.add_unsupported(
                 section.path_of("driver"),
-                f"picluster has no driver {driver}",
-                "The data is on the node's disk now",
+                f"picluster does not support the driver {driver}",
+                "The data is now on the node's disk",
                 Weight.DOUBTFUL,
             )
         section.skip("external", "labels", "name")
@@ -314,7 +319,7 @@ def _read_declared_files(top: Section, stack: Stack) -> None:
             content = section.variables.get(variable or "", "") or section.read_text("content") or ""
             if section.read_flag("external"):
                 stack.notes.add_unsupported(
-                    section.path_of("external"), "only Swarm keeps it", "Write file: and the path of a file"
+                    section.path_of("external"), "it exists only in Swarm", "Set file: to the path of a file"
                 )
             section.skip("name", "labels")
             stack.declared_files[kind][name] = DeclaredFile(section.read_text("file") or "", content)

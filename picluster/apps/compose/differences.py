@@ -10,47 +10,51 @@ class Difference(Enum):
     """What happens here and why, and what the owner can do about it."""
 
     TEMPORARY_FILES = (
-        "/tmp, /var/tmp and /run are reset at each start, and are mount points",  # noqa: S108  this is no path
-        "Write what has to stay elsewhere",
+        "/tmp, /var/tmp and /run are mount points and are reset at each start",  # noqa: S108  this is no path
+        "Store persistent data elsewhere",
     )
     NO_RESTART_KEY = (
-        "without restart, a container restarts after a crash, and one with ports after any exit",
-        'Write restart: "no" if it should not',
+        "with no restart policy, a container restarts after a crash, or after any exit if it has ports",
+        'Set restart: "no" to prevent this',
     )
     JOBS_RUN_AGAIN = (
         "a one-off container runs again at each start of its app, including after a takeover",
         "Make sure that it is safe to run twice",
     )
     EARLY_CHECKS = (
-        "a health check runs each second until it first passes, so that a takeover does not wait for its interval",
+        "a health check runs every second until it first passes, so that a takeover does not wait for its interval",
         "Check a database over TCP, which its temporary setup server does not open",
     )
     NEW_FOLDERS = (
-        "an empty folder gets the files and the owner that the image has there, as a named volume does",
-        "Put a file into it if it should not",
+        "an empty folder is initialised with the image's files and owner, like a named volume",
+        "To prevent this, put a file in it",
     )
     FREE_SPACE = (
-        "a container sees the free space of its volume: that of the card less 1 GB, or what is left of a configured size",
-        "Delete the size of the app, if it has one",
+        "a container sees the free space of its volume: the card's free space minus 1 GB, or the rest of its "
+        "configured size",
+        "Remove the app's size key, if it has one",
     )
     READ_ONLY_FILES = (
         "a single config file is read-only, unless its container has data",
-        "If it has to be written, mount its folder",
+        "To make it writable, mount its folder",
     )
-    WRITABLE_TMP = ("with read_only, /tmp, /var/tmp and /run are writable, in memory", "Nothing has to be done")
-    TMPFS_OWNER = ("a tmpfs with uid or gid belongs to the container's user", "Write that user, or mode=1777")
-    NO_MKNOD = ("root in a container cannot create device files, because there is no device filter", "Write devices instead")
+    WRITABLE_TMP = ("with read_only, /tmp, /var/tmp and /run are writable, in memory", "No action is needed")
+    TMPFS_OWNER = ("a tmpfs with uid or gid belongs to the container's user", "Specify that user, or use mode=1777")
+    NO_MKNOD = (
+        "root in a container cannot create device files, because there is no device filter",
+        "List them under devices instead",
+    )
     OWN_PROCESSES = ("each container sees only its own processes", "Check whether the service works without it")
     NO_SOCKET = (
-        "nodes run Podman, and have no Docker socket",
+        "nodes run Podman and have no Docker socket",
         "Use sites instead of Traefik, and picluster watch instead of Portainer",
     )
     NO_BROADCASTS = (
         "a published UDP port receives no broadcasts, so devices cannot discover the server",
-        "Enter its address in the devices, or write network_mode: host",
+        "Enter its address on the devices, or set network_mode: host",
     )
     NO_IPV6 = ("a published port supports only IPv4", "For IPv6, use a site or network_mode: host")
-    SHARES = ("a volume on a file server is a share, which each Pi mounts itself", "Write it into /etc/fstab there")
+    SHARES = ("a volume on a file server is a share, which each Pi mounts itself", "Add it to /etc/fstab on each Pi")
 
     @property
     def description(self) -> str:

@@ -161,7 +161,7 @@ def parse_document(text: str, source: str, *, is_part: bool = False) -> Document
     One command reads the inventory several times. So the result is shared, and must not be changed.
     """
     if len(text) > LONGEST_DOCUMENT:
-        raise _make_error(source, None, f"it has more than {LONGEST_DOCUMENT:_} characters", "Name a compose file")
+        raise _make_error(source, None, f"it has more than {LONGEST_DOCUMENT:_} characters", "Specify a Compose file")
     loader = None
     try:
         loader = _Loader(text)
@@ -175,9 +175,9 @@ def parse_document(text: str, source: str, *, is_part: bool = False) -> Document
         ) from None
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, int(error.position)) + 1
-        raise _make_error(source, line, "this line has a character that YAML does not allow", "Remove it") from None
+        raise _make_error(source, line, "this line contains a character that YAML does not allow", "Remove it") from None
     except (RecursionError, ValueError, yaml.YAMLError):
-        raise _make_error(source, None, "this is not valid YAML", "Name a compose file") from None
+        raise _make_error(source, None, "this is not valid YAML", "Specify a Compose file") from None
     finally:
         if loader is not None:
             loader.dispose()
@@ -185,7 +185,7 @@ def parse_document(text: str, source: str, *, is_part: bool = False) -> Document
         return Document(source, {}, yaml.MappingNode("", []))
     if root is None or not isinstance(content, dict):
         raise _make_error(
-            source, None, "this is not a compose file: it has no services", "Name the file that `docker compose` reads"
+            source, None, "this is not a Compose file: it has no services", "Specify the file that `docker compose` reads"
         )
     if not (is_part or content.get("include") or (isinstance(content.get("services"), dict) and content["services"])):
         raise _make_no_services_error(source, content)
@@ -194,13 +194,13 @@ def parse_document(text: str, source: str, *, is_part: bool = False) -> Document
 
 def _make_no_services_error(source: str, content: Mapping[object, object]) -> InventoryError:
     if any(isinstance(value, dict) and ("image" in value or "build" in value) for value in content.values()):
-        fix = 'Write a line "services:" above them, and indent each of their lines by two spaces'
+        fix = 'Add a "services:" line above them and indent them by two spaces'
         return _make_error(source, None, "its services are at the top level, as in Compose format 1", fix)
     if "services" in content and not content["services"]:
-        return _make_error(source, None, "it has no services", "Add one below services:")
+        return _make_error(source, None, "it has no services", "Add one under services:")
     first_keys = ", ".join(str(key)[:20] for key in [*content][:5])
-    problem = f"this is not a compose file: it has no services, but {first_keys or 'nothing'}"
-    return _make_error(source, None, problem, "Name the file that `docker compose` reads")
+    problem = f"this is not a Compose file: expected services, found {first_keys or 'nothing'}"
+    return _make_error(source, None, problem, "Specify the file that `docker compose` reads")
 
 
 def _refuse_duplicate_keys(root: yaml.Node | None) -> None:
@@ -219,7 +219,7 @@ def _refuse_duplicate_keys(root: yaml.Node | None) -> None:
             for key, value in node.value:
                 if isinstance(key, yaml.ScalarNode) and key.value in keys and key.tag not in IMPLICIT_TAGS:
                     raise yaml.MarkedYAMLError(
-                        problem=f"the key {key.value[:40]} is there twice", problem_mark=key.start_mark
+                        problem=f"the key {key.value[:40]} appears twice", problem_mark=key.start_mark
                     )
                 keys.add(key.value if isinstance(key, yaml.ScalarNode) else id(key))
                 pending_nodes += (key, value)

@@ -32,7 +32,7 @@ LOGIN = re.compile(
 """A password in a URL, or in the connection string of a database; or the address of a webhook."""
 SYSTEMD_VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 UNREADABLE_FILE_ADVICE = "Save it as a readable UTF-8 text file of at most 64 kB"
-UNSET_VARIABLE_PROBLEM = "uses a variable that has no value, which Compose replaces with nothing"
+UNSET_VARIABLE_PROBLEM = "uses an unset variable, which Compose replaces with an empty string"
 UNSET_VARIABLE_ADVICE = "If a $ is part of a password, put the password in single quotes"
 """The advice does not name the variable, since that name may be a part of a password."""
 SWITCH_VALUES = ("", "0", "1", "true", "false", "yes", "no", "on", "off")
@@ -82,10 +82,10 @@ def collect_variables(section: Section, stack: Stack) -> dict[str, str | None]:
         if stack.files.is_file(path):
             variables |= _read_env_file(section, stack, path, variables, raw=raw)
         elif is_required:
-            fix = f"Put it beside {stack.notes.document.source}"
+            fix = f"Put it next to {stack.notes.document.source}"
             if path.startswith(("/", "~", "..")):
-                fix = f"Copy it into the folder of {stack.notes.document.source}, and write only its name here"
-            stack.notes.add_mistake(section.path_of("env_file"), f"there is no file {path}", fix)
+                fix = f"Copy it into the folder of {stack.notes.document.source} and use only its file name here"
+            stack.notes.add_mistake(section.path_of("env_file"), f"the file {path} does not exist", fix)
     for name, value in section.read_pairs("environment").items():
         # Compose looks into the .env of an included file only for the names in a list.
         variables[name] = section.variables.get(name) if value is None and section.is_list("environment") else value
@@ -146,7 +146,7 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
             stack.notes.add_unsupported(path, "this is not a variable name", "Use letters, digits and underscores")
         elif set(value) & set("\r\0"):
             stack.notes.add_mistake(
-                path, "its value has control characters", "Put it into a file, if the program can read one"
+                path, "its value contains control characters", "Put it in a file, if the program can read one"
             )
         elif not (is_secret(name, value) or (stack.target.is_app and has_secret(value, section.variables))):
             draft.environment[name] = replace_fixed_addresses(value, stack.new_addresses)
@@ -154,12 +154,14 @@ def _store_variables(section: Section, draft: ServiceDraft, stack: Stack, variab
             secrets[name] = value.removesuffix("\n")
             if secrets[name] != value:
                 stack.notes.add_difference(
-                    path, "this secret loses its trailing newline", "Write >- for a value without one"
+                    path, "this secret loses its trailing newline", "Use >- for a value without a trailing newline"
                 )
         elif stack.target.is_app and SYSTEMD_VARIABLE.fullmatch(name):
             long_secrets[name] = replace_fixed_addresses(value, stack.new_addresses)
         else:
-            stack.notes.add_mistake(path, "this secret has several lines", "Put it into a file, if the program can read one")
+            stack.notes.add_mistake(
+                path, "this secret spans multiple lines", "Put it in a file, if the program can read one"
+            )
     draft.passwords = secrets | long_secrets
     if secrets:
         file = f"{draft.name}.env"

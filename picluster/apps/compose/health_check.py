@@ -90,7 +90,10 @@ def read_health_check(name: str, section: Section, draft: ServiceDraft, stack: S
             problem = (
                 "this check runs only until it first passes" if name in stack.awaited_services else "this check does not run"
             )
-            fix = "picluster notices when the container ends. For more, add check = { inside = […] } with this command"
+            fix = (
+                "picluster notices when the container exits. To detect other failures, add check = { inside = […] } "
+                "with this command"
+            )
             check_section.notes.add_difference(check_section.path_of("test"), problem, fix)
     else:
         if name in stack.awaited_services:
@@ -115,7 +118,7 @@ def _note_readiness_differences(section: Section, test: str, draft: ServiceDraft
     if stack.target.is_app and DATABASE_SOCKET_CHECK.search(test):
         section.notes.add_documented_difference(section.path_of("healthcheck"), Difference.EARLY_CHECKS)
     elif not stack.target.is_app:
-        problem = f"it is restarted if its health check has not passed {draft.start_s} s after its start"
+        problem = f"it is restarted if its health check has not passed within {draft.start_s} s of starting"
         section.notes.add_difference(section.path, problem, "If it needs longer, raise its start_s in the inventory")
 
 
@@ -124,7 +127,9 @@ def _hide_check_password(command: list[str], check_section: Section, draft: Serv
     command that is empty or has control characters is recorded as a mistake, and returned as it is."""
     if not command or not all(map(is_argument, command)):
         check_section.notes.add_mistake(
-            check_section.path_of("test"), "it is empty, or has control characters", "Write a script, and mount that"
+            check_section.path_of("test"),
+            "it is empty or contains control characters",
+            "Put the command in a script and mount the script",
         )
     elif has_password(command) or has_secret(" ".join(command), {**check_section.variables, **draft.passwords}):
         draft.secrets[READY_SCRIPT] = f"{draft.name}-ready.sh"

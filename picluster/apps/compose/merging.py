@@ -63,7 +63,7 @@ def merge_compose_files(paths: Sequence[str], reader: ProjectReader, variables: 
     content = merger.merge_documents(documents, ".", {**variables, PROJECT_VARIABLE: name}, 0)
     first, *others = merger.documents
     if not isinstance(content.get("services"), dict) or not content["services"]:
-        raise _make_error(first, ("services",), "it has no services", "Name the file that `docker compose` reads")
+        raise _make_error(first, ("services",), "it has no services", "Specify the file that `docker compose` reads")
     return replace(
         first, content=content, others=tuple(others), included_variables=merger.included_variables, project_name=name
     )
@@ -145,7 +145,7 @@ class _Merger:
         source = self.read_document(posixpath.join(folder, file)) if file else document
         if not isinstance(base_services := source.content.get("services"), dict) or base_name not in base_services:
             raise _make_error(
-                document, place, f"{source.source} has no service {quote_value(base_name)}", "Name one of its services"
+                document, place, f"{source.source} has no service {quote_value(base_name)}", "Specify one of its services"
             )
         base_folder = posixpath.dirname(file)
         base = self._resolve_extends(source, posixpath.join(folder, base_folder), base_name, variables, depth + 1)

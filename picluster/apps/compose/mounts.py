@@ -68,7 +68,7 @@ NEVER_WRITTEN = re.compile(r".*\.(?:sh|sql|py|js|lua|pem|crt|key|cert?|pub|html?
 MOUNT_HELPERS = {"nfs": "nfs-common", "nfs4": "nfs-common", "cifs": "cifs-utils", "smb3": "cifs-utils"}
 IGNORED_OPTIONS = ("rw", "z", "Z", "cached", "delegated", "consistent", "nocopy", "copy", "volume-nocopy")
 """Mount options for SELinux and macOS, neither of which a Pi has, and for the first content of a volume."""
-SHARING_ADVICE = "If services of another compose file use it too, give them the same volume in the inventory"
+SHARING_ADVICE = "If services in another Compose file also use it, give them the same volume in the inventory"
 PROPAGATION = ("shared", "slave", "private", "rshared", "rslave", "rprivate")
 
 
@@ -97,7 +97,7 @@ def _read_volume_entries(section: Section, draft: ServiceDraft, stack: Stack) ->
         if isinstance(entry, str):
             source, target, options = _parse_short_syntax(entry)
             if entry.startswith(":"):
-                stack.notes.add_mistake(path, "there is nothing before the colon", 'Write "./config:/config"')
+                stack.notes.add_mistake(path, "there is nothing before the colon", 'Use the form "./config:/config"')
             _add_mount(draft, stack, path, (source, target, options))
         else:
             _read_long_syntax(entry, draft, stack, path)
@@ -128,7 +128,7 @@ def _read_long_syntax(entry: Section, draft: ServiceDraft, stack: Stack, path: K
         bind.skip("create_host_path", "selinux", "recursive")
         if bind.peek().read_text("recursive") not in (None, "enabled"):
             stack.notes.add_difference(
-                bind.path_of("recursive"), "mounts below it are mounted too", "Mount a folder without any"
+                bind.path_of("recursive"), "its submounts are also mounted", "Mount a folder that has no submounts"
             )
         propagation = bind.read_text("propagation")
         if kind == "bind" and not source.startswith(("/", ".", "~")):
@@ -139,7 +139,9 @@ def _read_long_syntax(entry: Section, draft: ServiceDraft, stack: Stack, path: K
         _add_mount(draft, stack, path, (source, target, tuple(options)), volume.read_text("subpath") or "")
     else:
         entry.skip("image", "npipe", "cluster")
-        stack.notes.add_unsupported(path, f"picluster has no mounts of the type {kind}", "Use a volume", Weight.DOUBTFUL)
+        stack.notes.add_unsupported(
+            path, f"picluster does not support mounts of type {kind}", "Use a volume", Weight.DOUBTFUL
+        )
 
 
 def _add_mount(
@@ -153,7 +155,9 @@ def _add_mount(
     source, target, options = fields
     target = posixpath.normpath(target) if target.startswith("/") else target
     if not is_path(target) or target == "/":
-        stack.notes.add_mistake(path, f"{quote_value(target)} is not a path in the container", 'Write "./config:/config"')
+        stack.notes.add_mistake(
+            path, f"{quote_value(target)} is not a path in the container", 'Use the form "./config:/config"'
+        )
         return
     _note_lost_options(stack, path, source, options)
     read_only = "ro" in options
@@ -165,7 +169,7 @@ def _add_mount(
         _add_relative_mount(draft, stack, path, (posixpath.normpath(source), target, read_only))
     elif not is_path(f"/{subpath}"):
         stack.notes.add_mistake(
-            path, f"{quote_value(subpath)} is not a folder in a volume", "Write it without .. and special characters"
+            path, f"{quote_value(subpath)} is not a folder in a volume", "Remove any .. and special characters"
         )
     elif _is_volume_on_share(source, stack):
         if (helper := MOUNT_HELPERS.get(stack.declared_volumes[source].share)) and helper not in draft.packages:
@@ -188,15 +192,13 @@ def _add_mount(
 def _note_lost_options(stack: Stack, path: KeyPath, source: str, options: tuple[str, ...]) -> None:
     if unknown := [option for option in options if option not in (*IGNORED_OPTIONS, *PROPAGATION, "ro", "U")]:
         stack.notes.add_unsupported(
-            path, f"picluster does not know {quote_value(unknown[0])}", "Check whether the service works without it"
+            path, f"picluster does not recognise {quote_value(unknown[0])}", "Check whether the service works without it"
         )
     if "nocopy" in options and "ro" not in options and not _is_volume_on_share(source, stack):
-        stack.notes.add_difference(
-            path, "an empty volume gets the image's files in spite of nocopy", "Put a file into it first"
-        )
+        stack.notes.add_difference(path, "an empty volume gets the image's files despite nocopy", "Put a file in it first")
     if not source.startswith("/") and (propagation := sorted(set(options) & set(PROPAGATION) - {"private", "rprivate"})):
-        problem = f"{propagation[0]} has no effect in a volume, so others do not see what is mounted there"
-        stack.notes.add_unsupported(path, problem, "Write an absolute path, which is then not copied", Weight.DOUBTFUL)
+        problem = f"{propagation[0]} has no effect in a volume, so mounts inside it are not visible elsewhere"
+        stack.notes.add_unsupported(path, problem, "Use an absolute path, which is not replicated", Weight.DOUBTFUL)
 
 
 def _is_share(path: str, stack: Stack) -> bool:
@@ -221,12 +223,10 @@ def _register_docker_volume(stack: Stack, source: str, target: str, path: KeyPat
     `source` is its name in the Compose file, and `target` its directory in the container.
     """
     if source and not VOLUME_NAME.fullmatch(source):
-        stack.notes.add_mistake(
-            path, f"{quote_value(source)} is neither a path nor a volume", "Write a path, such as ./data"
-        )
+        stack.notes.add_mistake(path, f"{quote_value(source)} is neither a path nor a volume", "Use a path such as ./data")
     elif source and source not in stack.declared_volumes:
         stack.notes.add_mistake(
-            path, f"the file has no volume {quote_value(source)}", f"Add it below volumes:, or write ./{source}"
+            path, f"the file has no volume {quote_value(source)}", f"Add it under volumes:, or use ./{source}"
         )
     declared = stack.declared_volumes.get(source)
     if declared is not None and declared.path:
@@ -234,7 +234,7 @@ def _register_docker_volume(stack: Stack, source: str, target: str, path: KeyPat
     if declared is None:
         return stack.register_volume(f"{path[1]}{target}", f"{path[1]}-{posixpath.basename(target)}", known=False)
     if declared.external:
-        stack.notes.add_difference(("volumes", source), "it becomes a volume of these services alone", SHARING_ADVICE)
+        stack.notes.add_difference(("volumes", source), "it becomes a volume private to these services", SHARING_ADVICE)
     return stack.register_volume(f"{DOCKER_VOLUMES}/{declared.name}/_data", source, folder=source)
 
 
@@ -257,18 +257,18 @@ def _add_relative_mount(draft: ServiceDraft, stack: Stack, path: KeyPath, fields
     is_binary = bool(is_file) and stack.files.read_text(source) is None
     is_in_app_folder = stack.target.is_app and source[0] not in "/~"
     if is_file is False and SETTINGS_FILE_NAME.fullmatch(target):
-        fix = "If Docker has created it for a missing file, put that file in its place"
+        fix = "If Docker created it because a file was missing, replace it with that file"
         stack.notes.add_difference(path, f"the folder {source} is mounted as {target}", fix, Weight.DOUBTFUL)
     if is_folder or (is_in_app_folder and (is_binary or (DATA_FILE_NAME.fullmatch(source) and not read_only))):
         _add_data_mount(draft, stack, path, fields)
     elif is_file is None:
         draft.files[target] = stack.register_mounted_file(source)
-        fix = f"Put the file at {draft.files[target]} beside the inventory. If it is a folder, create it first"
-        stack.notes.add_unsupported(path, f"there is no {source}", fix)
+        fix = f"Put the file at {draft.files[target]} next to the inventory. If it is a folder, create it first"
+        stack.notes.add_unsupported(path, f"{source} does not exist", fix)
     elif is_binary:
         weight = Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
         stack.notes.add_unsupported(
-            path, f"{source} is not text, or too long", "Put it into a directory, and mount that", weight
+            path, f"{source} is too large or is not a text file", "Put it in a directory and mount the directory", weight
         )
     elif read_only:
         _add_file_mount(draft, stack, source, target)
@@ -282,15 +282,15 @@ def _add_data_mount(draft: ServiceDraft, stack: Stack, path: KeyPath, fields: tu
     source, target, read_only = fields
     stack.data_sources.add(source)
     if source == ".." or source.endswith("/.."):
-        problem = f"{target} gets a private copy of {source}, which lacks the data of other apps on the Pis"
-        stack.notes.add_difference(path, problem, "To save that, use picluster backup", Weight.DOUBTFUL)
+        problem = f"{target} gets a private copy of {source}, without the data of other apps on the Pis"
+        stack.notes.add_difference(path, problem, "To back up that data, use picluster backup", Weight.DOUBTFUL)
     elif source.startswith(("../", "~")) and not stack.target.is_app:  # `add` lets apps share a folder
-        stack.notes.add_difference(path, f"{source} becomes a volume of these services alone", SHARING_ADVICE)
+        stack.notes.add_difference(path, f"{source} becomes a volume private to these services", SHARING_ADVICE)
     bare_path = re.sub(r"^[./~]+", "", source)
     origin = source if source.startswith((".", "~")) else f"./{source}"
     if not is_path(f"/{bare_path}") and stack.target.is_app:
         stack.notes.add_mistake(
-            path, f"{quote_value(source)} is not a path for Podman", "Use one without special characters"
+            path, f"{quote_value(source)} is not a valid path for Podman", "Use one without special characters"
         )
     draft.mounts.append(MountSpec(stack.register_volume(origin, bare_path), "", target, read_only))
 
@@ -323,20 +323,23 @@ def _add_absolute_mount(
     elif _is_share(source, stack) and is_path(source) and not set(options) & set(PROPAGATION):
         _add_share_mount(draft, node_mount)
     elif folder := _find_docker_folder(source, read_only=read_only):
-        problem = f"nodes run Podman, and have no such directory as {folder}"
-        notes.add_unsupported(path, problem, "Podman has /var/lib/containers", Weight.DOUBTFUL)
+        problem = f"nodes run Podman and do not have {folder}"
+        notes.add_unsupported(path, problem, "Podman uses /var/lib/containers", Weight.DOUBTFUL)
     elif source == "/etc/timezone":
         notes.add_difference(path, "Debian 13 has no /etc/timezone", "The container gets the Pi's time zone anyway")
         draft.container = replace(draft.container, time_zone="local")
     elif not is_path(source):
-        fix = "Use one without .. and special characters"
+        fix = "Use a path without .. or special characters"
         notes.add_unsupported(
-            path, f"{quote_value(source)} is not a path for Podman", fix, Weight.DOUBTFUL if read_only else Weight.LOSES_DATA
+            path,
+            f"{quote_value(source)} is not a valid path for Podman",
+            fix,
+            Weight.DOUBTFUL if read_only else Weight.LOSES_DATA,
         )
     elif propagation := [option for option in options if option in PROPAGATION]:
         if not read_only and not NO_DATA.fullmatch(source):
-            problem = f"{source} is not copied or backed up, since it is mounted with {propagation[0]}"
-            notes.add_difference(path, problem, "If it has data, delete that option", Weight.DOUBTFUL)
+            problem = f"{source} is not replicated or backed up because it is mounted with {propagation[0]}"
+            notes.add_difference(path, problem, "If it holds data, remove that option", Weight.DOUBTFUL)
         mount = UnmanagedMount(source, target, ("ro", *propagation) if read_only else tuple(propagation))
         draft.container = replace(draft.container, unmanaged_mounts=(*draft.container.unmanaged_mounts, mount))
     elif SYSTEM_PATH.fullmatch(source) and not (stack.target.is_app and not read_only and DATA_IN_SYSTEM.fullmatch(source)):
@@ -347,15 +350,15 @@ def _add_absolute_mount(
     elif (is_file := stack.files.is_file(source)) or (is_file is None and _looks_like_file(source, target)):
         notes.add_difference(
             path,
-            f"{source} has to be on each node that may run it",
-            "Or install it with `files`. If it is a folder, make it a volume",
+            f"{source} must exist on every node that may run it",
+            "Copy it there, or install it with `files`. If it is a folder, make it a volume",
             Weight.LOSES_DATA if DATA_FILE_NAME.fullmatch(source) and not read_only else Weight.DOUBTFUL,
         )
         draft.mounts.append(node_mount)
     else:
         if USUAL_MOUNT_POINT.match(source) and not stack.target.is_app:
-            fix = f'If it is a share that all Pis mount, write this path in its volumes, and shares = ["{source}"]'
-            notes.add_difference(path, f"{source} becomes a volume of one node", fix)
+            fix = f'If it is a share that all Pis mount, add this path to its volumes and set shares = ["{source}"]'
+            notes.add_difference(path, f"{source} becomes a volume on a single node", fix)
         draft.mounts.append(
             MountSpec(stack.register_volume(source, posixpath.basename(source), source), "", target, read_only)
         )
@@ -382,6 +385,6 @@ def _warn_of_node_folder(stack: Stack, path: KeyPath, source: str, *, read_only:
     """
     is_for_users = re.fullmatch(r"/(?:home|root|opt|srv)(?:/.*)?", source)
     if is_for_users or not (read_only or NO_DATA.fullmatch(source)):
-        problem = f"{source} is the folder of whichever node runs the service, and is not copied or backed up"
+        problem = f"{source} is local to whichever node runs the service, and is not replicated or backed up"
         weight = Weight.LOSES_DATA if is_for_users and not read_only else Weight.DOUBTFUL
-        stack.notes.add_difference(path, problem, "If it has data, mount the folder with the data instead", weight)
+        stack.notes.add_difference(path, problem, "If it holds data, mount only the data folder instead", weight)

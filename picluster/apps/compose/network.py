@@ -30,7 +30,7 @@ from picluster.services.containers.name_server import CONTAINERS, GATEWAY
 
 DOCKER_ADDRESS = re.compile(r"(?<![\d.])172\.(?:1[6-9]|2\d|3[01])\.\d{1,3}\.\d{1,3}(?:/\d\d?)?")
 ANY_ADDRESS = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?:/\d\d?)?")
-NEW_NETWORK = f"Here containers are in {CONTAINERS}, and their node is {GATEWAY}"
+NEW_NETWORK = f"On the Pis, containers are in {CONTAINERS}, and their node is {GATEWAY}"
 PORT_ADDRESS_OPTION = "com.docker.network.bridge.host_binding_ipv4"
 ANY_NETWORK = ""
 """Among `ConversionTarget.neighbours`, it stands for any network that the file declares."""
@@ -74,7 +74,7 @@ def read_networks(top: Section, services: Mapping[str, Section], stack: Stack) -
         ((first, other) for first, other in pairs if not networks_by_service[first] & networks_by_service[other]), None
     ):
         problem = (
-            f"{' and '.join(isolated_pair)} were in separate networks, but all containers of a node can reach each other"
+            f"{' and '.join(isolated_pair)} were in separate networks, but all containers on a node can reach each other"
         )
         stack.notes.add_difference(("networks",), problem, "Protect them with passwords")
 
@@ -90,12 +90,17 @@ def _read_endpoint(network: Section, new_address: str, stack: Stack, *, is_lan: 
     home = stack.target.home
     is_at_home = is_external and home is not None and _is_in_networks(old_address or "", [home])
     if old_address and (is_lan or is_at_home):
-        fix = "Take that as its floating address, publish its ports, and delete ipv4_address"
-        stack.notes.add_difference(place, f"it was at {old_address}", fix, Weight.DOUBTFUL)
+        fix = "Use that as its floating address, publish its ports, and delete ipv4_address"
+        stack.notes.add_difference(place, f"its address was {old_address}", fix, Weight.DOUBTFUL)
     elif old_address and is_external:
-        stack.notes.add_difference(place, f"other apps no longer reach it at {old_address}", "Let them use its name")
+        stack.notes.add_difference(
+            place, f"other apps no longer reach it at {old_address}", "Have them use its name instead"
+        )
     elif old_address and not _is_address_used(old_address, stack):
-        fix = "If the programs' own settings have that address, write the container's name there. Then delete ipv4_address"
+        fix = (
+            "If the programs' own settings contain that address, replace it with the container's name. Then delete "
+            "ipv4_address"
+        )
         weight = None if stack.target.has_run else Weight.DOUBTFUL  # `add --from` searches those settings
         stack.notes.add_difference(place, f"no container is at {old_address} any more", fix, weight)
     is_home_certain = is_at_home and home is not None and home.prefixlen > 16  # without a subnet, the /16 is a guess
@@ -163,22 +168,22 @@ def _read_declared_networks(top: Section, stack: Stack) -> tuple[dict[str, str],
         stack.networks.add(docker_names[key])
         external_networks.update([key] * is_external)
         if is_external and not stack.target.neighbours and not stack.target.is_app:
-            fix = "Give both the same floating address, or write the other's address and a port instead"
+            fix = "Give both the same floating address, or use the other app's address and port instead"
             stack.notes.add_unsupported(network.path, "container names from other Compose files do not resolve", fix)
         if (driver := network.read_text("driver")) in LAN_DRIVERS:
-            problem = "containers get no LAN addresses of their own"
+            problem = "containers do not get their own LAN addresses"
             lan_networks.add(key)
             stack.notes.add_unsupported(network.path_of("driver"), problem, "Use the floating address")
         elif driver not in (None, "bridge", "overlay", "default"):
-            problem = f"picluster has no network driver {driver}"
-            stack.notes.add_unsupported(network.path_of("driver"), problem, "It is an ordinary network now", Weight.DOUBTFUL)
+            problem = f"picluster does not support the network driver {driver}"
+            stack.notes.add_unsupported(network.path_of("driver"), problem, "It is now an ordinary network", Weight.DOUBTFUL)
         if network.read_flag("internal") and stack.target.is_app:
             stack.internal_networks.add(docker_names[key])
         elif network.read_flag("internal"):
             stack.notes.add_unsupported(
                 network.path_of("internal"),
                 "the containers can reach the internet",
-                "If that is acceptable, delete the key internal",
+                "If that is acceptable, remove the internal key",
             )
         _note_network_options(network)
     return docker_names, lan_networks, external_networks
@@ -257,7 +262,7 @@ def note_declared_addresses(section: Section, draft: ServiceDraft, stack: Stack)
         for address in ANY_ADDRESS.findall(text):
             is_handled = address in stack.new_addresses or DOCKER_ADDRESS.match(address) or address.startswith("10.88.")
             if _is_in_networks(address, subnets) and not is_handled:
-                problem = f"{address} is in a network of Docker"
+                problem = f"{address} is in a Docker network"
                 weight = None if "/" in address else Weight.DOUBTFUL
                 section.notes.add_difference((*section.path, *place), problem, NEW_NETWORK, weight)
 

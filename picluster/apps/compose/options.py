@@ -79,7 +79,7 @@ def read_options(section: Section, draft: ServiceDraft, stack: Stack) -> None:
             section.path_of("platform"), f"a Pi cannot run {platform}", "Use an image for linux/arm64", Weight.DOUBTFUL
         )
     elif not platform and INTEL_IMAGE.search(draft.image):
-        problem = f"{draft.image} is named for an architecture that a Pi cannot run"
+        problem = f"{draft.image} has a name that suggests an architecture that a Pi cannot run"
         stack.notes.add_unsupported(section.path_of("image"), problem, "Use an image for linux/arm64", Weight.DOUBTFUL)
 
 
@@ -90,7 +90,7 @@ def _note_differences(section: Section, container: Container, stack: Stack) -> N
     owners = {flag for tmpfs in container.tmpfs for flag in tmpfs.flags if flag.startswith(("uid=", "gid="))}
     if owners and not stack.target.is_app:
         stack.notes.add_difference(
-            section.path_of("tmpfs"), "Podman 4.3 does not support uid and gid for a tmpfs", "Write U instead in its options"
+            section.path_of("tmpfs"), "Podman 4.3 does not support uid and gid for a tmpfs", "Use the U option instead"
         )
     elif owners - {"uid=0", "gid=0"}:
         stack.notes.add_documented_difference(section.path_of("tmpfs"), Difference.TMPFS_OWNER)
@@ -100,7 +100,7 @@ def _check_one_line(section: Section, key: str, text: str) -> bool:
     """Return whether the text is one printable line. If not, note that the key is not carried over."""
     if not text.isprintable():
         section.notes.add_unsupported(
-            section.path_of(key), "its value has several lines", "Check whether the service works without it"
+            section.path_of(key), "its value spans multiple lines", "Check whether the service works without it"
         )
     return text.isprintable()
 
@@ -181,7 +181,7 @@ def _read_shared_memory(section: Section) -> int | None:
     text = section.read_text("shm_size") or ""
     size_mb = parse_megabytes(text)
     if text and size_mb is None:
-        section.notes.add_mistake(section.path_of("shm_size"), "this is not a size", 'Write "128m"')
+        section.notes.add_mistake(section.path_of("shm_size"), "this is not a size", 'Use a size such as "128m"')
     return size_mb
 
 
@@ -199,5 +199,5 @@ def _parse_number(section: Section, key: str, text: str | None) -> int | None:
     try:
         return int(text) if text else None
     except ValueError:
-        section.notes.add_unsupported(section.path_of(key), "this is not a whole number", "Write one such as 500")
+        section.notes.add_unsupported(section.path_of(key), "this is not a whole number", "Use a number such as 500")
         return None

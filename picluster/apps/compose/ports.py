@@ -42,7 +42,7 @@ DNS = 53
 ADD_A_SITE = "Add a site"
 MOST_SINGLE_PORTS = 32
 """The most ports of a range that are written one by one. More stay one `PortRange`."""
-EXAMPLE = 'Write the port of the host and the one in the container, "8080:80"'
+EXAMPLE = 'Specify the host port and the container port, as in "8080:80"'
 
 
 def read_ports(section: Section, draft: ServiceDraft, stack: Stack) -> None:
@@ -82,7 +82,7 @@ def _add_port(stack: Stack, draft: ServiceDraft, path: KeyPath, fields: tuple[st
     )
     if protocol == "tcp" and SSH in (container_ports if draft.host_network else node_ports[: len(container_ports)]):
         stack.notes.add_mistake(
-            path, "port 22 is that of the Pi's SSH server, which picluster needs", 'Choose another, such as "2222:22"'
+            path, "port 22 is used by the Pi's SSH server, which picluster needs", 'Choose another, such as "2222:22"'
         )
         return
     if draft.host_network:
@@ -93,9 +93,9 @@ def _add_port(stack: Stack, draft: ServiceDraft, path: KeyPath, fields: tuple[st
         draft.published.update({(port, protocol): port for port in container_ports})
         return
     if not published:
-        stack.notes.add_difference(path, "Compose would choose any free port", f"It is {inside} now")
+        stack.notes.add_difference(path, "Compose would choose any free port", f"It now uses {inside}")
     if len(node_ports) != len(container_ports):
-        stack.notes.add_difference(path, "Compose would choose one of these ports", f"It is {node_ports[0]} now")
+        stack.notes.add_difference(path, "Compose would choose one of these ports", f"It now uses {node_ports[0]}")
         node_ports = node_ports[:1]
     draft.published.update({(port, protocol): number for number, port in zip(node_ports, container_ports, strict=True)})
     ports = PortRange(node_ports[0], container_ports[0], len(container_ports), protocol)
@@ -116,13 +116,13 @@ def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports:
         return
     if loopback or is_private:
         site = f'{ADD_A_SITE} with service = "{target.name}" and port = {ports.number}, or remove {host} from it'
-        fix = site if target.is_app else f"For a site, or for other machines, remove {host} from it"
+        fix = site if target.is_app else f"To reach it from a site or other machines, remove {host} from it"
         if ports.protocol != "tcp" or ports.inside == DNS:
-            fix = f"For other machines, remove {host} from it"
+            fix = f"To reach it from other machines, remove {host} from it"
         callers = "containers on the same Pi" if is_private else "programs on the Pi itself"
-        stack.notes.add_difference(path, f"it is open only to {callers}, and not at the floating address", fix)
+        stack.notes.add_difference(path, f"it is open only to {callers}, not at the floating address", fix)
         if is_private and address not in DOCKER_NETWORKS:
-            doubt = f"devices that reached port {ports.number} at {host} no longer do. {fix}"
+            doubt = f"devices that reached port {ports.number} at {host} can no longer reach it. {fix}"
             stack.notes.verdict_warnings.append((Weight.DOUBTFUL, doubt))
         ports = replace(ports, at=loopback or GATEWAY)
     elif ports.protocol == "udp" and ports.number in DISCOVERY_PORTS and target.is_app:
@@ -134,7 +134,7 @@ def _publish(stack: Stack, draft: ServiceDraft, path: KeyPath, host: str, ports:
         return
     if host not in WILDCARD_ADDRESSES:
         place = "its floating address" if target.own_ports or target.home else "all addresses of the node"
-        stack.notes.add_difference(path, f"it was open at {host} only", f"It is open at {place} now")
+        stack.notes.add_difference(path, f"it was open at {host} only", f"It is now open at {place}")
     draft.ports += [Port(ports.number + offset, ports.inside + offset, ports.protocol) for offset in range(ports.count)]
 
 
@@ -159,4 +159,4 @@ def describe_port_clashes(services: Iterable[ServiceDraft]) -> Iterator[str]:
                 ports.at
                 and (owner := owners.setdefault((ports.at, ports.number, ports.protocol), service.name)) != service.name
             ):
-                yield f"{owner} and {service.name} would both have port {ports.number}. Give one of them another"
+                yield f"{owner} and {service.name} would both use port {ports.number}. Change one of them"

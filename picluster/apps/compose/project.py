@@ -178,7 +178,7 @@ class ComposeProject:
                 content = stream.read(4 * LONGEST_DOCUMENT)
         except (OSError, ValueError) as error:
             problem = f"{file} cannot be read: {getattr(error, 'strerror', error)}"
-            raise ProjectFileError(problem, "Give the current path of a Compose file") from error
+            raise ProjectFileError(problem, "Specify the current path of a Compose file") from error
         self.files.record_used_file(path, content)
         return parse_document(decode(content, str(file)).text, str(file), is_part=not is_first)
 
@@ -315,5 +315,5 @@ def find_compose_file(path: Path) -> Path:
         None,
     )
     if file is None:
-        raise ProjectFileError(f"there is no compose file in {path.resolve()}", "Name the file instead of its folder")
+        raise ProjectFileError(f"there is no Compose file in {path.resolve()}", "Specify the file instead of its folder")
     return file

@@ -25,9 +25,9 @@ def read_caddy_routes(container: LabelledContainer) -> Iterator[Route]:
         upstream = UPSTREAMS.fullmatch(directives.get("reverse_proxy", "").strip())
         objection = ""
         if unknown:
-            objection = f"its directive {unknown[0]} may be a login"
+            objection = f"its directive {unknown[0]} may require a login"
         elif not upstream:
-            objection = "it has rules for paths"
+            objection = "it has path rules"
         lost_effects = tuple(f"the directive {name}" for name in directives if name != "reverse_proxy")
         is_https = bool(upstream and upstream[1] == "https")
         port = parse_port(upstream[2] or ("443" if is_https else "80")) if upstream else 0
@@ -45,8 +45,8 @@ def read_nginx_routes(container: LabelledContainer) -> Iterator[Route]:
     protocol = variables.get("VIRTUAL_PROTO", "http")
     objections = (
         "it is for internal addresses only" if variables.get("NETWORK_ACCESS") == "internal" else "",
-        "it has a rule for a path" if variables.get("VIRTUAL_PATH", "/") != "/" else "",
-        "" if protocol in ("http", "https") else f"it speaks {protocol}",
+        "it has a path rule" if variables.get("VIRTUAL_PATH", "/") != "/" else "",
+        "" if protocol in ("http", "https") else f"it uses {protocol}",
     )
     has_certificate = bool(variables.get("LETSENCRYPT_HOST") or variables.get("CERT_NAME"))
     is_https_only = has_certificate and variables.get("HTTPS_METHOD", "redirect") in ("redirect", "nohttp")

@@ -45,7 +45,7 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
     for key in UNSUPPORTED_LIMITS:
         if key in section:
             section.notes.add_unsupported(
-                section.path_of(key), "picluster has no such limit", "mem_limit, cpus and pids_limit work"
+                section.path_of(key), "picluster does not support this limit", "Use mem_limit, cpus or pids_limit"
             )
     section.skip(*UNSUPPORTED_LIMITS)
     draft.log_allowance_mb = _read_log_allowance_leniently(section)
@@ -53,8 +53,10 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
     deploy.mark_unneeded("mode", "update_config", "rollback_config", "endpoint_mode", "placement")
     deploy.skip("labels", "restart_policy")  # `read_lifecycle` has the policy
     if any(label.startswith(("traefik.http", "caddy")) for label in deploy.peek().read_pairs("labels")):
-        fix = "Move them to the service's labels before you add the app, or write a site"
-        section.notes.add_unsupported(deploy.path_of("labels"), "Swarm's labels become no sites", fix, Weight.DOUBTFUL)
+        fix = "Move them to the service's labels before you add the app, or define a site"
+        section.notes.add_unsupported(
+            deploy.path_of("labels"), "Swarm labels are not converted to sites", fix, Weight.DOUBTFUL
+        )
     else:
         deploy.mark_unneeded("labels")
     resources = deploy.read_section("resources")
@@ -74,7 +76,7 @@ def read_resources(section: Section, draft: ServiceDraft) -> None:
         )
     replica_counts = [deploy.read_text("replicas"), section.read_text("scale")]
     if (number := replica_counts[0] or replica_counts[1]) not in (None, "1"):
-        section.notes.add_difference(section.path, f"Compose starts {number} of them", "picluster starts one")
+        section.notes.add_difference(section.path, f"Compose starts {number} instances", "picluster starts one")
 
 
 def _read_limits(section: Section, fields: Mapping[str, str], draft: ServiceDraft) -> None:
@@ -89,7 +91,9 @@ def _read_limits(section: Section, fields: Mapping[str, str], draft: ServiceDraf
                 limits = replace(draft.container.limits, **{field: parse(text)})
             except ValueError:
                 section.notes.add_mistake(
-                    section.path_of(key), f"{quote_value(text)} is not a valid limit", 'Write a number, or "512m"'
+                    section.path_of(key),
+                    f"{quote_value(text)} is not a valid limit",
+                    'Use a number, or a size such as "512m"',
                 )
             else:
                 draft.container = replace(draft.container, limits=limits)
@@ -104,7 +108,7 @@ def _read_memory_reservation(section: Section, key: str, draft: ServiceDraft) ->
     if text := section.read_text(key):
         size_mb = parse_megabytes(text)
         if size_mb is None or size_mb > LARGEST_MB:
-            section.notes.add_mistake(section.path_of(key), "this is not a size", 'Write "512m"')
+            section.notes.add_mistake(section.path_of(key), "this is not a size", 'Use a size such as "512m"')
         elif size_mb:
             draft.memory_mb = size_mb
             section.notes.add_difference(
@@ -138,7 +142,7 @@ def _read_log_allowance(section: Section) -> int | None:
         return 0
     if driver not in LOG_DEFAULTS:
         section.notes.add_difference(
-            section.path_of("logging"), f"nothing goes to {driver}, and {default_note}", "Read it with picluster logs"
+            section.path_of("logging"), f"nothing is sent to {driver}, and {default_note}", "Read it with picluster logs"
         )
         return None
     options = section.read_pairs("log_opt") | logging.read_pairs("options")
@@ -149,6 +153,6 @@ def _read_log_allowance(section: Section) -> int | None:
         return min(size_mb * int(files), LARGEST_MB)
     if options.get("max-size") or options.get("max-file"):
         section.notes.add_difference(
-            section.path_of("logging"), f"this sets no size, so {default_note}", "Write max-size: 100m for more"
+            section.path_of("logging"), f"no size is set, so {default_note}", "To keep more, set max-size: 100m"
         )
     return None

@@ -98,7 +98,9 @@ class ConversionNotes:
             name := self._find_shell_folder_variable(text)
         ):
             self.add_difference(
-                path, f"{name} is a folder of the machine that runs Compose", f"Write the path, or {name}=… into .env"
+                path,
+                f"{name} is a folder on the machine that runs Compose",
+                f"Use the literal path, or set {name}=… in .env",
             )
         for name in unset_names:
             self._note_unset(
@@ -126,7 +128,7 @@ class ConversionNotes:
             raise InventoryError([self._make_note(path, problem, "Split it into several files")])
 
     def _advise_on_unset_variable(self, name: str) -> str:
-        return f"Add a line {name}=… to the file .env beside {self.document.source}"
+        return f"Add a line {name}=… to the .env file next to {self.document.source}"
 
     def raise_if_any(self) -> None:
         """Raise InventoryError with all recorded mistakes, if there are any. An unset variable is named as the cause at its
@@ -237,7 +239,7 @@ class Section:
         an empty section too, and is recorded as a mistake."""
         value = self._read_raw_value(key)
         if value is not None and not isinstance(value, dict):
-            self.notes.add_mistake(self.path_of(key), "expected keys with values", "Write them below it, indented")
+            self.notes.add_mistake(self.path_of(key), "expected keys with values", "Indent them below this key")
         return self._add_subsection(value if isinstance(value, dict) else {}, self.path_of(key))
 
     def peek(self) -> Section:
@@ -294,7 +296,7 @@ class Section:
         Compose refuses such a file. Here it is no mistake, since inventories of earlier releases have to keep loading.
         """
         if self._content.get(key) and not self.is_section(key):
-            fix = "Write each name below it, indented and followed by a colon"
+            fix = "Put each name on its own line, indented and followed by a colon"
             self.notes.add_unsupported(self.path_of(key), "this value has the wrong type, so it is ignored", fix)
 
     def _add_subsection(self, content: Mapping[object, object], path: KeyPath) -> Section:
@@ -311,7 +313,7 @@ class Section:
         """Return a single value as text with variables filled in. For a list or mapping, record a mistake and return
         None."""
         if isinstance(value, dict | list):
-            self.notes.add_mistake(path, "expected a single value", "Write it in quotes if it has a colon")
+            self.notes.add_mistake(path, "expected a single value", "Quote it if it contains a colon")
             return None
         return self.notes.interpolate(str(value), path)
 
@@ -322,6 +324,6 @@ def _explain_unknown_key(key: str, known_keys: tuple[str, ...]) -> tuple[str, st
     fix = (
         f"Perhaps you mean {similar_key}"
         if similar_key
-        else "If podman run has an option for it, add that to the service's options"
+        else "If podman run has an equivalent option, add it to the service's options"
     )
-    return f"picluster does not know {quote_value(key)}", fix
+    return f"picluster does not recognise {quote_value(key)}", fix

@@ -50,16 +50,16 @@ from picluster.services.containers.podman_command import format_podman_options
 
 UNSUPPORTED_KEYS: Reasons = {
     "external_links": (
-        "its aliases are unknown here",
-        "Put both into one external network, and use the container's own name",
+        "its aliases do not resolve on the Pis",
+        "Put both in one external network and use the container's own name",
     ),
     "gpus": ("a Pi has no GPU that a container could reserve", "Check whether the service works without it"),
     "runtime": ("nodes run containers with Podman's own runtime", "Check whether the service works without it"),
-    "domainname": ("Podman has no such option", "Write the whole name as hostname"),
-    "post_start": ("picluster runs nothing in containers", "Make it a part of the container's command"),
-    "pre_stop": ("picluster runs nothing in containers", "Make it a part of the container's command"),
+    "domainname": ("Podman has no such option", "Set hostname to the fully qualified name"),
+    "post_start": ("picluster does not run hooks in containers", "Make it part of the container's command"),
+    "pre_stop": ("picluster does not run hooks in containers", "Make it part of the container's command"),
     "pid": Difference.OWN_PROCESSES.value,
-    "cgroup_parent": ("picluster has a control group for each service", "Delete it"),
+    "cgroup_parent": ("picluster gives each service its own control group", "Delete it"),
 }
 UNNEEDED_KEYS = (
     *("expose", "pull_policy", "pull_refresh_after"),
@@ -90,7 +90,7 @@ def split_command(text: str) -> tuple[list[str], str]:
     while position < len(text) and not operator:
         piece = COMMAND_TOKEN.match(text, position)
         if piece is None:
-            raise ValueError("a quote has no end" if text[position] not in "()" else "a parenthesis stands outside quotes")
+            raise ValueError("a quote is not closed" if text[position] not in "()" else "a parenthesis is not quoted")
         position = piece.end()
         operator = piece["operator"] or ""
         if piece["blank"]:
@@ -118,7 +118,7 @@ def read_service(name: str, section: Section, draft: ServiceDraft, stack: Stack)
     _note_local_image(name, section, draft, stack)
     if not IMAGE.fullmatch(draft.image):
         section.notes.add_mistake(
-            section.path_of("image"), f"{quote_value(draft.image)} is not an image", 'Write one such as "redis:8"'
+            section.path_of("image"), f"{quote_value(draft.image)} is not a valid image name", 'Use a name such as "redis:8"'
         )
     if section.read_text("network_mode") == "host":
         draft.network = Network(NetworkMode.HOST)
@@ -173,14 +173,14 @@ def _note_local_image(name: str, section: Section, draft: ServiceDraft, stack: S
     if is_found or (has_owner and policy == "always"):
         section.mark_unneeded("build")
     elif is_built or policy == "never":
-        fix = "Build it for the Pis' architecture, and push it"
+        fix = "Build it for the Pis' architecture and push it"
         if not has_owner:
-            fix += f" as REGISTRY/{name}:1. Write that as image"
+            fix += f" as REGISTRY/{name}:1. Set image to that name"
         elif policy not in ("build", "never"):  # Compose too builds it only if the pull fails
-            fix = "If none has it for the Pis' architecture, build and push it"
+            fix = "If no registry has it for the Pis' architecture, build and push it"
         section.notes.add_unsupported(
             section.path_of("build" if is_built else "pull_policy"),
-            f"picluster builds no images, so a registry has to have {draft.image}",
+            f"picluster does not build images, so {draft.image} must be in a registry",
             fix,
             Weight.DOES_NOT_WORK if is_built and not has_owner else Weight.DOUBTFUL,
         )
@@ -200,15 +200,17 @@ def read_command(section: Section, draft: ServiceDraft, stack: Stack) -> None:
         draft.plain_command += arguments
         _note_empty_secrets(section, key, stack)
         if not all(map(is_argument, arguments)):
-            section.notes.add_mistake(section.path_of(key), "it has control characters", "Write a script, and mount that")
+            section.notes.add_mistake(
+                section.path_of(key), "it contains control characters", "Put the command in a script and mount the script"
+            )
         elif arguments and key == "command":
             draft.container = replace(draft.container, command=tuple(arguments))
         elif arguments:
             draft.container = replace(draft.container, entrypoint=tuple(arguments))
         if has_password(arguments) and not stack.target.is_app:
-            problem = "a password appears in the command, and so in the inventory"
+            problem = "a password appears in the command, and therefore in the inventory"
             section.notes.add_difference(
-                section.path_of(key), problem, "Let the program read it from a variable or a file, if it can"
+                section.path_of(key), problem, "Have the program read it from a variable or a file, if it can"
             )
 
 
@@ -216,7 +218,7 @@ def _note_empty_secrets(section: Section, key: str, stack: Stack) -> None:
     """Note each secret that a command takes from `.env`, where it is left empty as in a template."""
     for name in section.list_empty_variables(key):
         if SECRET_NAME.search(name) and not stack.target.has_run:
-            fix = f"Set it in .env, or write ${{{name}:-}} if the {key} works without it"
+            fix = f"Set it in .env, or use ${{{name}:-}} if the {key} works without it"
             section.notes.add_difference(section.path_of(key), f"{name} is empty", fix, Weight.DOUBTFUL)
 
 
@@ -225,7 +227,7 @@ def _note_unfilled_template(section: Section, stack: Stack) -> None:
     is_filled = any(value for name, value in section.variables.items() if name not in (*HOME_FOLDERS, PROJECT_VARIABLE))
     for name in () if is_filled or stack.target.has_run else section.list_empty_variables("environment")[:1]:
         problem = f"{name} is empty, like all variables in .env"
-        fix = f"Fill in that file, or write ${{{name}:-}} if the app works without it"
+        fix = f"Fill in that file, or use ${{{name}:-}} if the app works without it"
         section.notes.add_difference(section.path_of("environment"), problem, fix, Weight.DOUBTFUL)
 
 
@@ -295,8 +297,8 @@ def _split_command_with_notes(section: Section, key: str, text: str) -> list[str
         section.notes.add_mistake(section.path_of(key), str(error), "Correct it, or write the command as a list")
         return []
     if operator:
-        problem = f"everything from {operator} on is dropped, as in Compose"
-        section.notes.add_difference(section.path_of(key), problem, 'If a shell should read it, write [sh, -c, "…"]')
+        problem = f"everything from {operator} onwards is dropped, as in Compose"
+        section.notes.add_difference(section.path_of(key), problem, 'To run it in a shell, use [sh, -c, "…"]')
     return arguments
 
 
@@ -313,7 +315,7 @@ def _read_configs_and_secrets(section: Section, draft: ServiceDraft, stack: Stac
             path = target if target.startswith("/") else f"{folder}{target}"
             declaration = stack.declared_files[kind].get(name)
             if declaration is None:
-                stack.notes.add_mistake(section.path_of(kind), f"the file has no {name} below {kind}:", "Add it there")
+                stack.notes.add_mistake(section.path_of(kind), f"the file has no {name} under {kind}:", "Add it there")
             elif kind == "configs" and not has_secret(declaration.content, section.variables):
                 draft.files[path] = _register_config(stack, name, declaration, mode or 0)
             else:
@@ -343,13 +345,13 @@ def _register_secret(section: Section, stack: Stack, name: str, declaration: Dec
         stack.secret_files[file_name] = text
         return file_name
     if not declaration.file or stack.files.is_file(declaration.file) is None:
-        problem = f"there is no {declaration.file or name}"
+        problem = f"{declaration.file or name} does not exist"
     elif (content := stack.files.read_bytes(declaration.file)) is None:
         problem = f"{declaration.file} is not a readable file of at most 64 kB"
     else:
         problem = f"{declaration.file} is {'not text' if content else 'empty'}"
     section.notes.add_unsupported(
-        section.path_of("secrets"), problem, f"Write the secret into the file {file_name}, with the cluster's secrets"
+        section.path_of("secrets"), problem, f"Put the secret in the file {file_name} in the cluster's secrets folder"
     )
     return file_name
 
@@ -389,8 +391,8 @@ def read_devices(section: Section, draft: ServiceDraft) -> None:
         if not device.source.startswith("/dev/") or ".." in device.source:
             section.notes.add_unsupported(
                 section.path_of("devices"),
-                f"{device.source} is not a path of a device",
-                "Write one below /dev",
+                f"{device.source} is not a device path",
+                "Use a path under /dev",
                 Weight.DOUBTFUL,
             )
             continue
@@ -409,7 +411,7 @@ def _note_missing_tunnel_device(section: Section, draft: ServiceDraft) -> None:
     settings = " ".join((*draft.environment, *draft.environment.values())).lower()
     if ("vpn" in draft.image or "openvpn" in settings) and not any(is_within(TUNNEL_DEVICE, path) for path in sources):
         problem = f"a container cannot create {TUNNEL_DEVICE}, which OpenVPN needs"
-        fix = "Add it to devices, and set the image not to create it"
+        fix = "Add it to devices, and configure the image not to create it"
         section.notes.add_difference(section.path_of("cap_add"), problem, fix, Weight.DOUBTFUL)
 
 
@@ -420,8 +422,10 @@ def _note_database_without_volume(section: Section, draft: ServiceDraft, stack: 
         and is_database_without_storage(draft.container)
         and not read_image_facts(stack.target.images, draft.image).volumes
     ):
-        problem = "this database has no volume, so its data is not copied or backed up, and a failover finds it empty"
-        section.notes.add_difference(section.path, problem, "Add a volume for its data to the compose file")
+        problem = (
+            "this database has no volume, so its data is not replicated or backed up, and it starts empty after a failover"
+        )
+        section.notes.add_difference(section.path, problem, "Add a volume for its data to the Compose file")
 
 
 def _replace_addresses(container: Container, new_addresses: Mapping[str, str]) -> Container:

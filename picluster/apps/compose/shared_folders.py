@@ -57,7 +57,7 @@ def add_volumes_from(section: Section, draft: ServiceDraft, services: Mapping[st
         if (other := services.get(name)) is None:
             problem = f"{quote_value(text)} is not a service imported with it"
             stack.notes.add_unsupported(
-                section.path_of("volumes_from"), problem, "Name its volumes here too", Weight.DOUBTFUL
+                section.path_of("volumes_from"), problem, "List its volumes here too", Weight.DOUBTFUL
             )
             continue
         taken_targets = {*draft.files, *draft.secrets, *(mount.target for mount in draft.mounts)}
@@ -66,7 +66,7 @@ def add_volumes_from(section: Section, draft: ServiceDraft, services: Mapping[st
         draft.shares += [path for path in other.shares if path not in draft.shares]
         draft.packages += [package for package in other.packages if package not in draft.packages]
         draft.files |= {path: source for path, source in other.files.items() if path not in taken_targets}
-        problem = f"it gets the mounts that the file gives {name}, but no VOLUME of that image"
+        problem = f"it gets the mounts that the file defines for {name}, but not the VOLUMEs of that image"
         stack.notes.add_difference(section.path_of("volumes_from"), problem, f"If it needs one, give {name} a volume there")
 
 

@@ -99,11 +99,12 @@ def _publish_route_ports(
                 and (number := _publish_port(target.port, draft, services))
             ):
                 fix = (
-                    f'The reverse proxy does that, with [sites."{route.name}"], service = "{draft.name}" and port = {number}'
+                    f'To use the reverse proxy instead, add [sites."{route.name}"] with service = "{draft.name}" and '
+                    f"port = {number}"
                 )
                 stack.notes.add_difference(place, f"{route.proxy} does not forward {route.name} to it", fix)
                 continue
-        fix = f"Write a site for {route.key}, or use picluster services add, which keeps logins and paths"
+        fix = f"Add a site for {route.key}, or use picluster services add, which keeps logins and paths"
         stack.notes.add_unsupported(place, f"no proxy reads its labels for {route.proxy}", fix)
 
 

@@ -92,7 +92,9 @@ def read_lifecycle(name: str, section: Section, draft: ServiceDraft, stack: Stac
         section.mark_unneeded("restart")
     if text := section.read_text("stop_grace_period"):
         if (grace_s := parse_compose_duration(text)) is None:
-            section.notes.add_mistake(section.path_of("stop_grace_period"), "this is not a time", 'Write "30s"')
+            section.notes.add_mistake(
+                section.path_of("stop_grace_period"), "this is not a duration", 'Use a value such as "30s"'
+            )
         else:
             stop_s = round(grace_s) + STOPPING_S
             if stop_s > LONGEST_STOP_S:

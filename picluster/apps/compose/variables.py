@@ -75,7 +75,7 @@ def _find_closing_brace(text: str, begin: int) -> int:
         depth += (text[position] == "{") - (text[position] == "}")
         if depth == 0:
             return position
-    raise ValueError("a variable has no closing }")
+    raise ValueError("a variable is missing its closing }")
 
 
 def _evaluate_expression(expression: str, values: Mapping[str, str], missing: list[str], depth: int) -> str:

@@ -56,16 +56,18 @@ def read_link_keys(table: Table) -> LinkKeys:
     try:
         ipaddress.IPv4Address(old_address or 0)
     except ValueError:
-        table.add("old_address", f"{quote_value(old_address)} is not an IPv4 address", 'Write one such as "192.168.1.20"')
+        table.add(
+            "old_address", f"{quote_value(old_address)} is not an IPv4 address", 'Use an address such as "192.168.1.20"'
+        )
     old_ports = table.read_names("old_ports", '["8123"]') or ()
     if not all(re.fullmatch(r"[1-9][0-9]{0,4}", port) and int(port) < 65_536 for port in old_ports):
-        table.add("old_ports", "these must be port numbers", 'Write ["8123"], or delete the line')
+        table.add("old_ports", "these must be port numbers", 'Use a list such as ["8123"], or delete the line')
         old_ports = ()
     if old_ports and not old_address:
         table.warn("old_ports", "they have no effect without old_address", "Delete the line")
     calls = table.read_names("calls", '["mosquitto:1883"]') or ()
     for call in (call for call in calls if not CALL.fullmatch(call)):
-        table.add("calls", f"{quote_value(call)} is not a host", 'Write it as the app does, such as "mosquitto:1883"')
+        table.add("calls", f"{quote_value(call)} is not a host", 'Use the same form as the app, such as "mosquitto:1883"')
     return LinkKeys(old_address, tuple(map(int, old_ports)), tuple(calls))
 
 

@@ -127,10 +127,12 @@ def decide_link_decision(link: OldLink, new_links: Sequence[Link], machine: OldM
     call = f"{caller.name} {verb} {callee.name} at {link.target} (in {join_first_few(link.places)})"
     if is_link_preserved(link, new_links):
         is_at_new_address = link.machine_port and find_new_port_number(callee, link.machine_port)
-        explanation = f", since the Pis translate it to {callee.new_address}:{link.number}" if is_at_new_address else ""
-        return LinkDecision(apps, link.target, link.target, LinkOutcome.MOVES, f"{call}. That keeps working{explanation}")
+        explanation = f" because the Pis translate it to {callee.new_address}:{link.number}" if is_at_new_address else ""
+        return LinkDecision(
+            apps, link.target, link.target, LinkOutcome.MOVES, f"{call}. That will keep working{explanation}"
+        )
     if not callee.service and link.host == machine.address:
-        text = f"{call}. That works only while {machine.name} runs"
+        text = f"{call}. That will work only while {machine.name} is running"
         return LinkDecision(
             apps,
             link.target,
@@ -141,9 +143,9 @@ def decide_link_decision(link: OldLink, new_links: Sequence[Link], machine: OldM
         )
     new_target, advice = _find_replacement_target(link, machine)
     if staying_container := next((container.name for container in (caller, callee) if not container.service), ""):
-        text = f"{call}. That breaks, since {staying_container} stays with Docker. {advice}, or migrate both"
+        text = f"{call}. That will break because {staying_container} stays with Docker. {advice}, or migrate both"
     else:
-        text = f"{call}. That breaks, since {link.host} does not lead there on the Pis. {advice}"
+        text = f"{call}. That will break because {link.host} does not point to it on the Pis. {advice}"
     return LinkDecision(
         apps, link.target, new_target, LinkOutcome.BREAKS, text, f"{caller.name} no longer reaches {link.target}"
     )
@@ -158,5 +160,5 @@ def _find_replacement_target(link: OldLink, machine: OldMachine) -> tuple[str, s
         reachable_number = 0 if is_loopback(port) else port.number
         number = find_new_port_number(callee, port) if callee.service else reachable_number
         if number:
-            return f"{address}:{number}", f"Write {address}:{number} there"
+            return f"{address}:{number}", f"Change it to {address}:{number}"
     return "", f"Publish that port of {callee.name} and call it at {address}"

@@ -113,17 +113,20 @@ def _find_sites_address(inventory: Inventory) -> str:
 def _warn_of_unknown_links(machine: OldMachine, containers: Sequence[PlacedContainer]) -> Iterator[str]:
     """Yield warnings about what the search for links could not find out, and about files that trust a network of Docker."""
     if machine.unsearched:
-        yield f"! Not searched completely for links, for lack of time or permissions: {join_first_few(machine.unsearched)}"
+        yield (
+            "! The search for links was incomplete (timeout or missing permissions) in: "
+            f"{join_first_few(machine.unsearched)}"
+        )
     if not machine.address and any(container.ports for container in containers):
-        yield f"! {machine.name} has no address in the network of the Pis. If apps call it, add old_address to them"
+        yield f"! {machine.name} has no address on the Pis' network. If apps call it, add old_address to them"
     for container in (container for container in containers if container.service):
         if container.old.host_network and not container.ports:
-            yield f"! No port of {container.name} was found. Any that it opens will be at {container.new_address}"
+            yield f"! No ports were found for {container.name}. Any that it opens will be at {container.new_address}"
         for place, text in collect_settings(container.old, machine).items():
             settings = (line.partition("#")[0] for line in text.splitlines() if place.startswith("/"))
             if networks := [address for line in settings for address in DOCKER_ADDRESS.findall(line) if "/" in address]:
-                fix = f"If that is a list of trusted proxies or clients, add {CONTAINERS} and the network of the Pis"
-                yield f"! {place} has {networks[0]}, a network of Docker. {fix}"
+                fix = f"If that is a list of trusted proxies or clients, add {CONTAINERS} and the Pis' network"
+                yield f"! {place} contains {networks[0]}, a Docker network. {fix}"
 
 
 def _describe_uses_of_old_address(machine: OldMachine, containers: Sequence[PlacedContainer]) -> Iterator[str]:

@@ -65,7 +65,7 @@ def list_port_decisions(container: PlacedContainer, old_address: str, sites_addr
                 f"{old_endpoint} stays with Docker, as long as {container.name} runs there",
             )
         elif number and is_loopback(port):
-            text = f"{old_endpoint} becomes {new_endpoint}, for the site of {container.name}, and so is open to your network"
+            text = f"{old_endpoint} becomes {new_endpoint}, for the site of {container.name}, so it is open to your network"
             yield LinkDecision(
                 apps,
                 old_endpoint,
@@ -90,7 +90,7 @@ def list_port_decisions(container: PlacedContainer, old_address: str, sites_addr
                 f"{old_endpoint} stays closed to your network, on the Pi that runs {container.name}",
             )
         else:
-            text = f"{old_endpoint} is closed, since {container.name} does not publish it on the Pis"
+            text = f"{old_endpoint} is closed because {container.name} does not publish it on the Pis"
             yield LinkDecision(apps, old_endpoint, "", LinkOutcome.BREAKS, text, f"{old_endpoint} is closed")
 
 

@@ -53,7 +53,8 @@ def write_new_address(text: str, node: str, old: str, new: str = "") -> str:
 def describe_floating(node: str, old: str, new: str) -> tuple[str, str]:
     return (
         f"{old} can float: devices keep their settings, even while {node} is off. SSH and other ports still go to {node}.",
-        f"{node} then gets {new}, and open connections to it end. Your router must give neither address to another device.",
+        f"{node} then gets {new}, and open connections to it drop. Your router must not assign either address to "
+        "another device.",
     )
 
 
@@ -62,7 +63,7 @@ def describe_closed_ports(inventory: Inventory, old: str) -> list[str]:
     closed = (ports for ports in list_passed_ports(inventory) if ports.old_address == old and ports.senders == ())
     keys = dict.fromkeys(ports.format_key() for ports in closed)
     section = format_toml_key((KEY, old, "ports"))
-    return [f"! No device can use {name_ports(keys)} at {old}, until you list sources in [{section}]"] if keys else []
+    return [f"! No device can use {name_ports(keys)} at {old} until you list sources in [{section}]"] if keys else []
 
 
 def describe_tasks_after_move(inventory: Inventory, files: Sequence[OwnFile]) -> dict[str, list[str]]:
@@ -74,10 +75,10 @@ def describe_tasks_after_move(inventory: Inventory, files: Sequence[OwnFile]) ->
         if not old or find_floating(inventory, old) or (owner and owner.new_address and list_awaited_apps(inventory, old)):
             continue
         if changes := list(_describe_changes(inventory, old, files)):
-            problem = f"{old} answers only while {owner.name} runs" if owner else f"{old} does not fail over"
-            cure = "let it float" if owner else "switch its machine off unless that is a node, and run"
+            problem = f"{old} responds only while {owner.name} runs" if owner else f"{old} does not fail over"
+            cure = "let it float" if owner else "turn off its machine (unless it is a node) and run"
             tasks[old] = [
-                f"! {problem}. To keep it in all devices, {cure}: picluster float {old}",
+                f"! {problem}. To keep using it on your devices, {cure}: picluster float {old}",
                 "  Or replace it:",
                 *changes,
                 *describe_closed_ports(inventory, old),
@@ -98,17 +99,17 @@ def _describe_changes(inventory: Inventory, old: str, files: Sequence[OwnFile]) 
     proxies = [ports.new_address for ports in passed if any(number in ports.numbers for number in WEB_PORTS)]
     web = "".join((doors if has_sites else proxies)[:1])
     for server in dict.fromkeys(ports.new_address for ports in passed if DNS_PORT in ports.numbers):
-        yield f"    by {server} as the DNS server in your router"
+        yield f"    with {server} as the DNS server in your router"
     if web:
         places = join_with_and([file.path for file in list_dns_files(inventory, old, files)] or ["your DNS"])
-        yield f"    by {web} for the names of your sites, in {places}"
+        yield f"    with {web} for the names of your sites, in {places}"
     for (app, new), numbers in _group_by_app(passed).items():
-        yield f"    by {new} in devices, bookmarks and port forwards, for {name_ports(numbers)} of {app}"
+        yield f"    with {new} in devices, bookmarks and port forwards, for {name_ports(numbers)} of {app}"
     others = [
         file for file in files if old in file.addresses and not (web and file in list_dns_files(inventory, old, files))
     ]
     for file in others[:MOST_FILES] if passed or web else ():
-        yield f"    by the app's own address in {file.path}, if visitors get it from there, as in a base URL"
+        yield f"    with the app's own address in {file.path}, if clients get it from there (a base URL, for example)"
 
 
 def _group_by_app(passed: Sequence[PassedPorts]) -> Mapping[tuple[str, str], Collection[str]]:

@@ -71,12 +71,12 @@ def warn_of_staying_folder(app: str, path: str, machine: str, node: str) -> tupl
     """
     if node:
         return (
-            f"{app} runs only on {node}, and is down while {node} is. This folder gets no copy and no backup.",
+            f"{app} runs only on {node}, so it has no failover. This folder is not replicated or backed up.",
             "For failover, put it on a NAS. To have it copied instead, add the app alone with --set shares=",
         )
     return (
-        f"Before picluster up, share it from {machine} by NFS or SMB, and mount it at {path} on each Pi of {app}.",
-        f"{app} then survives a Pi failure, but needs {machine} to stay on. This folder gets no copy and no backup.",
-        f"If you plug its disk into a Pi instead, name only that Pi in nodes; then {app} has no failover.",
+        f"Before picluster up, share it from {machine} over NFS or SMB, and mount it at {path} on each Pi of {app}.",
+        f"{app} then survives a Pi failure, but needs {machine} to stay on. This folder is not replicated or backed up.",
+        f"If you plug its disk into a Pi instead, list only that Pi in nodes; then {app} has no failover.",
         "To have it copied instead, add the app alone with --set shares=",
     )

@@ -68,7 +68,9 @@ def read_folders(
     folders = AppFolders(table, address, nodes, places, used_shares, writable_folders)
     if folders.node_folders and len(nodes) != 1:
         problem = f"each node would have different files in {folders.node_folders[0]}"
-        table.add("volumes", problem, "Name only the node that has them in nodes. If all mount it, add it to shares")
+        table.add(
+            "volumes", problem, "In nodes, list only the node that has the files. If all nodes mount it, add it to shares"
+        )
     return folders
 
 
@@ -85,12 +87,14 @@ def _place_folders(table: Table, volumes: Sequence[Volume]) -> dict[str, DataFol
             relative = place.removeprefix("/") if key == "volumes" else place
             if folder not in known_folders and not any(folder == volume.origin != "" for volume in volumes):
                 fix = suggest_option(folder, known_folders) if known_folders else "Delete it"
-                table.add(key, f"the Compose file mounts no folder {quote_value(folder)}", fix)
+                table.add(key, f"the Compose file does not mount the folder {quote_value(folder)}", fix)
             elif (key, place) == ("folders", ""):
                 continue
             elif not is_path(f"/{relative}") or {"", "."} & set(relative.split("/")):
                 table.add(
-                    key, f"{quote_value(place)} is not a name of a {key[:-1]}", "Write it without dots or slashes around it"
+                    key,
+                    f"{quote_value(place)} is not a valid {key[:-1]} name",
+                    "Remove any leading or trailing dots and slashes",
                 )
     places = {}
     for volume in volumes:
@@ -168,13 +172,13 @@ def check_candidates(app: AppFolders, expanded: Mapping[str, Any]) -> None:
     if isinstance(candidates, list | dict) and (other_nodes := [node for node in candidates if node not in app.nodes]):
         report = app.table.add if app.node_folders else app.table.warn
         fix = "Give the app an IP address of its own, or give that address the same nodes"
-        report("nodes", f"the address {app.address} can take it to {other_nodes[0]} too", fix)
+        report("nodes", f"the address {app.address} can also move it to {other_nodes[0]}", fix)
 
 
 def warn_of_single_node_folders(app: AppFolders) -> Iterator[tuple[Weight, str]]:
     """Yield a warning with its severity if the app runs on only one node, and uses a folder or share of that node."""
     if len(app.nodes) == 1 and (paths := [*app.node_folders, *app.shares]):
-        fix = "Mount that from a NAS on two Pis, name it in shares, and name both Pis in nodes"
+        fix = "Mount that folder from a NAS on two Pis, add it to shares, and list both Pis in nodes"
         yield Weight.LOSES_DATA, f"it runs only on {app.nodes[0]}, which has {paths[0]}. {fix}"
 
 
@@ -190,9 +194,9 @@ def warn_of_split_folders(table: Table, app: AppSource, earlier_apps: Sequence[A
         if folder.origin and other_folder.origin and folder.volume != other_folder.volume and is_within(place, outer):
             problem = f"{other.name} mounts {place} too, but each has its own files there"
             fix = (
-                "Name it in shares if it is on a NAS. "
-                f"Otherwise give both one address, and use volumes for {other_folder.volume}"
+                "Add it to shares if it is on a NAS. Otherwise give both one address, and use volumes for "
+                f"{other_folder.volume}"
             )
             table.warn("compose", problem, fix)
-            return None if other.folder == app.folder else (Weight.DOUBTFUL, f"{other.name} has other files in {place}")
+            return None if other.folder == app.folder else (Weight.DOUBTFUL, f"{other.name} has different files in {place}")
     return None

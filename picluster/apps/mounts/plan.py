@@ -143,23 +143,26 @@ class _Planner:
         self._plan.node = node or self._plan.node
         machine = node or (old_folders.machine.rpartition("@")[2] if is_local else "")
         if not machine:
-            explanation = f"is a share, since {reason}. Mount it on each of its Pis"
+            explanation = f"is a share because {reason}. Mount it on each of its Pis"
             return MountDecision(self._app.name, path, MountOutcome.LEFT, explanation, size_bytes, lost_files)
         if is_share and measure and measure.is_file:
             raise PiclusterError(
-                f"{source} has to stay, since {reason}, but a single file cannot be a share. Mount its folder"
+                f"{source} must stay in place because {reason}, but a single file cannot be a share. Mount its folder"
             )
         warnings = warn_of_staying_folder(self._app.name, path, machine, node) + lost_files
         if source in around_projects and not lost_files:
-            warnings += ("For migrated apps, it keeps only the old files.",)
-        explanation = f"stays on {machine}, since {reason}"
+            warnings += ("It will contain only the old files of migrated apps.",)
+        explanation = f"stays on {machine} because {reason}"
         return MountDecision(self._app.name, path, MountOutcome.LEFT, explanation, size_bytes, warnings)
 
     def _warn_of_copied_parts(self, source: str) -> Iterator[str]:
         """Yield a warning if earlier apps have taken parts of a staying folder into their volumes."""
         parts = (placed for placed in self._placed_folders if placed.place and placed.source)
         if apps := sorted({placed.app.name for placed in parts if is_within(placed.source, source)}):
-            yield f"It lacks what {join_with_and(apps)} will write into a volume. Use picluster backup for that."
+            yield (
+                f"It will miss new data from {join_with_and(apps)}, which goes to a volume. Use picluster backup for "
+                "that data."
+            )
 
     def _explain_leaving(self, volume: Volume, source: str, earlier: PlacedFolder | None) -> str:
         """Return why the folder stays where it is, or "" if it should be copied.
@@ -235,13 +238,13 @@ class _Planner:
                     f"it cannot share {source} with {other_apps}: {obstacle}. For a copy of its own, add --set address=…"
                 )
             decision = replace(
-                decision, warnings=(*warnings, f"Its files there differ from those of {other_apps}, since {obstacle}.")
+                decision, warnings=(*warnings, f"Its files there differ from those of {other_apps} because {obstacle}.")
             )
         elif other_apps:
             decision = replace(
                 decision,
                 outcome=MountOutcome.SHARED,
-                explanation=f"stays one folder with {other_apps}, so they move together",
+                explanation=f"is still shared with {other_apps}, so they move together",
             )
             if old_folders.machine and (
                 moved_apps := [placed.app.name for placed in earlier_folders if not placed.app.origin]
@@ -269,10 +272,12 @@ class _Planner:
 
     def _warn_of_private_copy(self, source: str) -> str:
         if machine := self._old_folders.machine:
-            return f"Files that you add on {machine} no longer arrive. To leave it there, add --set shares={source}"
+            return (
+                f"Files that you add on {machine} will no longer reach the app. To leave it there, add --set shares={source}"
+            )
         return (
-            "It becomes a private copy, which the app cannot write and no Pi fills. "
-            f"If each Pi mounts it from a NAS, add --set shares={source}"
+            "It becomes a private copy, which is read-only for the app and is never filled. If each Pi mounts it from "
+            f"a NAS, add --set shares={source}"
         )
 
     def _place_in_own_volume(self, volume: Volume, source: str) -> None:
@@ -321,7 +326,7 @@ class _Planner:
             if self._old_folders.machine and (
                 moved_apps := [placed.app.name for placed in inner_folders if not placed.app.origin]
             ):
-                return f"{moved_apps[0]} was migrated with a part of it. Export and remove that app, and add both together"
+                return f"{moved_apps[0]} was migrated with part of it. Export and remove that app, and add both together"
             affected = (
                 placed
                 for placed in self._placed_folders
@@ -374,8 +379,8 @@ class _Planner:
             and any(use.is_around_projects and use.path == source for use in uses)
         ):
             problem = (
-                f"it mounts {source}, which has whole projects such as {inner_projects[0]}, "
-                "and on the Pis each has its own volume"
+                f"it mounts {source}, which contains entire projects such as {inner_projects[0]}, but on the Pis each "
+                "has its own volume"
             )
             raise PiclusterError(
                 f"{problem}. Use picluster backup and picluster cp, or mount only the folders that it needs"
@@ -388,11 +393,11 @@ class _Planner:
         `source` is the folder's path on the old machine.
         """
         if self._old_folders.is_on_file_server(source):
-            yield "It is copied from a file server. To leave it there, name it in --set shares too."
+            yield "It is copied from a file server. To leave it there, add it to --set shares."
         uses = [use for use in self._old_folders.uses if paths_overlap(use.path, source)]
         for use in uses if any(use.is_written for use in uses) else ():
             if use.project != self._app.project and (use.is_around_projects or use.project not in self._old_folders.moving):
-                yield f"{use.container} mounts {use.path}, and will see only the old files."
+                yield f"{use.container} mounts {use.path} and will see only the old files."
 
     def _list_other_decisions(self) -> Iterator[MountDecision]:
         """Yield the decisions on the mounts that are no data folders of the Compose file: files, shares, sockets and system
@@ -415,7 +420,7 @@ class _Planner:
                         for use in self._old_folders.uses
                         if use.is_written and is_within(source, use.path) and use.project != self._app.project
                     )
-                    warnings = tuple(f"What {writer} writes there no longer arrives." for writer in writers)
+                    warnings = tuple(f"Files that {writer} writes there will no longer reach the app." for writer in writers)
                     yield MountDecision(name, source, MountOutcome.OWN, "is installed by picluster up", warnings=warnings)
                 elif mount and mount.path in service.shares:
                     yield MountDecision(

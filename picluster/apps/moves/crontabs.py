@@ -126,7 +126,7 @@ def offer_timers(
         try:
             container, command, keys = _convert_line(line, projects)
         except ValueError as error:
-            offer.notes.append(f"! {line.place} is not carried over, since {error}; {ADVICE}")
+            offer.notes.append(f"! {line.place} is not carried over because {error}; {ADVICE}")
             continue
         if app := app_names.get(container.id):
             name = _choose_timer_name(command, timer_names[app])
@@ -135,7 +135,7 @@ def offer_timers(
             offer.sections[app] = f"{offer.sections.get(app, '')}\n{section}"
             offer.notes.append(f"{line.place} becomes the timer {name} of {app}: {line.schedule}  {shlex.join(command)}")
     if offer.sections:
-        offer.notes.append("Such a line stays in its crontab, and fails there while Docker's container is stopped")
+        offer.notes.append("The original line stays in its crontab, and fails while the Docker container is stopped")
     return offer
 
 
@@ -147,13 +147,13 @@ def _list_docker_lines(files: Sequence[HostFile], notes: list[str]) -> Iterator[
             notes.append(f"! Without root, {name} could not be searched for docker exec; {ADVICE}")
         elif kind == "script":
             if USES_DOCKER.search(text):
-                notes.append(f"! {name} uses Docker, and is not carried over, since it is a script; {ADVICE}")
+                notes.append(f"! {name} uses Docker, but is not carried over because it is a script; {ADVICE}")
         elif kind != "unit":
             for line in parse_crontab(file):
                 if USES_DOCKER.search(line.command):
                     yield line
                 elif OWN_SCRIPT.search(line.command):
-                    notes.append(f"{line.place} runs a script, which stays there. If it uses docker exec, {ADVICE}")
+                    notes.append(f"{line.place} runs a script, which is not migrated. If it uses docker exec, {ADVICE}")
 
 
 def parse_crontab(file: HostFile) -> Iterator[CronLine]:
@@ -189,10 +189,10 @@ def _convert_line(line: CronLine, projects: Sequence[OldProject]) -> tuple[OldCo
     if container is None:
         raise ValueError(f"Docker has no container {name}")
     if not all("=" in pair for pair in options["--env"]):
-        raise ValueError("it passes on a variable of the crontab")
+        raise ValueError("it uses a crontab variable")
     variables = dict(pair.split("=", 1) for pair in options["--env"])
     if _contains_secret(command, container) or any(is_secret(*pair) for pair in variables.items()):
-        raise ValueError("it has a password, which does not belong in the inventory")
+        raise ValueError("it contains a password, which does not belong in the inventory")
     keys: dict[str, object] = {"schedule": line.schedule, "service": container.part, "command": command}
     keys |= {key: options[f"--{key}"][-1] for key in ("user", "workdir") if options[f"--{key}"]}
     return container, command, keys | ({"environment": variables} if variables else {})
@@ -229,7 +229,7 @@ def _split_command(line: CronLine) -> tuple[str, list[str]]:
         folder = posixpath.join(folder, _unquote(tokens[1][0], line.home))
         del tokens[:3]
     if any(token["operator"] for token in tokens):
-        raise ValueError("it also uses files or programs of that machine")
+        raise ValueError("it also uses files or programs on that machine")
     return folder, [_unquote(token[0], line.home) for token in tokens]
 
 
@@ -241,7 +241,7 @@ def _unquote(word: str, home: str) -> str:
     if home:
         word = re.sub(r"^(?:~|\$HOME|\$\{HOME\})(?=/|$)", lambda _: shlex.quote(home), word)
     if re.search(r"""[$`*?"'\\]|^~""", QUOTED.sub("_", word)):
-        raise ValueError("that machine's shell expands a part of it")
+        raise ValueError("that machine's shell expands part of it")
 
     def unquote_piece(piece: re.Match[str]) -> str:
         """Return the literal text of one quoted string or backslash escape."""
@@ -276,7 +276,7 @@ def _pop_options(arguments: list[str], short_names: Mapping[str, str]) -> dict[s
         option = argument.partition("=")[0] if argument.startswith("--") else argument[:2]
         name = next((name for name, short in short_names.items() if option in (name, short)), None)
         if name is None or not arguments:
-            raise ValueError(f"its option {option} has no counterpart")
+            raise ValueError(f"its option {option} has no equivalent")
         values[name].append(argument.removeprefix(option).removeprefix("=") or arguments.pop(0))
     return values
 
@@ -293,7 +293,7 @@ def _find_project(projects: Sequence[OldProject], folder: str, options: Mapping[
         folder = posixpath.normpath(posixpath.join(folder, folders[0]))
         matching = [project for project in projects if project.folder == folder]
     if len(matching) != 1:
-        raise ValueError("its Compose project is not clear")
+        raise ValueError("its Compose project is ambiguous")
     return matching[0]
 
 

@@ -96,7 +96,7 @@ def choose_copies(
             shared_sources := [match.pair.source for match in matches if paths_overlap(path, match.path_on_node)]
         ):
             raise PiclusterError(
-                f"{app} uses {shared_sources[0]} too, and would stay with Docker. Write from in [apps.{app}] too"
+                f"{app} also uses {shared_sources[0]}, but would stay with Docker. Set the from key in [apps.{app}] too"
             )
     missing_on_pis = [match for match in matches if not any(is_within(match.path_on_node, path) for path, _ in paths_in_use)]
     for match in missing_on_pis:
@@ -123,7 +123,7 @@ def choose_export_copies(
     for path, app in _list_paths_in_use(inventory, moving):
         if shared_sources := [match.pair.source for match in matches if paths_overlap(path, match.path_on_node)]:
             raise PiclusterError(
-                f"{app} uses {shared_sources[0]} too, and would stay on the Pis. Export it in the same command"
+                f"{app} also uses {shared_sources[0]}, but would stay on the Pis. Export it in the same command"
             )
     pairs = _group_pairs_by_volume(
         [match for match in matches if match.is_written or match.pair.source not in filled], matches
@@ -131,13 +131,15 @@ def choose_export_copies(
     replaced_sources = [pair.source for volume_pairs in pairs.values() for pair in volume_pairs]
     for inner, outer in permutations(replaced_sources, 2):
         if is_within(inner, outer):
-            raise PiclusterError(f"the Pis have two versions of {inner}. Give one of them another path in its Compose file")
+            raise PiclusterError(
+                f"the Pis have two versions of {inner}. Give one of them a different path in its Compose file"
+            )
     untouched_sources = {
         match.pair.source
         for match in matches
         if not any(paths_overlap(match.pair.source, path) for path in replaced_sources)
     }
-    notes = [f"{source} is only read, so it is not replaced" for source in sorted(untouched_sources)]
+    notes = [f"{source} is mounted read-only, so it is not replaced" for source in sorted(untouched_sources)]
     project_folders = [real_paths.get(project.folder, project.folder) for _, project in moving]
     for container in (container for project in projects for container in project.containers if container.is_running):
         for mount in list_data_mounts(container):
@@ -146,8 +148,8 @@ def choose_export_copies(
                 any(folder.startswith(f"{source}/") for folder in project_folders) and source not in replaced_sources
             )
             if mount.is_written and not is_around_app and any(paths_overlap(source, path) for path in replaced_sources):
-                problem = f"{container.name} writes to {source} too, and the files of the Pis would replace its own"
-                raise PiclusterError(f"{problem}. To have those set aside, run docker stop {container.name} there first")
+                problem = f"{container.name} also writes to {source}, and the files from the Pis would replace its own"
+                raise PiclusterError(f"{problem}. To set its files aside, run docker stop {container.name} there first")
             if any(is_within(source, path) for path in replaced_sources):
                 notes.append(f"! {container.name} may see the old {source} until you run docker restart {container.name}")
     return ExportCopies(pairs, notes)
@@ -174,7 +176,7 @@ def _match_apps(inventory: Inventory, moving: MovingApps, real_paths: Mapping[st
     for app, project in moving:
         for part, service in find_parts_with_data(inventory, app).items():
             if (container := project.container_of(part)) is None:
-                fix = f'Run docker compose create there. If it has no data, write without = ["{part}"] in [apps.{app.name}]'
+                fix = f'Run docker compose create there. If it has no data, set without = ["{part}"] in [apps.{app.name}]'
                 raise PiclusterError(f"Docker has no container for {part}, so its data is unknown. {fix}")
             matches += _match_mounts(service, container, real_paths)
     sources: dict[str, str] = {}
@@ -206,10 +208,10 @@ def _match_mounts(service: Service, container: OldContainer, real_paths: Mapping
             continue
         if docker_mount.mounted_from:
             problem = (
-                f"Docker mounts {docker_mount.target} of {container.name} from {docker_mount.mounted_from}, "
-                "and only while that runs"
+                f"Docker mounts {docker_mount.target} of {container.name} from {docker_mount.mounted_from} only while "
+                "the container is running"
             )
-            fix = "Mount it on that machine, name the folder in both Compose files, and run docker compose up -d there"
+            fix = "Mount it on that machine, specify the folder in both Compose files, and run docker compose up -d there"
             raise PiclusterError(f"{problem}, so its data cannot be copied. {fix}")
         folder = (mount.source + docker_mount.target.removeprefix(mount.target)).removeprefix(volume.path).strip("/")
         source = posixpath.normpath(real_paths.get(docker_mount.source, docker_mount.source))
@@ -226,8 +228,8 @@ def _group_pairs_by_volume(
     pairs_by_volume: dict[Volume, list[FolderPair]] = {}
     for match in sorted(chosen, key=lambda match: match.pair):
         if not match.volume.is_copied:
-            problem = f"{match.pair.source} belongs to the volume {match.volume.name}, which has no copies"
-            raise PiclusterError(f'{problem}. Give it keep = "60 s", and run picluster up first')
+            problem = f"{match.pair.source} belongs to the volume {match.volume.name}, which is not replicated"
+            raise PiclusterError(f'{problem}. Set keep = "60 s" on it and run picluster up first')
         pairs = pairs_by_volume.setdefault(match.volume, [])
         if not any(_includes(outer, match.pair) for outer in pairs):
             volume_pairs = [other.pair for other in matches if other.volume == match.volume]

@@ -31,7 +31,7 @@ COPYING_PROGRAMS = ("tar", "rsync", "restic", "borg", "rclone", "cp", "zip", "ko
 class Harm(enum.Enum):
     """What a line does after a move, the worst first."""
 
-    OVERWRITES = "would write an empty file in place of a dump or other output of {}"
+    OVERWRITES = "would replace a dump or other output of {} with an empty file"
     STARTS = "would start {} under Docker"
     DELETES = "would delete the old containers of {}"
     USES_OLD_FILES = "would use the old files of {}, which no longer change"
@@ -65,10 +65,10 @@ class LeftoverLine:
         if self.harm is Harm.USES_OLD_FILES:
             return "For a backup, see picluster docs backup"
         if self.line.file.kind == "script" and self.harm is Harm.OVERWRITES:
-            return "Take the dump out of that script before it runs again. For a new one, see picluster docs backup"
+            return "Remove the dump from that script before it runs again. For a replacement, see picluster docs backup"
         if self.line.file.kind == "script":
-            return "Take the app out of that script"
-        return "Comment it out" if self.can_be_commented else "Take the app out of that line"
+            return "Remove the app from that script"
+        return "Comment it out" if self.can_be_commented else "Remove the app from that line"
 
 
 @frozen_dataclass

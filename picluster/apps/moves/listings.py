@@ -73,7 +73,7 @@ def read_listing(lines: Sequence[str], path: str, without: Collection[str] = (),
     except (ValueError, zlib.error):
         raise PiclusterError(f"{path} cannot be listed: {' '.join(lines)[-200:]}") from None
     if exit_code != b"0" and is_strict:
-        raise PiclusterError(f"not all of {path} can be read. Log in as root, or as a user who may use sudo")
+        raise PiclusterError(f"some files in {path} cannot be read. Log in as root, or as a user with sudo access")
     skipped_prefixes = tuple(f"{inner}/".encode(errors="surrogateescape") for inner in without)
     first_names: dict[bytes, bytes] = {}
     listing = {}
@@ -157,4 +157,4 @@ def check_copy(path: str, source: Listing, copy: Listing, *, tolerance_s: int = 
         is_equal = source.get(name) == copy.get(name)
         if not is_equal or (entry.kind == b"f" and abs(float(entry.modified) - float(copy[name].modified)) > tolerance_s):
             problem = f"the copy of {path} differs in {name.decode(errors='replace') or '.'}"
-            raise PiclusterError(f"{problem}. If another program writes there, stop that")
+            raise PiclusterError(f"{problem}. If another program writes there, stop it")

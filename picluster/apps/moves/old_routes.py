@@ -15,7 +15,7 @@ from picluster.apps.routes.traefik_settings import Traefik
 from picluster.core.model.inventory import Inventory
 from picluster.inventory.images.known_images import program_of
 
-NO_TRAEFIK = Traefik("Docker has no Traefik container, whose settings may have a login")
+NO_TRAEFIK = Traefik("Traefik's settings may require a login, and its container was not found")
 HARMLESS_FOR_NGINX = re.compile(
     r".*/docker\.sock|/etc/(?:nginx/(?:certs|dhparam)|localtime|timezone)|/usr/share/nginx/html|/var/log/nginx"
 )
@@ -59,7 +59,7 @@ def find_reason_to_keep_proxy(
     Docker host's address, serve only to read Traefik's settings.
     """
     if proxy.inspected["HostConfig"].get("AutoRemove") or "com.docker.swarm.task.id" in proxy.labels:
-        return "Docker would delete or replace it at a stop, so there would be no way back"
+        return "Docker would delete or replace it when it stops, so the migration could not be undone"
     if program_of(proxy.image) == "traefik":
         objection = read_traefik(proxy, partial(read_files, proxy.id), machine_address).objection
     else:
@@ -105,9 +105,9 @@ def _find_caddy_objection(containers: Sequence[OldContainer]) -> str:
     """Return why routes from Caddy's labels may have a login that the labels do not show, or an empty string."""
     proxies = [container for container in containers if "docker-proxy" in container.settings.splitlines()]
     if not proxies:
-        return "Docker has no container of caddy-docker-proxy, whose settings may have a login"
+        return "caddy-docker-proxy's settings may require a login, and its container was not found"
     if any(re.search("caddyfile[-_]path", proxy.settings, re.IGNORECASE) for proxy in proxies):
-        return "Caddy may have a login for it in its Caddyfile"
+        return "Caddy may require a login for it in its Caddyfile"
     return ""
 
 
@@ -115,4 +115,4 @@ def _find_nginx_objection(containers: Sequence[OldContainer]) -> str:
     """Return why the routes of nginx-proxy may have a login that cannot be seen here, or an empty string."""
     proxies = [container for container in containers if program_of(container.image) == "nginx-proxy"]
     is_plain = all(HARMLESS_FOR_NGINX.fullmatch(mount.target) for proxy in proxies for mount in proxy.mounts)
-    return "" if proxies and is_plain else "nginx-proxy may have a login for it in its own files"
+    return "" if proxies and is_plain else "nginx-proxy may require a login for it in its own files"

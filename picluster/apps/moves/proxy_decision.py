@@ -108,10 +108,11 @@ class ProxyDecision:
             return
         if self.frees_ports:
             yield (
-                f"  {self.proxy_names} is retired with its last route, and the sites then answer at {self._address_text} too"
+                f"  {self.proxy_names} is retired with its last route, and the sites then also respond at "
+                f"{self._address_text}"
             )
         elif keys := [site.key for site in self._list_sites_of(self.moving.values())]:
-            reason = f", since {self.find_reason_to_stay()}" if self.has_door else ""
+            reason = f" because {self.find_reason_to_stay()}" if self.has_door else ""
             yield f"! {self.proxy_names} keeps its ports on {self.machine}{reason}"
             yield self._advise_on_dns(keys)
 
@@ -131,13 +132,14 @@ class ProxyDecision:
         for site in exported_sites:
             if is_serving and site.key in routed_keys:
                 yield (
-                    f"  {self.proxy_names} has the route {site.key} at {self._address_text}. "
-                    f"At {sites_address} that site no longer answers"
+                    f"  {self.proxy_names} serves {site.key} at {self._address_text}. That site no longer responds at "
+                    f"{sites_address}"
                 )
             else:
                 yield (
-                    f"! {site.key} is unreachable: no proxy on {self.machine} has a route for it. Publish its port there, "
-                    f'and replace service and port by to = "{self.address or "ADDRESS"}:PORT" in [sites."{site.key}"]'
+                    f"! {site.key} is unreachable: no proxy on {self.machine} has a route for it. Publish its port "
+                    f'there, and replace service and port with to = "{self.address or "ADDRESS"}:PORT" in '
+                    f'[sites."{site.key}"]'
                 )
         if has_returned:
             yield from self._advise_on_other_sites()
@@ -173,8 +175,8 @@ class ProxyDecision:
         """
         sites_address = find_sites_address(self.inventory)
         return (
-            f"! {join_with_and(site_keys)} will answer at {sites_address}, and not at {self._address_text}. "
-            "Change that in your home's DNS"
+            f"! {join_with_and(site_keys)} will be served at {sites_address}, not at {self._address_text}. Update your "
+            "local DNS"
         )
 
     def _get_open_sites(self) -> dict[str, Site]:

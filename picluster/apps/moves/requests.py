@@ -179,7 +179,7 @@ class PackFolder(VolumeCommand[None]):
     def read(self, reply: Reply) -> None:
         """Raise ProvisionError if the command failed. The archive itself has already been streamed to the caller."""
         if reply.code:
-            raise ProvisionError(f"not all of {self.volume.path}/{self.folder} can be read. See picluster doctor")
+            raise ProvisionError(f"some files in {self.volume.path}/{self.folder} cannot be read. See picluster doctor")
 
 
 def _build_script_command(volume: Volume, script: str, *arguments: str) -> str:

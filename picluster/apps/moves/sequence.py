@@ -151,8 +151,8 @@ class _Move:
         not asked.
         """
         if findings and not self.owner.accepts(findings, has_moved=has_moved):
-            heading = "it did not answer as before" if has_moved else "the move cannot be proved"
-            raise PiclusterError("\n".join([heading, *findings, "To accept that, add --accept-differences"]))
+            heading = "it did not respond as before" if has_moved else "the move cannot be verified"
+            raise PiclusterError("\n".join([heading, *findings, "To accept this, add --accept-differences"]))
         return bool(findings)
 
     def _offer_undo(self, heading: str, failures: Sequence[str]) -> None:
@@ -165,10 +165,10 @@ class _Move:
             return
         if not self.owner.agrees_to_go_back(failures):
             raise UnfinishedMoveError(
-                "\n".join([heading, *failures, "Without --yes you are asked whether to undo the move"])
+                "\n".join([heading, *failures, "To be asked whether to undo the move, run again without --yes"])
             )
         self._undo_after_failure(failures[0], has_switched=True)
-        _raise_on_failures(f"{heading}, and runs where it was", failures)
+        _raise_on_failures(f"{heading}, so the move was undone", failures)
 
     def _undo_after_failure(self, cause: object, *, has_switched: bool) -> None:
         """Undo the move. If that fails too, raise UnfinishedMoveError with both `cause` and the new error.
@@ -178,7 +178,7 @@ class _Move:
         try:
             self._undo(has_switched=has_switched)
         except PiclusterError as error:
-            raise UnfinishedMoveError(f"{cause}\nThe way back has failed: {error}".lstrip()) from error
+            raise UnfinishedMoveError(f"{cause}\nThe rollback failed: {error}".lstrip()) from error
 
     def _undo(self, *, has_switched: bool) -> None:
         """Give the apps back to the old side. With `has_switched` the new side may have started them."""
@@ -207,7 +207,7 @@ class MoveIn(_Move):
         if place is AppPlace.UNPROVED_HERE:
             self.docker.stop()  # the owner may have started it meanwhile
             self.pis.mark(AppPlace.UNPROVED_HERE)
-            self._offer_undo("it does not answer on the Pis", self.pis.await_answer())
+            self._offer_undo("it does not respond on the Pis", self.pis.await_answer())
         if place is not None and place.admits_start:
             self._finish()
             return Ending.RESUMED
@@ -234,7 +234,7 @@ class MoveIn(_Move):
             self.docker.check_stopped()
             has_switched = True
             self.pis.mark(AppPlace.UNPROVED_HERE)
-            _raise_on_failures("it did not answer on the Pis", self.pis.await_answer())
+            _raise_on_failures("it did not respond on the Pis", self.pis.await_answer())
             has_differences = self._require_consent(self.proof.observe_after(), has_moved=True)
             self.docker.check_stopped()
         except (Exception, KeyboardInterrupt) as error:
@@ -288,7 +288,7 @@ class Export(_Move):
         if place is AppPlace.LEAVING:
             self._undo_after_failure("an earlier run was interrupted", has_switched=True)
         elif place is not None and not place.admits_start:
-            raise UnfinishedMoveError("the Pis do not have it. See picluster ps")
+            raise UnfinishedMoveError("it is not on the Pis. See picluster ps")
         return None
 
     def run(self) -> Ending:
@@ -353,7 +353,7 @@ class Export(_Move):
         self.docker.block_starts()
         failures = self.pis.await_answer()
         self.delivery.take_data_back()
-        _raise_on_failures("it does not answer on the Pis", failures)
+        _raise_on_failures("it does not respond on the Pis", failures)
 
 
 def _raise_on_failures(heading: str, failures: Sequence[str]) -> None:

@@ -43,7 +43,7 @@ def read_traefik(container: OldContainer, read_files: ReadFiles, machine_address
         settings = {tuple(map(str.lower, key)): value for key, value in _read_start_settings(container, read_files).items()}
         route_files = tuple(_read_route_files(settings, container.working_folder, read_files))
     except PiclusterError as error:
-        return Traefik(f"Traefik's settings may have a login, and cannot be read ({error})")
+        return Traefik(f"Traefik's settings may require a login, and cannot be read ({error})")
     providers = {name: options for name, options in group_options(settings, "providers").items() if options != {"": "false"}}
     version = (
         container.labels.get("org.opencontainers.image.version") or container.image.partition("@")[0].rpartition(":")[2]
@@ -68,9 +68,9 @@ def _find_objection(providers: set[str], route_files: Sequence[Settings]) -> str
     if unknown_providers := providers - KNOWN_PROVIDERS:
         return f"Traefik may get a login for it from its provider {min(unknown_providers)}"
     if not providers:  # with these settings it would have no routes, so it has others
-        return "Traefik's settings may have a login, and were not found"
+        return "Traefik's settings may require a login, and were not found"
     if any("clientauth" in map(str.lower, key) for file in route_files for key in file):
-        return "Traefik may ask its visitors for a certificate"
+        return "Traefik may require client certificates"
     return ""
 
 
@@ -113,7 +113,7 @@ def _read_start_settings(container: OldContainer, read_files: ReadFiles) -> Sett
         else:
             variables[key] = value
     if "traefik.c" in arguments:
-        raise PiclusterError("a shell starts it")
+        raise PiclusterError("it is started by a shell")
     if path := arguments.get("traefik.configfile"):
         files = _read_named_files(path, container.working_folder, read_files)
         return _parse_file(path, next(iter(files.values())))
@@ -147,7 +147,7 @@ def _read_named_files(path: str, working_folder: str, read_files: ReadFiles) -> 
     """
     files = read_files(posixpath.normpath(posixpath.join(working_folder, path)))
     if not files:
-        raise PiclusterError(f"Docker shows no file at {path}")
+        raise PiclusterError(f"Docker finds no file at {path}")
     return files
 
 

@@ -31,14 +31,14 @@ STICKS = {
 NAME = r"[A-Za-z0-9-]{1,63}(?:\.[A-Za-z0-9-]{1,63})*"
 ANSWER_PATTERNS = {
     "domain": (re.compile(NAME.replace("A-Z", "")), "domain"),
-    HOST: (re.compile(NAME), "address or name of a machine"),
+    HOST: (re.compile(NAME), "host name or address"),
     WORD: (re.compile(r"[A-Za-z0-9._@-]+"), "name"),
     "serial port": (
         re.compile(rf"/dev/serial/by-id/[A-Za-z0-9.,:_+-]+|tcp://{NAME}:\d{{1,5}}"),
-        "path below /dev/serial/by-id, and no tcp://ADDRESS:PORT",
+        "path under /dev/serial/by-id or a tcp://ADDRESS:PORT",
     ),
     ADAPTER: (re.compile("|".join((*STICKS, "ezsp", "zoh"))), "type of Zigbee adapter"),
-    RANGE: (re.compile(r"[\d.]{7,15}-[\d.]{7,15}"), "range of addresses, FIRST-LAST"),
+    RANGE: (re.compile(r"[\d.]{7,15}-[\d.]{7,15}"), "range of addresses (FIRST-LAST)"),
     ZONE: (TIME_ZONE, "time zone"),
 }
 """The kinds of answers that are one word, each with its pattern and its noun for messages."""
@@ -71,19 +71,19 @@ class RecipeQuestion:
         """Return what is wrong with the answer, or "" if it is valid. `nodes` are those that may be chosen."""
         entries = answer.replace(",", " ").split()
         if not (answer if self.kind == PASSWORD else entries):
-            return "an answer is needed"
+            return "an answer is required"
         if self.kind == PASSWORD:
             return "" if answer.isprintable() else "a password must be one line without control characters"
         if self.kind in (NODE, NODES):
             if self.kind == NODE and len(entries) > 1:
                 return "one node is needed"
             invalid_entry = next((entry for entry in entries if entry not in nodes), None)
-            return "" if invalid_entry is None else f"{invalid_entry!r} is none of {', '.join(nodes)}"
+            return "" if invalid_entry is None else f"{invalid_entry!r} is not one of {', '.join(nodes)}"
         if self.kind in ANSWER_PATTERNS:
             pattern, noun = ANSWER_PATTERNS[self.kind]
             if self.kind == HOST and _is_ip_address(answer):
                 return ""
-            example = f"; write one such as {self.proposal}" if self.proposal else ""
+            example = f"; try {self.proposal}" if self.proposal else ""
             return (
                 ""
                 if pattern.fullmatch(answer)

@@ -120,10 +120,10 @@ def parse_service_recipe(text: str, source: str, read_program: Callable[[str], s
         secrets = {**table.get("secrets", {})}
         earlier = frozenset(table.get("earlier", ()))
     except (ValueError, LookupError, TypeError, AttributeError) as error:
-        raise _make_recipe_error(source, f"this is not a recipe for a service: {error}") from None
+        raise _make_recipe_error(source, f"this is not a service recipe: {error}") from None
     if not all(isinstance(value, str) for value in (*texts, *files.values(), *programs.values(), *secrets.values())):
         raise _make_recipe_error(
-            source, "this is not a recipe for a service: title, inventory, then, files and secrets must be strings"
+            source, "this is not a service recipe: title, inventory, then, files and secrets must be strings"
         )
     for question in questions:
         if invalid_names := [name for name, value in asdict(question).items() if not isinstance(value, str)]:
@@ -157,11 +157,13 @@ def _find_recipe_problem(recipe: ServiceRecipe) -> str:
     for index, question in enumerate(recipe.questions):
         earlier_names = [other.name for other in recipe.questions[:index] if other.kind != PASSWORD]
         if question.when and (question.kind == PASSWORD or str(question.when).partition("=")[0] not in earlier_names):
-            return f"when of {question.name} has to begin with the name of an earlier question; passwords cannot have it"
+            return (
+                f"the when key of {question.name} must start with the name of an earlier question; passwords cannot have it"
+            )
     if exposed_secrets := {
         name for text in public_texts for name, _ in PLACEHOLDER.findall(text) if kinds.get(name) == PASSWORD
     }:
-        return f"{min(exposed_secrets)} is a secret, which only [secrets] may have"
+        return f"{min(exposed_secrets)} is a secret, so it is allowed only in [secrets]"
     password_files = [question.secret for question in recipe.questions if question.kind == PASSWORD]
     if invalid_names := [name for name in (*recipe.secrets, *password_files) if not SECRET.fullmatch(name)]:
         return f"{invalid_names[0]!r} is not the name of a file in the cluster's secrets"
@@ -179,7 +181,7 @@ def refuse_existing(inventory: Inventory, recipe: ServiceRecipe, source: str) ->
     names |= {floating.name for floating in inventory.configuration.addresses}
     if recipe.key in names:
         raise PiclusterError(
-            f"{source} has {recipe.key} already: change it there, or run picluster services renew {recipe.key}"
+            f"{source} already has {recipe.key}: change it there, or run picluster services renew {recipe.key}"
         )
 
 
@@ -224,4 +226,4 @@ def _is_shell_variable(match: re.Match[str], questions: Collection[str]) -> bool
 
 def _make_recipe_error(source: str, problem: str) -> InventoryError:
     """Return an InventoryError about the recipe file `source`, which points to a recipe that works."""
-    return InventoryError([Mistake(source, None, "", problem, "inventory/services/dns.toml is one that works")])
+    return InventoryError([Mistake(source, None, "", problem, "For a working example, see inventory/services/dns.toml")])

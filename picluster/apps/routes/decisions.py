@@ -62,18 +62,18 @@ class RouteDecision:
         """Return a sentence that says which site the route becomes and with which guards, or why it becomes none."""
         access = self.route.access
         if self.outcome is RouteOutcome.CLOSED:
-            return f"{self.route.key} cannot become a site, since {access.objection}"
+            return f"{self.route.key} cannot become a site because {access.objection}"
         if self.outcome is RouteOutcome.STRANDED:
-            return f"{self.route.key} points to the old machine, and stops working after the migration"
+            return f"{self.route.key} points to the old machine and will stop working after the migration"
         if self.outcome is RouteOutcome.EXISTS:
-            return f"{self.route.key} is a site already, and stays as it is"
+            return f"{self.route.key} is already a site and is unchanged"
         sentence = f"{self.route.key} becomes a site for {self.destination}"
         if self.outcome is RouteOutcome.STAYS:
             sentence += ", which stays where it is"
         if access.login:
             sentence += ", with its login" if access.login.hashes else f", with your list of users {access.login.name}"
         if access.is_https_only:
-            sentence += ", only by HTTPS"
+            sentence += ", HTTPS only"
         if access.allow is not None:
             sentence += f", only from {' and '.join(access.format_allow()) or 'no address'}"
         if self.outcome is RouteOutcome.STAYS and (access.login or access.allow is not None):
@@ -99,11 +99,11 @@ def describe_route_decisions(decisions: Sequence[RouteDecision]) -> Iterator[str
     for decision in sorted(decisions, key=lambda decision: decision.route.key):
         yield f"{'!' if decision.outcome in (RouteOutcome.CLOSED, RouteOutcome.STRANDED) else ' '} {decision.describe()}"
         for user, file in decision.password_files:
-            yield f"!   HAProxy cannot check the hash of {user}, who gets the new password in {file}"
-            yield "    To keep the old password, write it into that file before picluster up"
+            yield f"!   HAProxy cannot check the password hash of {user}, whose new password is in {file}"
+            yield "    To keep the old password, put it in that file before picluster up"
         for user in decision.locked_users:
             command = format_password_command(user, decision.route.key)
-            yield f"!   HAProxy cannot use the hash of {user}, who is locked out. After picluster up, run: {command}"
+            yield f"!   HAProxy cannot use the password hash of {user}, who is locked out. After picluster up, run {command}"
 
 
 def qualify_verdict(verdict: str, decisions: Sequence[RouteDecision]) -> str:

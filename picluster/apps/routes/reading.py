@@ -17,7 +17,7 @@ def read_routes(
     *,
     machine_address: str = "",
     caddy_objection: str = "",
-    nginx_objection: str = "nginx-proxy may have a login for it in its own files",
+    nginx_objection: str = "nginx-proxy may require a login for it in its own files",
 ) -> list[Route]:
     """Return one route for each host name and path that Traefik, Caddy or nginx-proxy serves for these containers.
 
@@ -33,6 +33,6 @@ def read_routes(
     routes_by_key: dict[str, list[Route]] = {}
     for route in routes:
         routes_by_key.setdefault(route.key, []).append(
-            route if DOMAIN.fullmatch(route.name) else route.close("that is not a host name")
+            route if DOMAIN.fullmatch(route.name) else route.close("it is not a valid host name")
         )
     return [merge_routes(alternatives) for alternatives in routes_by_key.values()]

@@ -65,7 +65,7 @@ class Middlewares:
         if not definitions:
             if REDIRECT_NAME.fullmatch(name.lower()) and not self.traefik.is_known:
                 return Access(redirects_to_https=True)
-            return Access(objection=f"{title} may be a login, and its definition was not found")
+            return Access(objection=f"{title} may require a login, and its definition was not found")
         kinds = {key.partition(".")[0] for key in definitions[0]}
         if len(kinds) > 1 or any(other != definitions[0] for other in definitions):
             return Access(objection=f"{title} has several definitions")
@@ -74,7 +74,7 @@ class Middlewares:
         try:
             return self._convert_middleware(name, provider, kind, options)
         except PiclusterError as error:
-            return Access(objection=f"{title} ({kind}) may keep visitors out, and {error}")
+            return Access(objection=f"{title} ({kind}) may restrict access, and {error}")
 
     def _convert_middleware(self, name: str, provider: str, kind: str, options: Options) -> Access:
         """Return the access rules of a chain, a login, a list of allowed addresses or a redirect to HTTPS.
@@ -94,13 +94,13 @@ class Middlewares:
             case "redirectscheme" if options.get("scheme") == "https":
                 return Access(redirects_to_https=True)
             case "redirectregex" | "replacepathregex" if WELL_KNOWN_PATHS.fullmatch(options.get("regex", "")):
-                return Access(lost_effects=(f"the middleware {name}, by which clients find services at /.well-known",))
+                return Access(lost_effects=(f"the middleware {name}, which clients use to find services at /.well-known",))
             case "headers":
                 _refuse_unknown_options(options, *filter(HARMLESS_HEADER_OPTION.fullmatch, options))
             case "compress" | "buffering" | "retry":
                 pass
             case _:
-                raise PiclusterError("sites have nothing like it")
+                raise PiclusterError("sites have no equivalent")
         return Access(lost_effects=(f"the middleware {name} ({kind})",))
 
     def _read_basic_auth(self, name: str, options: Options) -> Access:
@@ -115,7 +115,7 @@ class Middlewares:
             is_unknown = find_hash_problem(password_hash) and not needs_password_file(password_hash)
             if is_unknown or SHA_CRYPT.fullmatch(password_hash):  # Traefik accepts no SHA-crypt
                 hashes[user] = LOCKED
-        lost_effects = ("hiding the login from the program",) if has_option(options, "removeheader") else ()
+        lost_effects = ("hiding the login from the app",) if has_option(options, "removeheader") else ()
         return Access(Login(name, hashes), lost_effects=lost_effects)
 
 
@@ -124,14 +124,14 @@ def _read_ip_allow_list(options: Options) -> Access:
     _refuse_unknown_options(options, "sourcerange", "rejectstatuscode")
     entries = split_list(options.get("sourcerange", ""))
     if not entries or not all(re.fullmatch(r"[0-9a-fA-F.:]+(?:/[0-9]+)?", entry) for entry in entries):
-        raise PiclusterError("its addresses are not understood")
+        raise PiclusterError("its addresses cannot be parsed")
     try:
         return Access(allow=tuple(dict.fromkeys(ipaddress.ip_network(entry, strict=False) for entry in entries)))
     except ValueError:
-        raise PiclusterError("its addresses are not understood") from None
+        raise PiclusterError("its addresses cannot be parsed") from None
 
 
 def _refuse_unknown_options(options: Options, *known_options: str) -> None:
     """Raise PiclusterError if there is an option that is neither one of `known_options` nor below one."""
     if unknown := find_unknown_option(options, *known_options):
-        raise PiclusterError(f"sites lack its option {unknown}")
+        raise PiclusterError(f"sites do not support its option {unknown}")

@@ -150,7 +150,7 @@ class RouterReader:
         """Return why the router cannot become a site, or "". The reasons are an unknown option or label, conflicting
         definitions, undefined TLS options, and constraints on Traefik's containers."""
         if unknown := find_unknown_option(options, *ROUTER_OPTIONS):
-            return f"sites lack the option {unknown} of the router {name}"
+            return f"sites do not support the option {unknown} of the router {name}"
         if any(other != options for _, other in self._routers.get(f"{name}@{source.provider}", ())):
             return f"the router {name} has several definitions"
         tls_options = options.get("tls.options", "default")
@@ -158,7 +158,7 @@ class RouterReader:
             f"{key}@file" for file in self._traefik.route_files for key in group_options(file, "tls", "options")
         }
         if tls_options != "default" and qualify_name(tls_options, source.provider) not in defined_tls_options:
-            return f"the TLS options {tls_options} may ask for a certificate"
+            return f"the TLS options {tls_options} may require a client certificate"
         if source.container and self._traefik.docker_options.get("constraints"):
             return "Traefik has constraints on the containers that it serves"
         return _find_label_objection(source)
@@ -166,7 +166,7 @@ class RouterReader:
     def _read_service(self, name: str, source: _Source) -> Route:
         """Return a nameless route to the target of a Traefik service. It has an objection if no site can lead there."""
         if name.endswith("@internal"):
-            return Route("", is_internal=True).close("it is a page of Traefik itself")
+            return Route("", is_internal=True).close("it is one of Traefik's own pages")
         if not name and source.container and len(services := source.find_definitions("services")) == 1:
             [name] = services
         routes = []
@@ -181,7 +181,7 @@ class RouterReader:
                 continue
             projects = [target.container.project] if isinstance(target, ContainerTarget) else []
             routes.append(replace(route, target=target, projects=frozenset(projects)))
-        objection = f"its service {name} was not found" if name else "it does not name its service"
+        objection = f"its service {name} was not found" if name else "it does not specify its service"
         return merge_routes(routes) if routes else Route("", projects=source.projects).close(objection)
 
 
@@ -192,9 +192,9 @@ def _list_tcp_and_udp_routers(source: _Source) -> Iterator[Router]:
         ports = " or ".join(options[PORT] for options in services.values() if PORT in options)
         published = source.container.published if source.container else ()
         open_ports = {str(port.inside) for port in published if port.protocol == protocol and port.number and not port.at}
-        objection = f"only routes for HTTP become sites. Publish {f'port {ports}' if ports else 'its port'} instead"
+        objection = f"only HTTP routes become sites. Publish {f'port {ports}' if ports else 'its port'} instead"
         if source.container is None:
-            objection = "only routes for HTTP become sites. A site with listen can forward plain TCP"
+            objection = "only HTTP routes become sites. A site with listen can forward plain TCP"
         for name, options in group_options(source.settings, protocol, "routers").items():
             title = f"the {protocol.upper()} router {name} of {source.container.name if source.container else 'a file'}"
             entry_points = tuple(split_list(options.get("entrypoints", "").lower()))
@@ -211,10 +211,10 @@ def _find_label_objection(source: _Source) -> str:
     """
     for label in map(".".join, source.settings if source.container else ()):
         if label.lower().startswith(("http", "tcp", "udp", "frontend")) and not KNOWN_LABEL.fullmatch(label):
-            return f"the label traefik.{label} is not understood"
+            return f"the label traefik.{label} is not recognised"
     for name, options in source.find_definitions("routers").items() if source.container else ():
         if unknown := find_unknown_option(options, *ROUTER_OPTIONS):
-            return f"sites lack the option {unknown} of the router {name}"
+            return f"sites do not support the option {unknown} of the router {name}"
     return ""
 
 

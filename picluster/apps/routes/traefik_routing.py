@@ -61,7 +61,7 @@ def read_traefik_routes(
     for router in routers:
         is_nameless = not router.matches or any(ANY_HOST in match.host for match in router.matches)
         if is_nameless and not router.is_needless and (router.has_tls or not router.route.access.redirects_to_https):
-            routes.append(router.route.close("its rule is for any name, and a site has one"))
+            routes.append(router.route.close("its rule matches any host name, but a site needs a specific one"))
     objection = next((traefik.objection for traefik in traefiks if traefik.objection), "")
     return [route.close(objection) for route in routes]
 
@@ -78,7 +78,9 @@ def _build_tables(traefik: Traefik, routers: Sequence[Router], reader: RouterRea
     for entry in entry_points:
         access = reader.middlewares.read_list(entry.options.get("http.middlewares", ""), "internal")
         if unknown := find_unknown_option(entry.options, *ENTRY_POINT_OPTIONS):
-            access = access.combine(Access(objection=f"sites lack the option {unknown} of the entry point {entry.name}"))
+            access = access.combine(
+                Access(objection=f"sites do not support the option {unknown} of the entry point {entry.name}")
+            )
         access = access.combine(Access(redirects_to_https=has_option(entry.options, "http.redirections")))
         entry_routers = [
             replace(router, route=replace(router.route, access=access.combine(router.route.access)))
@@ -91,7 +93,7 @@ def _build_tables(traefik: Traefik, routers: Sequence[Router], reader: RouterRea
         if not has_tls:
             entry_routers = [router for router in entry_routers if not router.has_tls]
             if any(router.protocol == "tcp" for router in entry_routers):
-                obstacle = f"a TCP router takes the connections of its entry point {entry.name}"
+                obstacle = f"a TCP router handles the connections on its entry point {entry.name}"
             is_https = None
             if traefik.is_known or PLAIN_ENTRY_POINT.fullmatch(entry.name):
                 is_https = False
@@ -120,10 +122,10 @@ def _find_route(name: str, path: str, tables: Sequence[_RoutingTable], routers: 
         if not table.has_tls:
             http_routes += [(router.route, table.obstacle) for router, _ in contenders]
         doubt = min(match.doubt for _, match in contenders)
-        obstacles.append(f"its rule has {doubt}, which sites lack" if doubt else table.obstacle)
+        obstacles.append(f"its rule has {doubt}, which sites do not support" if doubt else table.obstacle)
     if not possible_routes:
         route = merge_routes([router.route for router, _ in _find_contenders(name, path, routers)])
-        return route.close("it only redirects to HTTPS" if is_redirected else "Traefik has none of its entry points")
+        return route.close("it only redirects to HTTPS" if is_redirected else "none of its entry points exist in Traefik")
     route = merge_routes(possible_routes).close(obstacles[0] if all(obstacles) else "")
     reachable_http_routes = (http_route for http_route, obstacle in http_routes if not obstacle or all(obstacles))
     has_http_route = any(http_route.access.login or not route.access.login for http_route in reachable_http_routes)

@@ -42,7 +42,7 @@ def parse_rule(rule: str, *, allows_lists: bool) -> list[Match]:
         matches = []
     if matches and not parser.tokens:
         return matches
-    return [Match(doubt="a form that is not understood")]
+    return [Match(doubt="unrecognised syntax")]
 
 
 @dataclass
@@ -83,7 +83,7 @@ class _RuleParser:
             values: list[str] = []
             while not values or self._accept_token(","):
                 values.append(self._expect_token(r'[`"].+')[1:-1])
-            doubt = "a list that only Traefik 2 takes" if len(values) > 1 and not self.allows_lists else ""
+            doubt = "a list that only Traefik 2 accepts" if len(values) > 1 and not self.allows_lists else ""
             matches = [_read_matcher(matcher, value, doubt) for value in values]
         self._expect_token(r"\)")
         return matches

@@ -32,15 +32,15 @@ def find_target(
     if has_option(options, "loadbalancer.servers.1"):
         raise PiclusterError("it has several backends")
     if unknown := find_unknown_option(options, PORT, SCHEME, *URLS, PASS_HOST, *LOST_OPTIONS, "middlewares"):
-        raise PiclusterError(f"sites lack the option {unknown} of its service")
+        raise PiclusterError(f"sites do not support the option {unknown} of its service")
     url = next((options[key] for key in URLS if key in options), "")
     if url or owner is None:
         return _resolve_url(url, containers, machine_address)
     scheme = options.get(SCHEME, "http").lower()
     if scheme not in ("http", "https"):
-        raise PiclusterError(f"it speaks {scheme}")
+        raise PiclusterError(f"it uses {scheme}")
     if options.get(PORT) and not parse_port(options[PORT]):
-        raise PiclusterError("its port is not understood")
+        raise PiclusterError("its port cannot be parsed")
     return ContainerTarget(owner, parse_port(options.get(PORT, "")) or min(owner.exposed, default=0), scheme == "https")
 
 
@@ -70,14 +70,14 @@ def _resolve_url(url: str, containers: Sequence[LabelledContainer], machine_addr
         candidates = (ContainerTarget(container, inside, https) for inside in inside_ports)
         targets += [target for target in candidates if target.find_address(machine_address) == f"{host}:{port}"]
     if len(targets) > 1:
-        raise PiclusterError(f"several containers may be {host}:{port}")
+        raise PiclusterError(f"several containers match {host}:{port}")
     if targets:
         return targets[0]
     try:
         address = ipaddress.ip_address(host.strip("[]"))
     except ValueError:
-        raise PiclusterError(f"it points to the name {host}, and a site needs an IP address") from None
+        raise PiclusterError(f"it points to the name {host}, but a site needs an IP address") from None
     is_in_docker = address in DOCKER_NETWORKS and host.split(".")[:2] != machine_address.split(".")[:2]
     if address.is_loopback or address.is_unspecified or is_in_docker:
-        raise PiclusterError(f"it points to {host}, which only the old machine reaches")
+        raise PiclusterError(f"it points to {host}, which only the old machine can reach")
     return AddressTarget(f"[{address}]:{port}" if address.version == 6 else f"{address}:{port}", https)

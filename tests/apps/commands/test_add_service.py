@@ -60,9 +60,9 @@ def test_programs_are_told_what_was_written(home, capsys):
     ("words", "said"),
     [
         (["dsn"], "there is no recipe 'dsn'"),
-        (["dns"], "there is no terminal for questions. Add --set address='192.168.1.253'"),
+        (["dns"], "cannot prompt without a terminal. Add --set address='192.168.1.253'"),
         (["dns", "--yes", "--set", "address=router"], "'router' is not an IP address"),
-        (["dns", "--yes", "--set", "adress=192.168.1.9"], "dns asks for address, upstream, domain"),
+        (["dns", "--yes", "--set", "adress=192.168.1.9"], "dns accepts address, upstream, domain"),
         (["dns", "--yes", "--set", "address=10.0.0.1"], "addresses.dns.address"),
     ],
 )
@@ -115,7 +115,7 @@ def test_a_recipe_gets_no_secret_of_picluster_and_leaves_no_folder(home, words, 
     texts = {
         "--secrets": (
             '[questions]\np = { words = "P", kind = "password", secret = "cluster.key" }\n',
-            "cluster.key is a secret",
+            "cluster.key is one of picluster's own secrets",
         ),
         "--files": ('[files]\n"../x" = "y"\n', "'../x' is not a file in the inventory's folder"),
     }

@@ -40,7 +40,7 @@ def test_an_app_is_added_and_removed(desk, capsys):
     )
     assert "size" not in desk.path.read_text()
     assert main(ADD) == 2
-    assert "After an edit of its Compose file, run picluster up" in capsys.readouterr().err
+    assert "After editing its Compose file, run picluster up" in capsys.readouterr().err
     assert main(["services", "remove", "news/db", "--yes"]) == 2
     assert main(["services", "remove", "news", "--yes"]) == 0
     assert "The data of news stays on pi1 and pi2" in capsys.readouterr().out
@@ -78,9 +78,9 @@ def test_the_last_line_says_why_it_would_not_survive(desk, capsys, words, compos
         ),
         ("news: {image: a}", "! news has no port and no site"),
         ("news: {image: a, ports: ['127.0.0.1:80:80']}", "! news has no port and no site"),
-        ("news: {image: a, volumes: ['/home/pi:/data']}", "! news does not survive a dead Pi: /home/pi is the folder of"),
+        ("news: {image: a, volumes: ['/home/pi:/data']}", "! news does not survive a dead Pi: /home/pi is local to"),
         ("news: {image: a, ports: [80], volumes: ['/opt/a.db:/a.db']}", "! news does not survive a dead Pi: /opt/a.db"),
-        ("app: {build: .}, db: {image: a, volumes: ['/root:/d']}", "! news does not work on these Pis: app is left out"),
+        ("app: {build: .}, db: {image: a, volumes: ['/root:/d']}", "! news does not work on these Pis: app is skipped"),
     ],
 )
 def test_the_last_line_follows_from_the_heaviest_note(desk, capsys, services, begins):
@@ -131,7 +131,7 @@ def test_a_container_behind_a_middleware_is_not_opened(desk, capsys):
     desk.write({"news/compose.yml": f"services: {{news: {{image: a, labels: {{{labels}, {port}}}}}}}"})
     assert main(ADD) == 0
     assert desk.services()["news"].ports == ()
-    assert "a.home cannot become a site, since the middleware login may be" in capsys.readouterr().out
+    assert "a.home cannot become a site because the middleware login may require" in capsys.readouterr().out
 
 
 def test_imported_services_become_an_app_with_their_names_and_volumes(desk):

@@ -35,14 +35,14 @@ def judge(capsys):
 @pytest.mark.parametrize(
     ("keys", "more", "mark", "words"),
     [
-        ("image: my_bot, build: ., ports: [80]", "", "!", "a registry has to have my_bot"),
-        ("image: ghcr.io/me/bot, build: ., ports: [80]", "", "✓", "a registry has to have ghcr.io/me/bot"),
-        ("image: me/bot, build: ., ports: [80]", "", "✓", "If none has it"),
+        ("image: my_bot, build: ., ports: [80]", "", "!", "my_bot must be in a registry"),
+        ("image: ghcr.io/me/bot, build: ., ports: [80]", "", "✓", "ghcr.io/me/bot must be in a registry"),
+        ("image: me/bot, build: ., ports: [80]", "", "✓", "If no registry has it"),
         ("image: me/bot, build: ., pull_policy: build, ports: [80]", "", "✓", "me/bot. Build it"),
         ("image: nicolargo/glances, pid: host, ports: [80]", "", "✓", "only its own processes"),
         ("image: node-exporter, pid: host, command: --collector.processes, ports: [80]", "", "✓", "only its own processes"),
         ("image: ddclient}, web: {image: a", "", "!", "it is unreachable"),
-        ("image: ghcr.io/you/bot, build: 'https://example.org/you/bot.git', ports: [80]", "", "✓", "If none has it"),
+        ("image: ghcr.io/you/bot, build: 'https://example.org/you/bot.git', ports: [80]", "", "✓", "If no registry has it"),
         (f"{WEB}, volumes: ['/run/podman/podman.sock:/var/run/docker.sock']", "", "✓", "has /run/podman/podman.sock"),
         (f"{WEB}, volumes: ['/var/run/tailscale/tailscaled.sock:/ts.sock']", "", "✓", "has /var/run/tailscale/"),
         (f"{WEB}, volumes: ['/var/lib/docker/containers:/logs:ro']", "", "✓", "/var/lib/docker"),
@@ -67,14 +67,14 @@ def judge(capsys):
         ),
         ("image: busybox", "", "!", "it is unreachable"),
         ("image: redis", "", "!", "it is unreachable"),
-        (f"{WEB}, pull_policy: never", "", "✓", "a registry has to have a"),
+        (f"{WEB}, pull_policy: never", "", "✓", "so a must be in a registry"),
         (f"{WEB}, volumes: ['./a.conf:/a.conf:ro']", "", "!", "cannot start yet: it needs news/a.conf"),
         (f"{WEB}, secrets: [key]", "\nsecrets: {key: {external: true}}", "!", "it needs home.secrets/news-key"),
         (f"{WEB}, environment: ['MODE=$MODE']", "", "✓", "MODE has no value"),
         (f"{WEB}, environment: [MODE]", "", "✓", "MODE has no value"),
         (f"{WEB}, environment: [DJANGO_ALLOWED_HOSTS=]", "", "✓", "DJANGO_ALLOWED_HOSTS is empty"),
         (f"{WEB}, environment: {{DATABASE_URL: ''}}", "", "✓", "DATABASE_URL is empty"),
-        (f"{WEB}, post_start: [{{command: a}}]", "", "✓", "runs nothing in containers"),
+        (f"{WEB}, post_start: [{{command: a}}]", "", "✓", "does not run hooks in containers"),
         *(
             (f"{WEB}, devices: [/dev/{name}]", "", "!", "is plugged in")
             for name in ("ttyUSB0", "ttyAMA0", "zigbee", "video0")
@@ -82,17 +82,17 @@ def judge(capsys):
         (f"{WEB}, volumes: ['/dev/bus/usb/001/004:/dev/stick']", "", "!", "is plugged in"),
         ("image: a, ports: ['100.64.0.3:80:80']", "", "!", "it is unreachable"),
         ("image: a, ports: ['172.17.0.1:80:80']", "", "!", "it is unreachable"),
-        ("image: a, ports: ['10.8.0.1:80:80', 81]", "", "✓", "at 10.8.0.1 no longer do"),
-        (f"{WEB}, networks: {{front: {{ipv4_address: 192.168.1.53}}}}", FRONT, "✓", "it was at 192.168.1.53"),
+        ("image: a, ports: ['10.8.0.1:80:80', 81]", "", "✓", "at 10.8.0.1 can no longer reach it"),
+        (f"{WEB}, networks: {{front: {{ipv4_address: 192.168.1.53}}}}", FRONT, "✓", "its address was 192.168.1.53"),
         (f"{WEB}, dns: [172.18.0.1]", "", "✓", "dns has 172.18.0.1"),
         (f"{WEB}, extra_hosts: ['db:172.20.0.1']", "", "✓", "extra_hosts has 172.20.0.1"),
         (f"{WEB}, environment: {{URL_OF_DB: 'pg://me:sesame@172.17.0.1/a'}}", "", "✓", "URL_OF_DB has 172.17.0.1"),
         (f"{WEB}, dns: [10.5.0.1]", "\nnetworks: {default: {ipam: {config: [{subnet: 10.5.0.0/24}]}}}", "✓", "10.5.0.1"),
-        (f"{WEB}, environment: {{NEXTCLOUD_TRUSTED_DOMAINS: 192.168.1.10}}", "", "✓", "there, write 192.168.1.60"),
-        (f"{WEB}, {GATEWAY}, environment: {{UPSTREAM: 'host.docker.internal:81'}}", "", "✓", "whichever Pi runs it"),
+        (f"{WEB}, environment: {{NEXTCLOUD_TRUSTED_DOMAINS: 192.168.1.10}}", "", "✓", "there, change it to 192.168.1.60"),
+        (f"{WEB}, {GATEWAY}, environment: {{UPSTREAM: 'host.docker.internal:81'}}", "", "✓", "whichever Pi runs the app"),
         (f"{WEB}, networks: [front], environment: {{DB_HOST: postgres}}", FRONT, "✓", "DB_HOST names postgres"),
         *(
-            (f"{WEB}, environment: ['{name}={value}']", "", "✓", f"{name} names cache, which is no container")
+            (f"{WEB}, environment: ['{name}={value}']", "", "✓", f"{name} refers to cache, which is not a container")
             for name, value in (
                 ("REDIS_HOST", "cache"),
                 ("DB_HOSTNAME", "cache"),

@@ -53,13 +53,13 @@ def add(tmp_path, monkeypatch, capsys):
             "a: {image: a, ports: ['10.1.1.1:80:80', '81:81']}, b: {image: b, ports: ['10.1.1.2:80:80']}",
             "",
             0,
-            "both have",
+            "both use",
             "✓",
         ),
-        ("a: {image: dns, ports: ['10.1.1.1:53:53/udp']}", "", 0, "For other machines, remove 10.1.1.1", "Add a site"),
+        ("a: {image: dns, ports: ['10.1.1.1:53:53/udp']}", "", 0, "from other machines, remove 10.1.1.1", "Add a site"),
         ("a: {image: links}", "", 0, "it is unreachable", "proxy"),
         ("a: {build: ., networks: [proxy]}", PROXY, 2, "--from", "do not resolve"),
-        (f"a: {{image: pad, {WEB}, env_file: /opt/none/pad.env}}", "", 2, "write only its name", "beside"),
+        (f"a: {{image: pad, {WEB}, env_file: /opt/none/pad.env}}", "", 2, "use only its file name", "next to"),
     ],
 )
 def test_add_says_what_applies_and_nothing_else(add, services, more, code, said, unsaid):

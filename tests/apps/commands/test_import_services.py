@@ -56,7 +56,7 @@ def test_a_folder_is_imported_with_its_files_and_passwords(home, capsys):
     assert stat.S_IMODE(secret.stat().st_mode) == 0o600
     said = "".join(capsys.readouterr())
     assert "sesame" not in said + home.read_text()
-    assert "! ../blog/compose.yml:7: services.web.build: picluster builds no images" in said
+    assert "! ../blog/compose.yml:7: services.web.build: picluster does not build images" in said
     assert "./html  → /srv/blog-html" in said
     assert "picluster ssh pi2 -- " in said
 
@@ -65,10 +65,10 @@ def test_a_second_file_gets_other_names_and_addresses(home, capsys):
     assert main(["services", "import", "../blog/compose.yml", "--yes"]) == 0
     (home.parent.parent / "other.yml").write_text("services: {blog: {image: ghost}}")
     assert main(["services", "import", "../other.yml", "--yes"]) == 2
-    assert "home.toml has blog already: add --set name=" in capsys.readouterr().err
+    assert "home.toml already has blog: add --set name=" in capsys.readouterr().err
     words = ["services", "import", "../blog/compose.yml", "--yes", "--set", "name=shop", "--set", "address=192.168.1.253"]
     assert main(words) == 2
-    assert "the services of blog have their data on pi1, and new ones" in capsys.readouterr().err
+    assert "the services of blog have their data on pi1, so new services" in capsys.readouterr().err
     words += ["--set", "node=pi1"]
     assert main(words) == 2
     assert "shop-web and blog-web both need port 8080 on pi1" in capsys.readouterr().err
@@ -102,11 +102,11 @@ def test_programs_are_told_all(capsys):
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        ([], "there is no compose file in "),
+        ([], "there is no Compose file in "),
         (["gone.yml"], "gone.yml cannot be read: No such file or directory"),
         (["home.toml"], "home.toml:3: this is not valid YAML"),
-        (["../blog"], "there is no terminal for questions. Add --set name='blog'"),
-        (["../blog", "--yes", "--set", "node=pi9"], "'pi9' is none of pi1, pi2, pi3"),
+        (["../blog"], "cannot prompt without a terminal. Add --set name='blog'"),
+        (["../blog", "--yes", "--set", "node=pi9"], "'pi9' is not one of pi1, pi2, pi3"),
         (["../blog", "--yes", "--set", "address=10.0.0.1"], "home.toml: addresses.blog.address"),
     ],
 )

@@ -75,7 +75,7 @@ def test_the_cost_is_said_once_and_an_earlier_app_keeps_its_default(desk, capsys
     compose = "services: {web: {image: a, ports: [80], volumes: ['./data:/data']}}"
     desk.keys("").write({"stacks/wiki/compose.yml": compose, "stacks/shop/compose.yml": compose})
     assert main(["services", "add", name, "--yes"]) == 0
-    assert capsys.readouterr().out.count("what a program has written to its files") == 1
+    assert capsys.readouterr().out.count("data written to disk") == 1
     promises_s = {volume.name: volume.copy_s for service in desk.services().values() for volume in service.volumes}
     assert promises_s.pop("news") == 10
     assert set(promises_s.values()) == {60}

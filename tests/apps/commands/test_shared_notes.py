@@ -44,7 +44,14 @@ def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
         **{name: f"{keys}, labels: ['traefik.http.routers.{name}.rule=Host(`{name}.home`)']" for name in names}
     )
     shared = output.partition("For notes, photos, wiki:")[2]
-    for phrase in ("no such limit", "are writable", "Not needed here", "have to fit", "To leave one", "were not read"):
+    for phrase in (
+        "support this limit",
+        "are writable",
+        "Not needed here",
+        "must fit on its Pis",
+        "To leave one",
+        "were not read",
+    ):
         assert output.count(phrase) == shared.count(phrase) == 1, phrase
     assert "notes.home, photos.home, wiki.home will be open to your whole network" in shared
     assert all(f"compose.yml:2: services.{name}.cpu_count" in shared for name in names)
@@ -52,7 +59,7 @@ def test_notes_on_all_apps_appear_once_with_each_place(add_stacks):
 
 def test_a_note_is_attributed_only_to_the_apps_that_have_it(add_stacks):
     output = add_stacks(notes="read_only: true", photos="cpu_count: 2", wiki="read_only: true")
-    assert "no such limit" in output.partition("[apps.photos]")[2].partition("[apps.wiki]")[0]
+    assert "support this limit" in output.partition("[apps.photos]")[2].partition("[apps.wiki]")[0]
     assert output.count("are writable") == output.partition("For notes, wiki:")[2].count("are writable") == 1
 
 

@@ -172,12 +172,12 @@ def test_a_vanished_env_file_is_warned_of(desk):
     ("keys", "said"),
     [
         ('size = "huge"', 'home.toml:12: apps.news.size: "huge" is not a volume size'),
-        ('folders = { date = "old" }', 'home.toml:12: apps.news.folders: the Compose file mounts no folder "date"'),
+        ('folders = { date = "old" }', 'home.toml:12: apps.news.folders: the Compose file does not mount the folder "date"'),
         ('folders = { data = "db" }', "home.toml:12: apps.news.folders: two mounts of the Compose file would share"),
-        ('folders = { data = "../x" }', 'home.toml:12: apps.news.folders: "../x" is not a name of a folder'),
+        ('folders = { data = "../x" }', 'home.toml:12: apps.news.folders: "../x" is not a valid folder name'),
         ("[apps.news.services.wbe]", 'home.toml:12: apps.news.services.wbe: the Compose file has no service "wbe"'),
         ("[apps.news.services.web]\nstart_s = 0", "home.toml:13: apps.news.services.web.start_s:"),
-        ('[volumes.news]\nnodes = ["pi1"]', "home.toml:8: apps.news: it needs the name of [volumes.news]"),
+        ('[volumes.news]\nnodes = ["pi1"]', "home.toml:8: apps.news: its name conflicts with [volumes.news]"),
     ],
 )
 def test_mistakes_are_shown_where_the_user_can_mend_them(desk, keys, said):
@@ -303,7 +303,7 @@ def test_a_health_check_without_a_test_is_that_of_the_image(desk):
 def test_data_below_a_folder_of_the_system_gets_a_volume_or_a_word(desk, mount, source):
     desk.write({"news/compose.yml": f"services: {{web: {{image: a, volumes: ['{mount}']}}}}"})
     assert desk.mounts("news-web") == {"/data": source}
-    is_told = "is not copied or backed up" in str(apps_of(read_inventory(desk.path))["news"].changed)
+    is_told = "is not replicated or backed up" in str(apps_of(read_inventory(desk.path))["news"].changed)
     assert is_told is not (source.startswith("/srv") or mount.endswith(":ro"))
 
 

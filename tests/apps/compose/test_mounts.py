@@ -25,10 +25,10 @@ def assert_told(imported, note):
     {
         "a named volume": ("'data:/d'", ["app-data:/d"], ""),
         "a folder of it": ("{source: data, target: /d, volume: {subpath: a, labels: [b]}}", ["app-data/a:/d"], ""),
-        "nocopy": ("{source: data, target: /d, volume: {nocopy: true}}", ["app-data:/d"], "in spite of nocopy"),
+        "nocopy": ("{source: data, target: /d, volume: {nocopy: true}}", ["app-data:/d"], "despite nocopy"),
         "nocopy, read-only": ("'data:/d:ro,nocopy'", ["app-data:/d:ro"], ""),
-        "an unknown option": ("'data:/d:fast'", ["app-data:/d"], 'does not know "fast"'),
-        "an unknown type": ("{type: image, target: /d, image: {subpath: a}}", [], "no mounts of the type image"),
+        "an unknown option": ("'data:/d:fast'", ["app-data:/d"], 'does not recognise "fast"'),
+        "an unknown type": ("{type: image, target: /d, image: {subpath: a}}", [], "not support mounts of type image"),
         "a bare folder": ("{type: bind, source: a, target: /d, consistency: cached, bind: {selinux: z}}", ["app-a:/d"], ""),
         "a folder with the name of a file": ("'./old.conf:/d'", ["app-old-conf:/d"], ""),
         "the same by its whole path": ("'/opt/old.conf:/d'", ["app-old-conf:/d"], ""),
@@ -36,15 +36,15 @@ def assert_told(imported, note):
         "the same beside data": ("'./site.conf:/d', 'data:/e'", ["app-data:/e", "app-site-conf:/d"], ""),
         "a database in a file": ("'./app.db:/d'", ["app-db:/d"], ""),
         "a picture": ("'./logo.png:/d:ro'", ["app-logo-png:/d:ro"], ""),
-        "a large file of the machine": ("'/opt/big:/d'", ["/opt/big:/d"], "has to be on each node"),
+        "a large file of the machine": ("'/opt/big:/d'", ["/opt/big:/d"], "must exist on every node"),
         "a share": ("'/mnt/nas/films:/d'", ["/mnt/nas/films:/d"], ""),
         "beside the share": ("'/mnt/nas2:/d'", ["app-nas2:/d"], ""),
-        "all homes": ("'/home:/d:ro'", ["/home:/d:ro"], "is not copied or backed up"),
-        "Docker's own files": ("'/var/lib/docker/containers:/d'", [], "have no such directory"),
-        "those of its runtime": ("'/var/lib/containerd/:/d:ro'", [], "no such directory as /var/lib/containerd"),
+        "all homes": ("'/home:/d:ro'", ["/home:/d:ro"], "is not replicated or backed up"),
+        "Docker's own files": ("'/var/lib/docker/containers:/d'", [], "run Podman and do not have"),
+        "those of its runtime": ("'/var/lib/containerd/:/d:ro'", [], "do not have /var/lib/containerd"),
         "the data of a container's own runtime": ("'/var/lib/containerd:/d'", ["app-containerd:/d"], ""),
         "a volume of Docker by its path": (f"'{DOCKER}/a:/d'", ["app-a:/d"], ""),
-        "special characters": ("'/opt/a\"b:/d'", [], "is not a path for Podman"),
+        "special characters": ("'/opt/a\"b:/d'", [], "is not a valid path for Podman"),
     },
 )
 def test_a_mount(mount, volumes, note):
@@ -62,13 +62,13 @@ def test_an_import_warns_that_a_share_would_become_a_volume():
     {
         "by its project": ("driver: local, labels: [a]", f"{DOCKER}/old_data/_data", ""),
         "by its own name": ("name: mine", f"{DOCKER}/mine/_data", ""),
-        "external": ("external: true", f"{DOCKER}/data/_data", "of these services alone"),
-        "external, in the old form": ("external: {name: mine}", f"{DOCKER}/mine/_data", "of these services alone"),
+        "external": ("external: true", f"{DOCKER}/data/_data", "private to these services"),
+        "external, in the old form": ("external: {name: mine}", f"{DOCKER}/mine/_data", "private to these services"),
         "in a directory": ("driver_opts: {o: bind, device: /opt/a/}", "/opt/a", ""),
-        "in a relative one": ("driver_opts: {device: ./a}", f"{DOCKER}/old_data/_data", "does not know the device"),
+        "in a relative one": ("driver_opts: {device: ./a}", f"{DOCKER}/old_data/_data", "does not recognise the device"),
         "on a disk": ("driver_opts: {type: ext4, device: /dev/sda1}", f"{DOCKER}/old_data/_data", "on the disk /dev/sda1"),
         "in memory": ("driver_opts: {type: tmpfs, device: tmpfs}", f"{DOCKER}/old_data/_data", "was in memory"),
-        "another driver": ("driver: rclone", f"{DOCKER}/old_data/_data", "no driver rclone"),
+        "another driver": ("driver: rclone", f"{DOCKER}/old_data/_data", "not support the driver rclone"),
     },
 )
 def test_from_where_the_data_of_a_named_volume_is_brought(declared, origin, note):
@@ -83,7 +83,7 @@ def test_from_where_the_data_of_a_named_volume_is_brought(declared, origin, note
         "NFS": ("type: nfs, o: 'rw,addr=nas', device: ':/films'", "/mnt/data", "Mount nas:/films at /mnt/data"),
         "CIFS": ("type: cifs, o: addr=nas, device: //nas/films", "/mnt/data", "Mount //nas/films at /mnt/data"),
         "within a share": ("device: /mnt/nas/a", "/mnt/nas/a", ""),
-        "a folder of the system": ("device: /var/log", "/var/log", "is not copied or backed up"),
+        "a folder of the system": ("device: /var/log", "/var/log", "is not replicated or backed up"),
     },
 )
 def test_a_named_volume_that_is_never_copied(options, path, note):
@@ -97,7 +97,7 @@ def test_a_named_volume_that_is_never_copied(options, path, note):
     [
         ("':/d'", "nothing before the colon"),
         ("'data:/'", "not a path in the container"),
-        ("'./a\"b:/d'", "not a path for Podman"),
+        ("'./a\"b:/d'", "not a valid path for Podman"),
         ("{source: data, target: /d, volume: {subpath: ../a}}", "not a folder in a volume"),
     ],
 )

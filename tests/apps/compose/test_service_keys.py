@@ -100,23 +100,23 @@ def test_a_health_check_asks_the_same_from_the_node(test, check):
 @pytest.mark.parametrize(
     ("keys", "says"),
     [
-        ("build: .", "4: services.app.build: picluster builds no images"),
+        ("build: .", "4: services.app.build: picluster does not build images"),
         (
             "volumes: [/var/run/docker.sock:/var/run/docker.sock]",
-            "4: services.app.volumes.0: nodes run Podman, and have no Docker socket",
+            "4: services.app.volumes.0: nodes run Podman and have no Docker socket",
         ),
         ("platform: linux/amd64", "4: services.app.platform: a Pi cannot run linux/amd64"),
-        ("cpu_quota: 5000", "4: services.app.cpu_quota: picluster has no such limit"),
+        ("cpu_quota: 5000", "4: services.app.cpu_quota: picluster does not support this limit"),
         ("pid: host", "4: services.app.pid: each container sees only its own processes"),
-        ("network_mode: mine", "4: services.app.network_mode: picluster has no network mine"),
-        ("restrat: always", '4: services.app.restrat: picluster does not know "restrat"'),
+        ("network_mode: mine", "4: services.app.network_mode: picluster does not support the network mine"),
+        ("restrat: always", '4: services.app.restrat: picluster does not recognise "restrat"'),
         ("environment: [FROM_SHELL]", "4: services.app.environment.FROM_SHELL: Compose takes its value from your shell"),
         ("security_opt: [seccomp=my.json]", "4: services.app.security_opt: the profile is a file on another machine"),
         (
             "deploy: {resources: {reservations: {devices: [{capabilities: [gpu]}]}}}",
             "4: services.app.deploy.resources.reservations.devices: a Pi has no",
         ),
-        ("healthcheck: {test: NONE, tset: a}", '4: services.app.healthcheck.tset: picluster does not know "tset"'),
+        ("healthcheck: {test: NONE, tset: a}", '4: services.app.healthcheck.tset: picluster does not recognise "tset"'),
     ],
 )
 def test_what_is_not_carried_over_is_named_with_its_line(keys, says):
@@ -135,9 +135,9 @@ def test_what_is_not_carried_over_is_named_with_its_line(keys, says):
         ("deploy: {replicas: 3}", "Compose starts 3 of them"),
         ("volumes: ['/etc/timezone:/etc/timezone:ro']", "Debian 13 has no /etc/timezone"),
         ("environment: {MAIL: '${MAIL}'}", "MAIL has no value, so it is empty"),
-        ("volumes: [../media:/media]", "../media becomes a volume of these services alone"),
+        ("volumes: [../media:/media]", "../media becomes a volume private to these services"),
         ("command: [sh, -c, 'serve postgres://me:sesame@db']", "a password appears in the command"),
-        ("command: prepare && serve", "everything from & on is dropped"),
+        ("command: prepare && serve", "everything from & onwards is dropped"),
         ("command: serve --token abc", "a password appears in the command"),
     ],
 )
@@ -156,12 +156,12 @@ def test_what_works_differently_is_said(keys, says):
         ("volumes: [data:/data]", 4, 'no volume "data"'),
         ("volumes: ['<path>:/data']", 4, "neither a path nor a volume"),
         ("volumes: [./data:data]", 4, "not a path in the container"),
-        ("stop_grace_period: soon", 4, "this is not a time"),
+        ("stop_grace_period: soon", 4, "this is not a duration"),
         ("shm_size: big", 4, "this is not a size"),
         ("healthcheck: off", 4, "expected keys with values"),
-        ("command: 'say \"a'", 4, "a quote has no end"),
+        ("command: 'say \"a'", 4, "a quote is not closed"),
         ("command: say (a)", 4, "a parenthesis"),
-        ("env_file: db.env", 4, "there is no file db.env"),
+        ("env_file: db.env", 4, "the file db.env does not exist"),
         ("environment:\n  ONE: 1\n  TWO: ${TWO:?}", 6, "TWO has no value"),
         ("volumes: ['${DATA}:/data']", 4, "DATA has no value"),
         ("mem_limit: much", 4, "not a valid limit"),
@@ -213,7 +213,7 @@ def test_files_beside_the_compose_file_come_with_the_inventory():
     assert found["volumes"] == ["app-conf-d:/etc/conf.d"]
     assert found["files"] == {"/etc/nginx.conf": "app/nginx.conf", "/a.yml": "shared/a.yml", "/g.yml": "app/gone.yml"}
     assert imported.files == {}, "all are below the inventory's folder already"
-    assert said(imported.left) == ["4: services.app.volumes.3: there is no gone.yml"]
+    assert said(imported.left) == ["4: services.app.volumes.3: gone.yml does not exist"]
 
 
 def test_a_file_that_only_its_owner_may_read_is_a_secret():
@@ -236,7 +236,7 @@ secrets:
     assert found["secrets"] == {"/run/secrets/password": "app-password", "/run/secrets/gone": "app-gone"}
     assert imported.files == {"app/rules": "a: 1"}
     assert imported.secrets == {"app-password": "sesame"}
-    assert said(imported.left) == ["5: services.app.secrets: there is no ./gone.txt"]
+    assert said(imported.left) == ["5: services.app.secrets: ./gone.txt does not exist"]
 
 
 def test_all_mistakes_are_reported_at_once():
@@ -255,7 +255,9 @@ def test_files_of_variables_use_earlier_ones_unless_they_are_raw():
     assert found["environment"] == {"A": "a", "B": "a", "C": "$A #c"}
 
 
-@pytest.mark.parametrize(("keys", "says"), [("ports: ['22:22']", "SSH"), (f"stop_grace_period: {'1' * 60}x", "not a time")])
+@pytest.mark.parametrize(
+    ("keys", "says"), [("ports: ['22:22']", "SSH"), (f"stop_grace_period: {'1' * 60}x", "not a duration")]
+)
 def test_what_cannot_work_is_refused(keys, says):
     with pytest.raises(InventoryError, match=says):
         service(keys)

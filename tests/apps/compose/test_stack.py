@@ -75,9 +75,9 @@ def test_names_and_addresses_that_are_taken_are_not_used_again():
 @pytest.mark.parametrize(
     ("keys", "says"),
     [
-        ("build: ./other", "other is left out: picluster builds no images"),
-        ("image: a\n    profiles: [debug]", "other is left out: Compose starts it only with --profile"),
-        ("image: a\n    network_mode: container:vpn", "other is left out: it needs the network of a container"),
+        ("build: ./other", "other is skipped: picluster does not build images"),
+        ("image: a\n    profiles: [debug]", "other is skipped: Compose starts it only with --profile"),
+        ("image: a\n    network_mode: container:vpn", "other is skipped: it uses the network of a container"),
     ],
 )
 def test_what_cannot_run_as_a_service_is_left_out(keys, says):
@@ -87,7 +87,7 @@ def test_what_cannot_run_as_a_service_is_left_out(keys, says):
     [note] = said(imported.left)
     assert says in note
     inventory_of(imported)
-    with pytest.raises(InventoryError, match="left out"):
+    with pytest.raises(InventoryError, match="is skipped"):
         converted(f"services:\n  other:\n    {keys}\n")
 
 
@@ -192,9 +192,9 @@ volumes: {data: }
             "networks: {proxy: {external: true}}",
             "2: networks.proxy: container names from other Compose files do not resolve",
         ),
-        ("networks: {lan: {driver: macvlan}}", "2: networks.lan.driver: containers get no LAN addresses of their own"),
-        ("secrets: {a: {external: true}}", "2: secrets.a.external: only Swarm keeps it"),
-        ("modles: {}", '2: modles: picluster does not know "modles"'),
+        ("networks: {lan: {driver: macvlan}}", "2: networks.lan.driver: containers do not get their own LAN addresses"),
+        ("secrets: {a: {external: true}}", "2: secrets.a.external: it exists only in Swarm"),
+        ("modles: {}", '2: modles: picluster does not recognise "modles"'),
     ],
 )
 def test_what_is_declared_and_not_carried_over_is_named(more, says):

@@ -120,7 +120,7 @@ def test_each_port_is_listed_with_its_old_and_new_address(tmp_path):
     )
     assert list(plan.describe()) == [
         "Ports:",
-        f"! {OLD}:99 is closed, since dns does not publish it on the Pis",
+        f"! {OLD}:99 is closed because dns does not publish it on the Pis",
         f"  {OLD}:6000-6099 becomes {NEW}:6000-6099, for dns",
         f"  {OLD}:32768 becomes {NEW}:80, for dns",
         "  127.0.0.1:90 stays closed to your network, on the Pi that runs dns",
@@ -150,13 +150,15 @@ def test_a_container_in_the_network_of_its_machine(tmp_path):
         f"{OLD}:8123": f"{OLD}:8123",
         "localhost:1883": f"{NEW}:1883",
     }
-    assert plan.advice[0].startswith(f"! {file} has 172.18.0.0/16, a network of Docker")
+    assert plan.advice[0].startswith(f"! {file} contains 172.18.0.0/16, a Docker network")
 
 
 def test_an_app_that_has_moved_earlier_is_reached_again(tmp_path):
     projects = [make_project("mqtt", is_running=False), make_project("notes", arguments=("-h", "mqtt"))]
     plan = make_plan(tmp_path, projects, {"notes": "notes: {image: a, networks: [proxy]}"}, mqtt=(BROKER, OLD_KEY))
-    assert [decision.text for decision in plan.links] == ["notes calls mqtt at mqtt (in its command). That keeps working"]
+    assert [decision.text for decision in plan.links] == [
+        "notes calls mqtt at mqtt (in its command). That will keep working"
+    ]
 
 
 def test_listeners_belong_to_the_container_of_their_control_group():
@@ -166,7 +168,7 @@ def test_listeners_belong_to_the_container_of_their_control_group():
     assert machine_search.read_listening_ports("\n".join([*lines, "0.0.0.0:22 0::/ssh.service"]), "f00") == [7, 8123]
 
 
-@pytest.mark.parametrize(("keys", "words"), [("", "That breaks"), ('address = "mqtt"\n', "That keeps working")])
+@pytest.mark.parametrize(("keys", "words"), [("", "That will break"), ('address = "mqtt"\n', "That will keep working")])
 def test_a_link_to_a_private_port_needs_one_address_for_both(tmp_path, keys, words):
     variables = {"BROKER": "172.17.0.1:1883"}
     projects = [make_project("mqtt", ports=(Port(1883, 1883, at="172.17.0.1"),)), make_project("notes", variables=variables)]

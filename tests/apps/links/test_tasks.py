@@ -36,21 +36,21 @@ def list_tasks(path):
 
 def test_each_task_has_its_new_value_and_the_file_beside_the_inventory(home):
     assert list_tasks(home)[ADDRESS] == [
-        f"! {ADDRESS} does not fail over. To keep it in all devices, switch its machine off unless that is a node, "
+        f"! {ADDRESS} does not fail over. To keep using it on your devices, turn off its machine (unless it is a node) "
         f"and run: picluster float {ADDRESS}",
         "  Or replace it:",
-        "    by 192.168.1.61 as the DNS server in your router",
-        "    by 192.168.1.62 for the names of your sites, in dns/dnsmasq.conf",
-        "    by 192.168.1.61 in devices, bookmarks and port forwards, for port 53 of dns",
-        "    by 192.168.1.62 in devices, bookmarks and port forwards, for ports 80 and 443 of caddy",
-        "    by 192.168.1.63 in devices, bookmarks and port forwards, for port 8080 of wiki",
-        "    by the app's own address in wiki/compose.yml, if visitors get it from there, as in a base URL",
+        "    with 192.168.1.61 as the DNS server in your router",
+        "    with 192.168.1.62 for the names of your sites, in dns/dnsmasq.conf",
+        "    with 192.168.1.61 in devices, bookmarks and port forwards, for port 53 of dns",
+        "    with 192.168.1.62 in devices, bookmarks and port forwards, for ports 80 and 443 of caddy",
+        "    with 192.168.1.63 in devices, bookmarks and port forwards, for port 8080 of wiki",
+        "    with the app's own address in wiki/compose.yml, if clients get it from there (a base URL, for example)",
     ]
 
 
 def test_a_port_that_is_forwarded_for_nobody_is_named(home):
     home.write_text(f'{home.read_text()}\n[old_addresses."{ADDRESS}".ports]\n"53/udp" = []\n80 = ["everyone"]\n')
-    assert list_tasks(home)[ADDRESS][-1].startswith(f"! No device can use port 53/udp at {ADDRESS}, until")
+    assert list_tasks(home)[ADDRESS][-1].startswith(f"! No device can use port 53/udp at {ADDRESS} until")
 
 
 def test_an_address_that_floats_leaves_nothing_to_do(home):

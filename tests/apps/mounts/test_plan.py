@@ -76,7 +76,7 @@ def test_two_mounts_have_the_same_files_exactly_if_they_had_under_docker(tmp_pat
         (
             "pi1",
             ["pi1"],
-            ["stays on pi1", "is down while pi1 is", "! player does not survive a dead Pi: it runs only on pi1"],
+            ["stays on pi1", "so it has no failover", "! player does not survive a dead Pi: it runs only on pi1"],
         ),
         ("", ["pi2", "pi3"], ["stays on old", "needs old to stay on", "if each of its Pis has /mnt/usb/films"]),
     ],
@@ -113,7 +113,7 @@ def test_an_app_without_data_keeps_a_shared_address_where_its_folder_is(tmp_path
     home = Home(tmp_path, "pi1", notes="./data:/data", wiki="", player=f"{source}:/films")
     home.measures = {source: FILMS}
     home.add("notes", nodes="pi2,pi1").add("wiki")
-    with pytest.raises(PiclusterError, match="needs a folder of pi1, where the apps at the address wiki do not run"):
+    with pytest.raises(PiclusterError, match="needs a folder on pi1, where the apps at the address wiki do not run"):
         home.add("player", address="wiki")
     assert home.add("player", address="notes").nodes("player") == ["pi1"]
     home.edit('address = "notes"', 'address = "wiki"')
@@ -121,14 +121,14 @@ def test_an_app_without_data_keeps_a_shared_address_where_its_folder_is(tmp_path
         objections = list_inventory_warnings(home.path.read_text(), str(home.path))
     except InventoryError as error:
         objections = error.mistakes
-    assert "the address wiki can take it to pi2 too" in str(objections)
+    assert "the address wiki can also move it to pi2" in str(objections)
 
 
 def test_a_backup_of_all_projects_ties_none_to_the_machine_and_does_not_move(tmp_path):
     home = Home(tmp_path, "pi1", notes="./data:/data", saver="/stacks:/source:ro", dockge="/stacks:/stacks").add("notes")
-    assert home.decisions["notes"][0].warnings == ("saver mounts /stacks, and will see only the old files.",)
+    assert home.decisions["notes"][0].warnings == ("saver mounts /stacks and will see only the old files.",)
     assert home.nodes("notes") == ["pi2", "pi3"]
-    with pytest.raises(PiclusterError, match="has whole projects such as notes"):
+    with pytest.raises(PiclusterError, match="contains entire projects such as notes"):
         home.add("saver")
 
 
@@ -139,7 +139,7 @@ def test_an_app_that_comes_later_never_replaces_what_the_pis_have(tmp_path):
     assert home.sources("player")["/new"] == "/srv/fetcher/data/in/new"
     assert "It gets the files that fetcher has on the Pis" in home.plan("player")
     assert [volume.name for volume in choose_copies(home.inventory, home.group("player"), {})] == ["player"]
-    with pytest.raises(PiclusterError, match="fetcher was migrated with a part of it"):
+    with pytest.raises(PiclusterError, match="fetcher was migrated with part of it"):
         home.add("saver")
     home.edit('"fetcher/data/in/new"', '"fetcher/data"')
     with pytest.raises(PiclusterError, match="would replace data that fetcher has"):
@@ -157,7 +157,7 @@ def test_apps_from_folders_share_one_too_or_get_no_plain_promise(tmp_path):
     home = Home(tmp_path, notes="/opt/appdata/notes:/data", saver="/opt/appdata:/all:ro", other="/opt/appdata:/all")
     home.add("notes", "saver", from_docker=False).add("other", from_docker=False, address="192.168.1.77")
     assert home.sources("saver")["/all"] + "/notes" == home.sources("notes")["/data"]
-    assert "but notes has other files in /opt/appdata/notes" in home.plan("other")
+    assert "but notes has different files in /opt/appdata/notes" in home.plan("other")
 
 
 def test_a_shared_folder_stays_when_its_first_app_is_removed(tmp_path):
@@ -175,7 +175,7 @@ def test_an_export_replaces_only_what_its_apps_alone_write(tmp_path):
         returns = choose_export_copies(home.inventory, home.group(*names), home.projects, {}, filled)
         return [pair.source for pairs in returns.pairs.values() for pair in pairs], returns.notes
 
-    assert export("player", "fetcher") == (["/in", "/music/lists"], ["/www is only read, so it is not replaced"])
+    assert export("player", "fetcher") == (["/in", "/music/lists"], ["/www is mounted read-only, so it is not replaced"])
     assert export("player", "fetcher", filled=()) == (["/in", "/music", "/www"], [])
     with pytest.raises(PiclusterError, match="fetcher uses /in too"):
         export("player")
@@ -208,7 +208,7 @@ def test_a_folder_of_a_file_server_is_not_copied_without_a_word(tmp_path):
 
 def test_apps_that_were_exported_with_one_folder_come_back_together(tmp_path):
     home = Home(tmp_path, fetcher="/data:/in", player="/data:/music:ro").add("fetcher", "player").move_in()
-    with pytest.raises(PiclusterError, match=r"Write from in \[apps.fetcher\] too"):
+    with pytest.raises(PiclusterError, match=r"Set the from key in \[apps.fetcher\] too"):
         choose_copies(home.inventory, home.group("player"), {}, exported=home.mounts)
     assert choose_copies(home.inventory, home.group("player", "fetcher"), {}, exported=home.mounts)
 
@@ -234,4 +234,4 @@ def test_no_seed_replaces_a_folder_under_another_app(tmp_path, mount, other_moun
 @pytest.mark.parametrize(("mount", "is_warned"), [("/music:ro", True), ("/music", False), ("/config:ro", True)])
 def test_a_copied_folder_that_the_app_only_reads_gets_no_new_files(tmp_path, mount, is_warned):
     home = Home(tmp_path, "", player=f"/data/small:{mount}").add("player")
-    assert ("Files that you add on me@old no longer arrive" in home.plan("player")) is is_warned
+    assert ("Files that you add on me@old will no longer reach the app" in home.plan("player")) is is_warned

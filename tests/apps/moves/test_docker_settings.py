@@ -137,7 +137,7 @@ def test_dockers_value_is_taken_where_the_owner_can_edit_it(old, keys, place):
     assert (old.variables, old.check()) == ({"MODE": "closed"}, [])
     assert (old.path.parent / "notes/compose.yml").read_text().startswith(FILE)
     old.edit(place, "closed", "later")
-    assert (old.variables, old.check()) == ({"MODE": "later"}, ["notes migrates with the edits of the variable MODE of web"])
+    assert (old.variables, old.check()) == ({"MODE": "later"}, ["notes migrates with the edits to the variable MODE of web"])
 
 
 @pytest.mark.parametrize("as_json", [False, True])
@@ -216,7 +216,7 @@ def test_the_pis_get_the_services_that_docker_runs(old):
     old.run("tool", image="containrrr/watchtower", mounts=[(SOCKET, SOCKET)])
     said = old.add()
     assert (sorted(old.app.parts), old.check()) == (["orphan", "setup", "web", "worker"], [])
-    assert [part for part in ("unstarted", "paused", "debug", "tool") if f"{part} is left out" not in said] == []
+    assert [part for part in ("unstarted", "paused", "debug", "tool") if f"{part} is skipped" not in said] == []
     old.run("debug")
     with pytest.raises(PiclusterError, match="Docker runs notes-debug-1 too"):
         old.check()
@@ -236,7 +236,7 @@ def test_a_folder_is_added_without_its_tool(old, monkeypatch, capsys):
     old.write("compose.yml", f"{FILE}    ports: ['81:80']\n  tool: {{image: watchtower, volumes: ['{SOCKET}:{SOCKET}']}}")
     monkeypatch.chdir(old.path.parent)
     assert main(["services", "add", str(old.folder), "--yes", "--set=address=apps"]) == 0
-    assert "tool is left out" in capsys.readouterr().out
+    assert "tool is skipped" in capsys.readouterr().out
     assert (list(old.app.parts), tomllib.loads(old.path.read_text())["apps"]["notes"]["leave_out"]) == (["web"], ["tool"])
 
 
@@ -318,14 +318,14 @@ def test_a_password_stays_in_an_env_file_that_has_got_another_line(old):
     old.write(".env", "DB_PASSWORD=sesame\nLATER=1\n")
     old.run("web", "DB_PASSWORD=sesame")
     old.run("db", "DB_PASSWORD=sesame", "LATER=1")
-    assert "web lists its variables in place of env_file" in old.add()
+    assert "web lists its variables instead of using env_file" in old.add()
     assert "sesame" not in (old.path.parent / "notes/compose.yml").read_text()
     assert old.check() == []
 
 
 def test_an_unknown_setting_is_named_unless_it_is_empty(old):
     old.run(Future="on", Unused=None, MemorySwappiness=0, CgroupnsMode="private")
-    assert "of Docker: Future, MemorySwappiness. " in old.add()
+    assert "Docker settings: Future, MemorySwappiness. " in old.add()
     assert "Future" in old.check()[0]
 
 
@@ -340,7 +340,7 @@ def test_linked_containers_of_docker_run_become_one_app(old):
     old.run("other", is_compose=False)
     old.run("notes", is_compose=False, Links=["/db:/notes/mysql"])
     old.run("restore", is_compose=False, runs=False, VolumesFrom=["notes"])
-    assert "restore is left out" in old.add()
+    assert "restore is skipped" in old.add()
     database, notes = (spec.container.network for spec in old.app.specs)
     assert {host.name: host.address for host in notes.hosts}["mysql"] == database.address
 

@@ -88,9 +88,9 @@ def test_after_a_failed_rename_all_is_as_it_was(top, monkeypatch, number):
 @pytest.mark.parametrize(
     ("program", "script", "error"),
     [
-        ("df", "echo 1", "Free space on old"),
+        ("df", "echo 1", "Free up space on old"),
         ("tar", '"$real" --exclude=come "$@"', "differs in in/come"),
-        ("tar", '"$real" "$@"; case "$*" in *" -c "*) exit 2;; esac', "not all of .*plain can be read"),
+        ("tar", '"$real" "$@"; case "$*" in *" -c "*) exit 2;; esac', "some files in .*plain cannot be read"),
     ],
 )
 def test_a_copy_that_fails_leaves_nothing(top, monkeypatch, program, script, error):

@@ -47,7 +47,7 @@ def test_a_route_with_a_login_keeps_it_or_stays_closed(name):
         "a missing file": (Setup((*DOCKER, "--configFile=/config/own.yml")), "no file at /config/own.yml"),
         "a missing file of routes": (Setup((*DOCKER, "--providers.file.filename=/b.yml")), "no file at /b.yml"),
         "a folder of routes without files": (Setup(FOLDER), "no file at /routes"),
-        "a shell": (Setup(("-c", "traefik $MORE", *DOCKER)), "a shell starts it"),
+        "a shell": (Setup(("-c", "traefik $MORE", *DOCKER)), "it is started by a shell"),
         "a broken file": (Setup(DOCKER, {"/traefik.yml": "password: [sesame"}), "not plain YAML"),
         "another provider": (Setup((*DOCKER, "--providers.redis.endpoints=redis")), "provider redis"),
         "certificates": (Setup(FOLDER, {"/routes/a.toml": "tls.options.default.clientAuth.caFiles = ['a']"}), "certificate"),

@@ -113,7 +113,7 @@ def test_the_lines_of_a_script_are_quoted_and_never_changed(tmp_path, monkeypatc
     job, *lines = leftovers.offer_to_comment_out(host, {name: (name, ["app"]) for name in APPS}, yes=True)
     assert "crontab, line 2, is commented out" in job
     assert [line.split(",")[2] for line in lines] == [f" line {number}" for number in (6, 8, 9, 11, 12, 13)]
-    assert all("out of that script" in line for line in lines)
+    assert all("from that script" in line for line in lines)
     assert path.read_text() == text
     assert crontab.read_text().splitlines()[1].startswith(" # ")
     assert len(list(leftovers.restore_commented_lines(host, APPS))) == 1

@@ -18,7 +18,7 @@ def encode(output):
 def test_a_folder_that_was_read_in_part_is_refused_unless_the_caller_accepts_that():
     assert list(read_listing([encode(ONE_FILE + b"0")], "/data")) == [b"notes.db"]
     partial = [encode(ONE_FILE + b"1")]
-    with pytest.raises(PiclusterError, match="not all of /data can be read"):
+    with pytest.raises(PiclusterError, match="some files in /data cannot be read"):
         read_listing(partial, "/data")
     assert list(read_listing(partial, "/data", is_strict=False)) == [b"notes.db"]
 

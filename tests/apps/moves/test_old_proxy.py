@@ -104,7 +104,7 @@ def test_the_proxy_serves_until_its_last_route_has_moved(pi, sites, apps, stoppe
     proxy = OldProxy(inventory, pi.list_members(apps))
     plan = " ".join(proxy.describe_move())
     assert (need or "is retired") in plan
-    assert (f"will answer at {DOOR}, and not at {OLD}" in plan) is bool(need)
+    assert (f"will be served at {DOOR}, not at {OLD}" in plan) is bool(need)
     proxy.retire()
     assert pi.read_state() == (WITH_PROXY if need else WITH_DOOR)
     proxy.bring_back()
@@ -136,9 +136,9 @@ def test_an_export_says_where_each_site_answers_and_can_be_undone(pi):
     proxy.bring_back()
     served, dead, others = proxy.describe_export()
     assert others in plan
-    assert f"traefik has the route notes.home at {OLD}" in served
+    assert f"traefik serves notes.home at {OLD}" in served
     assert dead.startswith("! new.home is unreachable")
-    assert others.startswith(f"! prom.home will answer at {DOOR}")
+    assert others.startswith(f"! prom.home will be served at {DOOR}")
     proxy.retire()
     assert pi.read_state() == WITH_DOOR
 
@@ -146,6 +146,6 @@ def test_an_export_says_where_each_site_answers_and_can_be_undone(pi):
 def test_a_proxy_that_a_stop_would_delete_stays(pi):
     pi.has_rm = True
     proxy = OldProxy(load(CLUSTER + NAS, "home.toml"), pi.list_members())
-    assert "no way back" in proxy.describe_move()[0]
+    assert "could not be undone" in proxy.describe_move()[0]
     proxy.retire()
     assert pi.read_state() == WITH_PROXY

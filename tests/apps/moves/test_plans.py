@@ -57,7 +57,7 @@ def test_a_volume_of_another_driver_is_refused(tmp_path):
         "Mounts": [mount],
     }
     [project] = parse_docker_projects([answer], {})
-    with pytest.raises(PiclusterError, match="from the driver rclone, and only while that runs"):
+    with pytest.raises(PiclusterError, match="from the driver rclone only while the container is running"):
         pairs(tmp_path, WEB, *project.containers)
 
 
@@ -66,7 +66,7 @@ def test_a_volume_that_is_bound_to_a_folder_of_the_system_gets_a_warning(tmp_pat
     desk = Desk(tmp_path).write({"news/compose.yml": f"services: {{web: {{image: a, volumes: ['data:/d']}}}}\n{volumes}"})
     weight, note = apps_of(read_inventory(desk.path))["news"].heaviest
     assert weight is Weight.LOSES_DATA
-    assert "/srv is the folder of whichever node runs the service" in note
+    assert "/srv is local to whichever node runs the service" in note
 
 
 def test_the_next_app_gets_the_pi_with_the_most_memory_and_room_left(tmp_path):

@@ -93,7 +93,7 @@ def test_a_container_that_does_not_stop_or_start_is_an_error(machine):
         machine.side.stop()
     with pytest.raises(PiclusterError, match="something has started db"):
         machine.side.check_stopped()
-    with pytest.raises(PiclusterError, match="db does not start"):
+    with pytest.raises(PiclusterError, match="db failed to start"):
         machine.side.undo_stop()
     assert machine.states() == BEFORE
 

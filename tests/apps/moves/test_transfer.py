@@ -152,7 +152,7 @@ def test_holes_and_hard_links_need_no_room_but_data_does(places, monkeypatch):
     os.truncate(top / "old/holes", 10_000_000)
     transfer.stage(is_last=True)
     (top / "old/more").write_bytes(os.urandom(200_000))
-    with pytest.raises(PiclusterError, match="its volume has room for 150 kB"):
+    with pytest.raises(PiclusterError, match="its volume only has room for 150 kB"):
         transfer.stage(is_last=True)
 
 
@@ -161,7 +161,7 @@ def test_holes_and_hard_links_need_no_room_but_data_does(places, monkeypatch):
     [
         ("tar", '"$real" "$@"; case "$*" in *" -c "*) echo >>"${0%/bin/*}/old/late";; esac', "old differs in late"),
         ("tar", '"$real" "$@"; echo "Cannot set attribute" >&2', "Cannot set attribute"),
-        ("find", '"$real" "$@"; [ "${2##*/}" != old ]', "not all of .*old can be read"),
+        ("find", '"$real" "$@"; [ "${2##*/}" != old ]', "some files in .*old cannot be read"),
     ],
 )
 def test_a_copy_that_may_differ_is_refused(places, monkeypatch, program, script, error):

@@ -62,23 +62,23 @@ def test_what_does_not_fit_into_the_inventory_is_refused_with_its_line():
         ("free address", "192.168.1", "'192.168.1' is not an IP address"),
         ("free address", "10.0.0.1 10.0.0.2", "one address is needed"),
         ("addresses", "9.9.9.9, 2620:fe::fe", ""),
-        ("addresses", "", "an answer is needed"),
+        ("addresses", "", "an answer is required"),
         ("domain", "home.arpa", ""),
         ("host", "192.168.1.9", ""),
         ("host", "nas.lan", ""),
-        ("host", "nas lan", "'nas lan' is not an address or name of a machine; write one such as lan"),
+        ("host", "nas lan", "'nas lan' is not a host name or address; try lan"),
         ("serial port", "/dev/serial/by-id/usb-ITead_Sonoff-if00", ""),
         (
             "serial port",
             "/dev/ttyUSB0",
-            "'/dev/ttyUSB0' is not a path below /dev/serial/by-id, and no tcp://ADDRESS:PORT; write one such as lan",
+            "'/dev/ttyUSB0' is not a path under /dev/serial/by-id or a tcp://ADDRESS:PORT; try lan",
         ),
         ("time zone", "Europe/Berlin", ""),
         ("node", "pi1", ""),
-        ("node", "pi7", "'pi7' is none of pi1, pi2"),
+        ("node", "pi7", "'pi7' is not one of pi1, pi2"),
         ("password", "two, words", ""),
         ("password", "two\nlines", "a password must be one line without control characters"),
-        ("domain", "my home", "'my home' is not a domain; write one such as lan"),
+        ("domain", "my home", "'my home' is not a domain; try lan"),
     ],
 )
 def test_an_answer_is_judged_by_its_kind(kind, answer, problem):
@@ -88,13 +88,13 @@ def test_an_answer_is_judged_by_its_kind(kind, answer, problem):
 @pytest.mark.parametrize(
     ("text", "wrong"),
     [
-        ("title = 7", "this is not a recipe"),
-        ("no toml", "this is not a recipe"),
+        ("title = 7", "this is not a service recipe"),
+        ("no toml", "this is not a service recipe"),
         (TEXT.replace("{who}", "{whom}"), "whom"),
         (TEXT.replace('"domain"', '"wort"'), "wort"),
         (TEXT.replace("{who}", "{who:lsit}"), "lsit"),
-        (TEXT.replace('"domain"', '"password"'), "greeting is a secret, which only"),
-        (TEXT.replace("all={greeting}", "all={random_key}"), "random_key is a secret, which only"),
+        (TEXT.replace('"domain"', '"password"'), "greeting is a secret, so it is allowed only"),
+        (TEXT.replace("all={greeting}", "all={random_key}"), "random_key is a secret, so it is allowed only"),
     ],
 )
 def test_what_is_no_recipe_is_refused(text, wrong):

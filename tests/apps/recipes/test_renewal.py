@@ -71,7 +71,7 @@ def test_what_the_owner_has_changed_stays_and_is_named(tmp_path, capsys):
     assert all("mine=1" in (tmp_path / "pihole" / name).read_text() for name in ("dnsmasq.conf", "unit.conf"))
     assert [path.name for path in tmp_path.glob("pihole/*.new")] == ["unit.conf.new"]
     assert "! pihole/unit.conf stays" in shown
-    assert "services.pihole.start_s stays as it is; the recipe has 300" in shown
+    assert "services.pihole.start_s is unchanged; the recipe has 300" in shown
 
 
 def test_rights_that_the_owner_has_deleted_do_not_come_back(tmp_path):

@@ -104,8 +104,7 @@ def test_a_broker_elsewhere_has_its_own_password(home, capsys):
     words = ["services", "add", "zigbee2mqtt", "--yes", "--set", STICK, "--set", "broker=nas.lan"]
     assert main(words) == 2
     assert (
-        "Password at the broker: an answer is needed. Write it into home.secrets/mosquitto-password"
-        in capsys.readouterr().err
+        "Password at the broker: an answer is required. Put it in home.secrets/mosquitto-password" in capsys.readouterr().err
     )
     assert home.read_text() == HOME
 
@@ -131,9 +130,9 @@ def test_a_password_is_made_up_and_only_its_file_is_shown(home, capsys):
 @pytest.mark.parametrize(
     ("files", "words", "said"),
     [
-        ({}, ["--set", "password=geheim"], "others could read a password in a command line. Write it into home.secrets/"),
-        ({"mosquitto-password": 0o644}, [], "others may read home.secrets/mosquitto-password. Run: chmod 600"),
-        ({"mosquitto-users": 0o600}, [], "mosquitto-users already exists, made from a different password"),
+        ({}, ["--set", "password=geheim"], "other users could see a password on the command line. Put it in home.secrets/"),
+        ({"mosquitto-password": 0o644}, [], "home.secrets/mosquitto-password is readable by other users. Run: chmod 600"),
+        ({"mosquitto-users": 0o600}, [], "mosquitto-users already exists and was created with a different password"),
     ],
 )
 def test_a_password_that_is_open_or_lost_is_refused(home, files, words, said, capsys):
@@ -158,7 +157,7 @@ def test_a_typed_password_is_not_shown(home):
         shown = b""
         for prompt, answer in (
             (b"broker", b"192.0.2.7"),
-            (b"keep its data [pi1 pi2]", b""),
+            (b"store its data [pi1 pi2]", b""),
             (b"is made up]:", b"ge heim, 1"),
         ):
             while prompt not in shown:

@@ -36,7 +36,7 @@ def test_it_moves_only_with_a_coordinator_on_the_network(tmp_path, capsys, stick
     assert main([*add[:2], "mosquitto", *add[2:], "--set", "address=192.168.1.71"]) == 0
     words = [*add[:2], "zigbee2mqtt", *add[2:], "--set", "address=192.168.1.72", "--set", f"stick={stick}"]
     assert main([*words, "--set", "node=pi1" if moves else "nodes=pi1"]) == 2
-    assert "is only asked if stick begins with" in capsys.readouterr().err
+    assert "applies only if stick starts with" in capsys.readouterr().err
     assert main([*words, "--json"]) == 0
     service = read_inventory(home).services[-1]
     assert (service.devices, bool(service.moving_volumes)) == (devices, moves)

@@ -105,8 +105,8 @@ def test_each_route_gets_one_decision_and_goes_with_its_app(desk, capsys):
     said = capsys.readouterr().out
     for key in (*MOVED, *STAYING, "hidden.home"):
         assert said.count(f" {key} becomes ") + said.count(f" {key} cannot become ") == 1, key
-    assert "hidden stays with Docker, and does not publish port 80" in said
-    assert "the hash of bert, who gets the new password in" in said
+    assert "hidden stays with Docker and does not publish port 80" in said
+    assert "the password hash of bert, whose new password is in" in said
     assert said.count("bypass this access rule") == said.count("bypass this access rule at port 9090") == 1
     assert ", but notes.home/admin stays closed." in said
     run("add", "--from=localhost")

@@ -120,7 +120,7 @@ def move_in(stage, device, dns_page):
 def test_a_dns_server_moves_alone_and_later_changes_leave_other_apps_running(stage):
     with logs_after_a_failure(stage), Device(stage) as device, serving_dhcp(stage.world, home.RESERVED, OLD_ADDRESS):
         report = move_in(stage, device, f"{OLD_ADDRESS}:8081")
-        assert "No other app stops for that" in report.partition("Migrate dns?")[0]
+        assert "No other app is stopped" in report.partition("Migrate dns?")[0]
         assert [app for app in ("dns", "caddy", "notes") if f"✓ {app} migrated" not in report] == []
         change_the_address_under_a_listener(stage)
         edit_beside_the_proxy(stage)

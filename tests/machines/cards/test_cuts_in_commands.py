@@ -326,7 +326,7 @@ def test_cuts_in_a_move_and_an_export(stage):
         docker.up("me/diary")
         docker.run("docker exec diary-web-1 sh -c 'echo spring >/pages/index.html'")
         house.owner.asks("services add --from me@oldpi:diary --yes", 0)
-        move_with_cuts(house, docker, UP, house.draw_moment("copying the last changes", 12), "pis", ["spring"])
+        move_with_cuts(house, docker, UP, house.draw_moment("copying the final changes", 12), "pis", ["spring"])
         house.owner.asks("exec diary sh -c 'echo summer >>/pages/index.html; sync /pages/index.html'", 0)
         stage.settled("diary-web")
         move_with_cuts(

@@ -146,7 +146,7 @@ def test_compose_creates_the_same_container_as_docker_run(machine):
         docker.run(f"docker create --name run{number} {options.replace('IMAGE', 'full:1')}")
     before = describe_all(host)
     files = fetch_all(host, docker.home)
-    assert [note for project in files for note in project.notes if "is written from" not in note] == []
+    assert [note for project in files for note in project.notes if "is generated from" not in note] == []
     docker.run("docker rm $(docker ps -aq)")
     for project in files:
         docker.compose(project.compose.folder.name, "create")

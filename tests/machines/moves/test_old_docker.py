@@ -105,7 +105,7 @@ def test_each_kind_of_volume_arrives_as_its_container_saw_it_or_is_refused(tmp_p
 
         machine = OldMachine("old", docker.login(), "/")
         assert machine.measure_paths(["/var/lib/docker/volumes/news_plain/_data"], ["news"]) != [None]
-        with pytest.raises(PiclusterError, match="has its data only while a container runs"):
+        with pytest.raises(PiclusterError, match="holds data only while a container is running"):
             machine.measure_paths(["/var/lib/docker/volumes/outer/_data"], ["news"])
 
 

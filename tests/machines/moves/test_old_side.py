@@ -53,7 +53,7 @@ def test_the_lines_are_commented_out_and_come_back(machine):
     assert sorted(line.strip().partition(":")[0] for line in offer_to_comment_out(host, parts, yes=True)) == [
         "! On old, /etc/rc.local, line 2, would start alone under Docker",
         "! On old, /etc/systemd/system/shop.service, line 3, would start shop under Docker",
-        "! On old, /home/backup, line 3, would write an empty file in place of a dump or other output of home",
+        "! On old, /home/backup, line 3, would replace a dump or other output of home with an empty file",
         "/etc/cron.d/nightly, line 1, is commented out on old",
         "/var/spool/cron/crontabs/root, line 2, is commented out on old",
     ]

@@ -112,7 +112,7 @@ def move_in(stage, house):
     fates = ("notes.home", "prom.home", "sensor.home", "nas.home", "MQTT_HOST", f"{OLD_ADDRESS}:1883 becomes")
     assert [words for words in fates if words not in plan] == []
     report = type_command(stage, "up")
-    assert "away for <1 s" not in report, "an answer of the proxy was taken for one of the app"
+    assert "down for <1 s" not in report, "an answer of the proxy was taken for one of the app"
     assert [app for app in APPS if f"✓ {app} migrated" not in report] == []
     assert list_running(stage) == []
     house.notices_nothing(OLD_ADDRESS)
@@ -143,7 +143,7 @@ def move_back(stage, house, containers):
     assert [app for app in APPS if f"✓ {app} runs on {OLD_PI}" not in report] == []
     house.notices_nothing(OLD_ADDRESS)
     assert list_running(stage) == containers
-    assert "/home/pi/notes/www is only read, so it is not replaced" in report
+    assert "/home/pi/notes/www is mounted read-only, so it is not replaced" in report
     assert run_on_old_pi(stage, "stat --format=%U notes/www notes/www/index.html").split() == ["pi", "pi"]
 
 

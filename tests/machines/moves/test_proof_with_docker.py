@@ -150,15 +150,15 @@ def test_each_kind_of_difference_is_named():
             web |= {"command": "httpd -f -h /www", "volumes": ["./www:/www", "./other:/data"]}
             home.start(web=web, dns=dns, db={"command": "idle", "ports": ["5432:5432"]}, worker={"command": "ls /absent"})
             assert list_differences(proof) == {
-                "news/web sees no files in /data, where it had letter",
-                "port 80 of news/web answered 401 before, and answers 200 at 192.168.1.60:80",
-                "news/db no longer listens at its port 5432",
-                "port 5432 of news/db answered before, and does not at 192.168.1.60:5432",
+                "news/web sees no files in /data, which used to contain letter",
+                "port 80 of news/web returned 401 before, but returns 200 at 192.168.1.60:80",
+                "news/db no longer listens on its port 5432",
+                "port 5432 of news/db responded before, but does not respond at 192.168.1.60:5432",
                 "news/web no longer reaches db:5432",
-                "port 53/udp of news/dns answered before, and does not at 192.168.1.60:53",
-                "news/worker does not work",
-                "news/web no longer finds the name worker",
-                "news/db no longer finds the name worker",
+                "port 53/udp of news/dns responded before, but does not respond at 192.168.1.60:53",
+                "news/worker is not working",
+                "news/web can no longer resolve worker",
+                "news/db can no longer resolve worker",
             }
 
 
@@ -198,7 +198,7 @@ def test_real_programs_are_the_same_on_a_copy_of_their_data_and_differ_without_i
             print(*map(verdict.describe, ADDRESSES), sep="\n")
             assert verdict.differences == ()
             assert [app for app in ADDRESSES if verdict.outages_s[app] < away_s] == []
-            assert verdict.describe("gitea").endswith("; 2 mounts, 2 ports, 2 names and 2 links are as before")
+            assert verdict.describe("gitea").endswith("; 2 mounts, 2 ports, 2 names and 2 links are unchanged")
 
             home.docker.run(f"docker kill $(docker ps --quiet); find {folders} -mindepth 1 -delete")
             home.docker.up(*ADDRESSES)

@@ -57,7 +57,7 @@ def test_a_port_that_docker_kept_private_is_only_for_apps_at_the_same_address(tm
     assert [link.works for link in list_links(inventory)] == [works]
     path = tmp_path / "home.toml"
     warnings = " ".join(map(str, list_inventory_warnings(path.read_text(), str(path))))
-    assert ('Write address = "mqtt" in [apps.notes]' in warnings) is not works
+    assert ('Set address = "mqtt" in [apps.notes]' in warnings) is not works
     assert ("dport 1883" in format_links(inventory, [find_service(inventory, "notes")])) is works
 
 

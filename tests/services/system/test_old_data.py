@@ -109,9 +109,9 @@ DENIED = "echo permission denied >&2; exit 1"
     ("as_user", "as_root", "error", "words"),
     [
         ("true", DENIED, None, ""),
-        ("echo 1a2b", DENIED, PiclusterError, "still runs"),
+        ("echo 1a2b", DENIED, PiclusterError, "still running"),
         (DENIED, "true", None, ""),
-        (DENIED, "echo 1a2b", PiclusterError, "still runs"),
+        (DENIED, "echo 1a2b", PiclusterError, "still running"),
         (DENIED, DENIED, UseUnknownError, "permission denied"),
     ],
 )

@@ -115,7 +115,7 @@ def _open_survey(
 def _ask_for_apps(names: Sequence[str]) -> Sequence[str]:
     """Ask which of the apps to add until the answer is valid, and return the typed names; Enter or "all" gives all."""
     while True:
-        answer = ask_at_terminal("Which of them? Names, or none [all]: ", secret=False).replace(",", " ").split()
+        answer = ask_at_terminal("Which apps? Names, or none [all]: ", secret=False).replace(",", " ").split()
         if not (unknown_names := [name for name in answer if name not in (*names, "none", "all")]):
             return names if answer in ([], ["all"]) else answer
-        show_message(f"{unknown_names[0]} is none of {', '.join(names)}")
+        show_message(f"{unknown_names[0]} is not one of {', '.join(names)}")

@@ -82,8 +82,8 @@ class FileFetcher:
             compose = copy.fetch_and_correct()
             notes = copy.notes
         idle_parts = [part for part in _find_idle_parts(compose, facts) if part not in tools]
-        notes += [f"{part} is left out, since Docker does not run it" for part in idle_parts]
-        notes += [f"{part} is left out, and stays with Docker, since {reason}" for part, reason in tools.items()]
+        notes += [f"{part} is skipped because Docker does not run it" for part in idle_parts]
+        notes += [f"{part} is skipped and stays with Docker because {reason}" for part, reason in tools.items()]
         compose = compose.leave_out([*idle_parts, *(part for part in tools if part in compose.parts)])
         facts = replace(facts, project=moving_project.select_parts(_list_active_parts(compose, facts)))
         notes += describe_unenforced_limits(compose, facts)
@@ -112,7 +112,7 @@ class FileFetcher:
         if self._host.name == THIS_MACHINE and folder.exists():
             folder = folder.with_name(f"{app_name}-moved")
         if folder.exists():
-            raise PiclusterError(f"its files would go into {folder}, which exists. Move that away")
+            raise PiclusterError(f"its files would go into {folder}, which already exists. Move or rename that folder")
         self.folders[app_name] = folder
         return FetchedFolder(folder, self._host, project, home, find_manager_mount(self._host, project, self._projects))
 
@@ -143,8 +143,8 @@ class _ComposeCopy:
             self._correct_compose_file()
         compose = self._read_compose()
         if differences := find_differences(compose, self._facts):
-            problem = f"Docker differs from its file in {describe_differences(differences)}"
-            raise PiclusterError(f"{problem}. Write into the file what should run, and run docker compose up -d there")
+            problem = f"Docker's containers differ from the Compose file in {describe_differences(differences)}"
+            raise PiclusterError(f"{problem}. Update the file to the settings you want, then run docker compose up -d there")
         return compose
 
     def _read_compose(self) -> ComposeProject:
@@ -188,7 +188,7 @@ class _ComposeCopy:
         variables |= infer_variables(_get_services(compose), compose.variables | variables, self._facts.project)
         if changed_variables := {name: value for name, value in variables.items() if compose.variables.get(name) != value}:
             self._set_variables(changed_variables)
-            self.notes.append(f"{self._files.path.name}/.env gets Docker's values of {', '.join(changed_variables)}")
+            self.notes.append(f"{self._files.path.name}/.env gets Docker's values for {', '.join(changed_variables)}")
 
     def _generate_compose_file(self) -> None:
         """Write a Compose file from the settings of Docker's containers, for a project that has none."""
@@ -198,8 +198,12 @@ class _ComposeCopy:
         for container in project.containers:
             correction.add_service(container)
         self._write_correction(correction, "")
-        cause = f"{posixpath.join(project.folder, project.files[0])} is gone" if project.files else "it has no Compose file"
-        self.notes.append(f"{cause}, so {self._files.path.name}/{self._file.name} is written from what Docker runs")
+        cause = (
+            f"{posixpath.join(project.folder, project.files[0])} no longer exists"
+            if project.files
+            else "it has no Compose file"
+        )
+        self.notes.append(f"{cause}, so {self._files.path.name}/{self._file.name} is generated from Docker's containers")
 
     def _correct_compose_file(self) -> None:
         """Rewrite the copied Compose file with Docker's values where they differ, and add running services that it lacks.
@@ -227,7 +231,7 @@ class _ComposeCopy:
         merge_remark = f"includes {', '.join(compose.names[1:])}, and " if compose.names[1:] else ""
         file = f"{self._files.path.name}/{self._file.name}"
         self.notes.append(
-            f"{file} {merge_remark}gets Docker's values for {corrected_settings}. Your text is kept as {backup_name}"
+            f"{file} {merge_remark}gets Docker's values for {corrected_settings}. The original is saved as {backup_name}"
         )
         self.notes += correction.notes
 

@@ -33,9 +33,9 @@ class MoveQuestion:
         if not self._is_explained:
             self._is_explained = True
             hint = " Answer all to migrate the other apps too." if self._app_count > len(apps) else ""
-            show_message(f"The data is copied first, so an app stops only for its last changes.{hint}")
+            show_message(f"The data is copied first, so an app stops only for the final sync.{hint}")
         if len(apps) > 1:
-            show_message("These depend on each other, so all stop together.")
+            show_message("These apps depend on each other, so they stop together.")
         answer = ask_for_consent(f"Migrate {join_with_and(apps)}?")
         self._agrees_to_all |= answer in ("a", "all")
         return answer in ("a", "all", "y", "yes")
@@ -60,8 +60,8 @@ class Consent:
         for finding in findings:
             show_message(f"! {finding}")
         if not has_moved:
-            return ask_yes_or_no("Nothing has stopped so far. Accept and continue?")
-        show_message("Unless you accept this, the move is undone, without what was written since the new start.")
+            return ask_yes_or_no("Nothing has been stopped yet. Accept and continue?")
+        show_message("Unless you accept this, the move is undone, and data written since the restart is not carried back.")
         return ask_yes_or_no("Accept these differences?")
 
     def agrees_to_go_back(self, failures: Sequence[str]) -> bool:

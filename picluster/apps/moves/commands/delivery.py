@@ -70,7 +70,7 @@ class DockerDelivery:
         installed: list[str] = []
         present = {path for app in self._group.apps for path in self._find_seeds_on_host(app)}
         for app in self._group.apps:
-            show_progress(f"bringing the files and images of {app.name} to {self._host.name}")
+            show_progress(f"sending the files and images of {app.name} to {self._host.name}")
             installed += self._install_files(app)
             prepare_docker(session.path, session.inventory, app, self._host, self._group.projects[app.name], self.suffix)
             self._compose_up(app, "--no-start", "--force-recreate")
@@ -106,7 +106,7 @@ class DockerDelivery:
         time.sleep(max(0.0, self._started_s + CRASH_WATCH_S - time.monotonic()))
         needed_services = {service.name for service in self._group.pis.list_needed_services()}
         return [
-            f"{container.name} fails on {self._host.name}. Its log there: docker logs {container.name}"
+            f"{container.name} fails on {self._host.name}. See its log there: docker logs {container.name}"
             for app, _, project in self._group.read_members()
             for container in project.containers
             if container.has_failed and app.parts.get(container.part) in needed_services
@@ -129,7 +129,7 @@ class DockerDelivery:
                 mounts = service.container.mounts if service.container else ()
                 for database in (mount.target for mount in mounts if posixpath.dirname(mount.target) == folder.target):
                     if (log := listing.get(os.fsencode(f"{posixpath.basename(database)}-wal"))) and log.size:
-                        problem = f"the latest changes of {database} are only in its log"
+                        problem = f"the latest changes to {database} are only in its log"
                         raise PiclusterError(f"{problem}. For the cause, see picluster logs {service.name}")
 
     def _compose_up(self, app: AppSource, *options: str) -> None:
@@ -158,8 +158,8 @@ class DockerDelivery:
             for pi_architecture in {outcome.value for outcome in outcomes if outcome.value}:
                 if is_database_incompatible(container, pi_architecture, host_architecture):
                     raise PiclusterError(
-                        f"the database files of {part} do not open on the CPU of {self._host.name}. "
-                        "Use a database dump: picluster docs moving-in"
+                        f"the database files of {part} cannot be opened on the CPU of {self._host.name}. Use a "
+                        "database dump: picluster docs moving-in"
                     )
                 for warning in warn_of_indexes(app.name, container, pi_architecture, host_architecture, to_docker=True):
                     show_message(warning)

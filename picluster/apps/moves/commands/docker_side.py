@@ -91,7 +91,7 @@ class DockerSide:
                     of_others = _list_networks(other for other in projects if other is not project)
                     self.host.run_script(BLOCK_NETWORKS, project.name, *sorted(_list_networks([project]) - of_others))
         except PiclusterError as error:
-            show_message(f"! Docker may still be able to start {join_with_and(self.parts)}, since a step has failed {error}")
+            show_message(f"! Docker may still be able to start {join_with_and(self.parts)} because a step failed {error}")
 
     def release_networks(self) -> None:
         """Let Compose create containers again."""
@@ -107,7 +107,7 @@ class DockerSide:
         """Raise PiclusterError if any of the apps' containers runs under Docker."""
         if running := self.list_running_containers():
             problem = f"something has started {join_with_and(running)} on {self.host.name}, such as a systemd unit"
-            raise PiclusterError(f"{problem}. Switch that off")
+            raise PiclusterError(f"{problem}. Disable it")
 
     def has_note(self) -> bool:
         """Return whether the host still has a note from an earlier `stop` of one of the projects."""
@@ -133,7 +133,7 @@ class DockerSide:
                     if state.is_running:
                         self.host.run_script('docker start "$1"', container.id)
                 except PiclusterError as error:
-                    failures.append(f"{container.name} does not start {error}")
+                    failures.append(f"{container.name} failed to start {error}")
         if failures:
             raise PiclusterError("\n".join(failures))
 

@@ -138,8 +138,8 @@ class DockerSurvey(Survey):
         """Return a line that names the stopped `docker run` containers that are not offered, if there are any."""
         if not self._skipped_projects:
             return []
-        fix = f"To add one, name it: --from {self._host.name}:{self._skipped_projects[0]}"
-        return [f"Stopped and without a Compose file, and so left with Docker: {', '.join(self._skipped_projects)}. {fix}"]
+        fix = f"To add one, specify it: --from {self._host.name}:{self._skipped_projects[0]}"
+        return [f"Skipped (stopped, with no Compose file): {', '.join(self._skipped_projects)}. {fix}"]
 
     def _survey_folders(self, project_names: Sequence[str]) -> OldFolders:
         return replace(self._folders, moving=frozenset(project_names))
@@ -151,7 +151,7 @@ class DockerSurvey(Survey):
         """
         name = join_name_parts(project_name, "")
         if name in apps_of(self.inventory):
-            raise PiclusterError("the inventory has it already")
+            raise PiclusterError("it is already in the inventory")
         if name not in self._files:
             [whole_project] = (project for project in self._projects if project.name == project_name)
             self._files[name] = self._fetcher.fetch(whole_project, name)
@@ -184,8 +184,8 @@ def _select_projects(projects: Sequence[OldProject], selection: str, host_name: 
         ]
     if not selected:
         names = ", ".join(project.name for project in projects) or "none"
-        missing = f"project {selection}" if selection else "Compose project, and no container that runs"
-        raise PiclusterError(f"Docker on {host_name} has no {missing}. It has: {names}")
+        missing = f"project {selection}" if selection else "Compose project and no running container"
+        raise PiclusterError(f"Docker on {host_name} has no {missing}. Available: {names}")
     return selected
 
 

@@ -48,13 +48,15 @@ class ExportOptions(InventoryOption, YesOption, DryRunOption, AcceptDifferencesO
         required=True,
         completes=Completion.SERVICES,
         if_missing="which app?",
-        help="the apps to export, by their names in the inventory",
+        help="the apps to export, as named in the inventory",
     )
     to: str | None = option(
         "--to",
         metavar="USER@HOST[:FOLDER]",
-        help="the machine with Docker that gets the apps (required). For a single app, FOLDER is where its Compose files go "
-        "(default: the app's earlier folder there if you may write to it, else ~/APP)",
+        help=(
+            "the Docker host to export the apps to (required). For a single app, FOLDER is where its Compose files go "
+            "(default: the app's previous folder there if it is writable, otherwise ~/APP)"
+        ),
     )
 
 
@@ -72,10 +74,10 @@ def export_apps(options: ExportOptions, give_back: GiveBack) -> int:
     _check_app_names(inventory, options.apps)
     if not options.to:
         command = f"picluster services export {' '.join(options.apps)} --to USER@HOST"
-        raise PiclusterError(f"where to? Name a machine with Docker: {command}")
+        raise PiclusterError(f"where to? Specify a Docker host: {command}")
     machine, folder = split_host_argument(options.to)
     if folder and len(set(options.apps)) > 1:
-        raise PiclusterError(f"{folder} can be the folder of only one app. Leave it out, or export one app at a time")
+        raise PiclusterError(f"{folder} can hold only one app. Omit the folder, or export one app at a time")
     with (
         nullcontext() if options.dry_run else lock_cluster(path, "services export"),
         open_session(path, inventory, QuietWatcher(inventory.nodes)) as session,
@@ -89,7 +91,7 @@ def _check_app_names(inventory: Inventory, names: Sequence[str]) -> None:
     apps_on_pis = [name for name, app in apps_of(inventory).items() if not app.origin]
     for name in names:
         if name not in apps_on_pis:
-            raise PiclusterError(f"the Pis run no app {name}. {suggest_option(name, apps_on_pis or ['ps'])}")
+            raise PiclusterError(f"there is no app {name} on the Pis. {suggest_option(name, apps_on_pis or ['ps'])}")
 
 
 def choose_apps_to_export(names: Sequence[str], marks: Mapping[str, AppMark], host: str) -> list[str]:
@@ -109,9 +111,7 @@ def choose_apps_to_export(names: Sequence[str], marks: Mapping[str, AppMark], ho
     ]
     if not set(names) <= set(interrupted_apps):
         command = f"picluster services export {' '.join(interrupted_apps)} --to {host}"
-        raise PiclusterError(
-            f"the export of {join_with_and(interrupted_apps)} was interrupted. Finish that first: {command}"
-        )
+        raise PiclusterError(f"the export of {join_with_and(interrupted_apps)} was interrupted. Finish it first: {command}")
     return interrupted_apps
 
 
@@ -144,13 +144,13 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
             if is_stopped and not marks.keys() & names and not list_nodes_without_marks(snapshot):
                 return _mark_earlier_export(group, options)
             fix = "To replace its data with the Pis' data, run docker compose stop there"
-            raise PiclusterError(f"{running[0]} runs on {host.name}. {fix}")
+            raise PiclusterError(f"{running[0]} is running on {host.name}. {fix}")
         proxy_lines = OldProxy(inventory, members).describe_return()
         staying = [app for app in apps if app not in names and (app not in marks or marks[app].place.admits_start)]
         returning = _find_returning_address(inventory, host, () if proxy_lines else staying)
         show_lines(
-            *(f"{name} stops on the Pis, and starts on {host.name} in {folders[name]}." for name in names),
-            "What is replaced there is kept.",
+            *(f"{name} stops on the Pis and starts on {host.name} in {folders[name]}." for name in names),
+            "Any files replaced there are kept.",
             *(f"! {warning}" for warning in describe_cut_links(inventory, names, {*apps} - {*names, *staying})),
             *_describe_left_timers(inventory, names),
             *_warn_of_stopped_name_servers(inventory, names),
@@ -170,10 +170,11 @@ def _confirm_and_export(session: Session, host: DockerHost, folder: str, options
     if tasks := list(describe_tasks_after_export(inventory, names, find_machine_address(host, session.inventory), files)):
         show_lines(*tasks)
     if any(node.name == host.node and node.role is Role.MEMBER for node in inventory.nodes) and not staying:
-        show_lines(f"  To give {host.node} its earlier host name and SSH settings back too: picluster reset {host.node}")
+        show_lines(f"  To also restore the previous host name and SSH settings of {host.node}: picluster reset {host.node}")
     if outdated_nodes := list_nodes_without_marks(snapshot):
         show_lines(
-            f"! the release on {join_with_and(outdated_nodes)} loses this if all Pis are switched off. Run picluster upgrade"
+            f"! the release on {join_with_and(outdated_nodes)} forgets this export if all Pis are turned off. Run "
+            "picluster upgrade"
         )
     return 0
 
@@ -188,13 +189,13 @@ def _find_returning_address(inventory: Inventory, host: DockerHost, staying: Seq
 def _describe_left_timers(inventory: Inventory, apps: Sequence[str]) -> Iterator[str]:
     for app in apps:
         if timers := ", ".join(timer.name for timer in apps_of(inventory)[app].timers):
-            yield f"! Docker does not get the timers of {app}: {timers}. The lines that it has in crontabs work again"
+            yield f"! The timers of {app} are not exported: {timers}. Any crontab lines for it work again"
 
 
 def _warn_of_stopped_name_servers(inventory: Inventory, apps: Sequence[str]) -> Iterator[str]:
     for service in inventory.services:
         if len(apps) > 1 and service.app in apps and "53/udp" in map(str, service.ports):
-            yield f"! {service.app} serves no DNS until all data is copied. To shorten that, export {service.app} alone"
+            yield f"! {service.app} serves no DNS until all data is copied. To shorten this, export {service.app} alone"
 
 
 def _find_project(projects: Sequence[OldProject], app: AppSource, folder: str) -> OldProject | None:
@@ -209,7 +210,7 @@ def _mark_earlier_export(group: MovingGroup, options: ExportOptions) -> int:
     Release 0.5.0 left the apps that it exported with an ordinary stop, and without a mark.
     """
     show_lines(
-        f"! {group.host.name} runs {group.names} already, so no data is copied. The data on the Pis is probably older"
+        f"! {group.host.name} already runs {group.names}, so no data is copied. The data on the Pis is probably older"
     )
     if not options.dry_run and confirm(f"Mark {group.names} as exported, so that no Pi starts it?", yes=options.yes):
         group.pis.mark(AppPlace.GIVEN_AWAY)
@@ -234,12 +235,12 @@ def _run_export(group: MovingGroup, delivery: DockerDelivery, consent: Consent) 
             raise PiclusterError(
                 f"{group.names} {'stay' if len(group.apps) > 1 else 'stays'} on the Pis: {error}"
             ) from error
-        advice = f"Correct that, and run: picluster services export {' '.join(group.projects)} --to {host}"
-        raise PiclusterError(f"the export of {group.names} is not finished: {error}\n{advice}") from error
+        advice = f"Fix the problem, then run: picluster services export {' '.join(group.projects)} --to {host}"
+        raise PiclusterError(f"the export of {group.names} did not finish: {error}\n{advice}") from error
     show_lines(
         *group.describe(ending, f"runs on {host} with its data"),
         *group.proxy.describe_export(),
         *restore_commented_lines(group.host, group.projects),
-        f"  What {host} had before ends with .{'before-DATE' if ending is Ending.RESUMED else delivery.suffix}",
-        f"  The Pis keep their copy, and never start it. To remove it: picluster services remove {group.apps[0].name}",
+        f"  The previous files on {host} have the suffix .{'before-DATE' if ending is Ending.RESUMED else delivery.suffix}",
+        f"  The Pis keep their copy but never start it. To remove it: picluster services remove {group.apps[0].name}",
     )

@@ -134,8 +134,11 @@ class FolderExchange:
         free_bytes = int(self._host.run_script(PREPARE_WORK_FOLDER, staged.work_folder))
         if (needed_bytes := count_stored_bytes(listing.values())) > free_bytes:
             needed_size = format_size(needed_bytes)
-            problem = f"{pair.source} needs {needed_size} beside its old files, and its disk has {format_size(free_bytes)}"
-            raise PiclusterError(f"{problem}. Free space on {self._host.name}")
+            problem = (
+                f"{pair.source} needs {needed_size} in addition to its old files, but its disk has only "
+                f"{format_size(free_bytes)} free"
+            )
+            raise PiclusterError(f"{problem}. Free up space on {self._host.name}")
         return staged
 
     def _copy_to_work_folder(
@@ -162,7 +165,7 @@ class FolderExchange:
         """
         parent, name = posixpath.split(staged.pair.source)
         if posixpath.basename(staged.aside) in list_names(self._host, posixpath.dirname(staged.aside)):
-            raise PiclusterError(f"{staged.aside} exists already on {self._host.name}. Run the export again")
+            raise PiclusterError(f"{staged.aside} already exists on {self._host.name}. Run the export again")
         has_old = name in list_names(self._host, parent)
         if has_old and (staged.is_mount_point or staged.pair.without):
             self._steps.append(("mkdir", "-m", "700", staged.aside))

@@ -36,7 +36,7 @@ def split_host_argument(argument: str) -> tuple[str, str]:
     """
     if (match := ORIGIN.fullmatch(argument)) is None:
         raise PiclusterError(
-            f"{argument!r} names no machine. Write USER@HOST as for ssh, one of your Pis, or {THIS_MACHINE}"
+            f"{argument!r} is not a valid host. Use USER@HOST as with ssh, one of your Pis, or {THIS_MACHINE}"
         )
     return match[1], match[2] or ""
 

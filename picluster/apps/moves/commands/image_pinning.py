@@ -49,8 +49,8 @@ def pin_images(path: Path, inventory: Inventory, app: AppSource, host: DockerHos
         ) and _parse_without_digest(tagged_image) != _parse_without_digest(container.image):
             if "image" in overrides.get(part, ()) and reference == tagged_image:
                 continue  # the inventory names another image on purpose, such as one for the Pis' processor
-            problem = f"{part} of {app.name} runs {container.image} on {host.name}, and would get {tagged_image}"
-            raise PiclusterError(f"{problem}. A migration cannot update: use the same image, and update it afterwards")
+            problem = f"{part} of {app.name} runs {container.image} on {host.name}, but would get {tagged_image}"
+            raise PiclusterError(f"{problem}. A migration cannot update an app. Use the same image and update afterwards")
         if reference == expand_image_reference(container.image) != tagged_image:
             continue  # the file names its digest
         digest = find_digest(images, tagged_image, host, container, path)
@@ -61,7 +61,7 @@ def pin_images(path: Path, inventory: Inventory, app: AppSource, host: DockerHos
             pinned_tags.add(tagged_image)
     if editor.text != document.text:
         replace_file(path, document.encode(editor.text))
-        show_message(f"{path} names images of {app.name} by their digests. To update them later, delete those lines")
+        show_message(f"{path} pins the images of {app.name} by digest. To update them later, delete those lines")
 
 
 def _parse_without_digest(image: str) -> Reference:
@@ -87,7 +87,7 @@ def find_digest(images: ContainerImages, tagged_image: str, host: DockerHost, co
                 return str(digest)
     digest_file = path.with_suffix(".images") / f"{container.image_id.removeprefix('sha256:')}.manifest"
     if not digest_file.exists():
-        show_progress(f"no registry has the image that {container.name} runs; taking it from {host.name}")
+        show_progress(f"no registry has the image that {container.name} runs; copying it from {host.name}")
         with closing(host.stream('docker save "$1"', container.image_id)) as archive:
             digest_file.write_text(save_image(archive, digest_file.parent), encoding="ascii")
     return digest_file.read_text(encoding="ascii")

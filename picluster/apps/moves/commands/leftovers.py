@@ -41,7 +41,7 @@ def offer_to_comment_out(host: DockerHost, parts: Mapping[str, tuple[str, Collec
             replace_text(host, file, comment_out(file, chosen))
         except PiclusterError as error:
             chosen = [leftover for leftover in chosen if leftover.line.file != file]
-            yield f"! {file.name} is not changed {error}"
+            yield f"! {file.name} was not changed {error}"
     for leftover in leftovers:
         if leftover in chosen:
             yield f"  {leftover.place} is commented out on {host.name}: {leftover.quote}"
@@ -56,6 +56,9 @@ def restore_commented_lines(host: DockerHost, apps: Collection[str]) -> Iterator
         while files := [file for file in read_host_files(host) if uncomment(file.text, apps) != file.text]:
             for file in files:
                 replace_text(host, file, uncomment(file.text, apps))
-                yield f"  The lines that the move has commented out in {file.name} are back"
+                yield f"  Restored the lines in {file.name} that the migration commented out"
     except PiclusterError as error:
-        yield f"! Lines that the move has commented out may not be back {error}. They have the word moved-to-picluster"
+        yield (
+            f"! Lines that the migration commented out may not have been restored {error}. They are marked "
+            "moved-to-picluster"
+        )

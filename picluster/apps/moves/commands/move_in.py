@@ -55,7 +55,7 @@ def resume_move(group: MovingGroup, consent: Consent) -> list[str]:
         raise UnfinishedMoveError(str(error)) from error
     if ending is None:
         return []
-    show_message(f"the interrupted migration of {group.names} is finished")
+    show_message(f"the interrupted migration of {group.names} is now complete")
     return _conclude(group, ending, consent)
 
 
@@ -90,11 +90,11 @@ def move_in(group: MovingGroup, consent: Consent, architectures: Mapping[str, st
 def _describe_dns_outage(group: MovingGroup, servers: Sequence[str]) -> Iterator[str]:
     for name in servers:
         if not group.host.node:
-            yield f"! DNS on {group.host.name} stops after migrating. Then give your router the new IP, or float the old"
+            yield f"! DNS on {group.host.name} stops after migration. Set the new IP in your router, or float the old one"
         elif len(servers) < len(group.projects):
-            yield f"  DNS is down while {name} restarts. It stops last, and starts first"
+            yield f"  DNS is down while {name} restarts. It stops last and starts first"
         else:
-            yield f"  DNS is down while {name} restarts. No other app stops for that"
+            yield f"  DNS is down while {name} restarts. No other app is stopped"
 
 
 def _plan_stages(
@@ -161,7 +161,7 @@ class _IncomingFolders:
     def copy_rest(self) -> None:
         """Copy the last changes after the apps have stopped, and make the staged copies the volumes' data."""
         for volume in self._copies:
-            show_progress(f"copying the last changes of {volume.name}")
+            show_progress(f"copying the final changes to {volume.name}")
             self._group.pis.work_in_volume(volume, partial(self._finish_copy, volume))
 
     def _copy_first_pass(self, volume: Volume, shell: Shell) -> None:
@@ -181,4 +181,4 @@ class _IncomingFolders:
         send(shell, SwapIn(identify_controller(), volume.path, volume.is_copied, folders, set_aside_name, ""))
         label_layers(self._group.host, shell, volume, layers)
         if not send(shell, RemoveIfEmpty(volume, set_aside_name)):
-            show_message(f"! {volume.name} had data on the Pis already, which is set aside: picluster services kept")
+            show_message(f"! {volume.name} already had data on the Pis, which was set aside: picluster services kept")

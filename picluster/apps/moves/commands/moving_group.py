@@ -127,8 +127,8 @@ def list_lost_settings(inventory_path: Path, apps: Sequence[str]) -> list[str]:
     """
     sections = tomllib.loads(read_document(inventory_path).text)["apps"]
     return [
-        f"Docker will not get the {join_with_and(lost_keys)} of [apps.{app}.services.{part}]. "
-        "Write that into the Compose file"
+        f"Docker will not get the {join_with_and(lost_keys)} of [apps.{app}.services.{part}]. Add the equivalent to "
+        "the Compose file"
         for app in apps
         for part, keys in sections[app].get("services", {}).items()
         if (lost_keys := [key for key in CONTAINER_KEYS if keys.get(key)])

@@ -127,9 +127,13 @@ class OldProxy:
                 if decision.has_door:
                     host.run_script(OPEN_DOOR, STAMP)
             except PiclusterError as error:
-                raise PiclusterError(f"the reverse proxy does not start {error}. See picluster logs {FRONT_DOOR}") from error
+                raise PiclusterError(
+                    f"the reverse proxy failed to start {error}. See picluster logs {FRONT_DOOR}"
+                ) from error
             if decision.proxies and is_running:
-                lines.append(f"  {decision.proxy_names} on {host.node} stays stopped, and the reverse proxy has its ports")
+                lines.append(
+                    f"  {decision.proxy_names} on {host.node} stays stopped, and the reverse proxy has taken over its ports"
+                )
         return lines
 
     def bring_back(self) -> list[str]:

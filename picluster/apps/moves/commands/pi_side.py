@@ -64,7 +64,7 @@ class PiSide:
         """
         snapshot = self._cluster.fetch_snapshot()
         if nodes_in_maintenance := [node.name for node in snapshot.nodes if node.maintenance_s is not None]:
-            raise PiclusterError(f"{nodes_in_maintenance[0]} is in maintenance. End that: picluster maintenance off")
+            raise PiclusterError(f"{nodes_in_maintenance[0]} is in maintenance. To end it: picluster maintenance off")
         if not must_start:
             return
         if outdated_nodes := list_nodes_without_marks(snapshot):

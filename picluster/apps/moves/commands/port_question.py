@@ -33,14 +33,16 @@ def list_forwarded_ports(proposal: Proposal, host: DockerHost, machine: OldMachi
     guarded, explanation = _find_guarded_ports(host, targets)
     if guarded:
         show_message(
-            "\n".join((*explanation, f"  That firewall does not apply to what {machine.address} forwards to the Pis."))
+            "\n".join(
+                (*explanation, f"  That firewall does not apply to traffic that {machine.address} forwards to the Pis.")
+            )
         )
         home = str(inventory.subnet) if inventory.subnet and inventory.subnet.version == 4 else ""
         answer = _ask_for_senders(machine.address, name_ports(guarded), home) if asks else []
         senders |= dict.fromkeys(guarded, answer)
         if answer == []:
             section = format_toml_key((KEY, machine.address, "ports"))
-            show_message(f"  So no device can use {name_ports(guarded)} there, until you list sources in [{section}].")
+            show_message(f"  No device can therefore use {name_ports(guarded)} there until you list sources in [{section}].")
     return write_ports(proposal.text, machine.address, senders)
 
 
@@ -49,12 +51,12 @@ def _find_guarded_ports(host: DockerHost, targets: Mapping[str, Target]) -> tupl
     try:
         firewall = OldFirewall(host.run_script(LIST_RULES))
     except PiclusterError:
-        return list(targets), [f"! The firewall of {host.name} could not be read, which needs root or sudo there."]
+        return list(targets), [f"! The firewall of {host.name} could not be read. Reading it requires root or sudo."]
     limits = {key: lines for key, target in targets.items() if (lines := firewall.list_limits(target))}
     rules = list(dict.fromkeys(line for lines in limits.values() for line in lines))
     if len(rules) > MOST_RULES:
-        rules[MOST_RULES - 1 :] = [f"and {len(rules) - MOST_RULES + 1} more. See there: sudo nft list ruleset"]
-    heading = f"! The firewall of {host.name} limits who reaches {name_ports(list(limits))}:" if limits else ""
+        rules[MOST_RULES - 1 :] = [f"and {len(rules) - MOST_RULES + 1} more. To see all, run there: sudo nft list ruleset"]
+    heading = f"! The firewall of {host.name} restricts access to {name_ports(list(limits))}:" if limits else ""
     return list(limits), [heading, *(f"    {rule}" for rule in rules)]
 
 
@@ -66,4 +68,4 @@ def _ask_for_senders(address: str, ports: str, home: str) -> list[str] | None:
         answer = ask_at_terminal(f"Who may use {ports} at {address}? {options} [{default}]: ", secret=False).lower()
         if (answer or default) in answers:
             return answers[answer or default]
-        show_message(f"type one of {', '.join(answers)}. You can list single senders in the inventory afterwards")
+        show_message(f"type one of {', '.join(answers)}. You can list individual sources in the inventory afterwards")

@@ -61,8 +61,8 @@ def warn_of_indexes(
 
 def _describe_incompatible_database(app_name: str, part: str, old_architecture: str, new_architecture: str) -> str:
     """Return the message that a database's files do not open on the new processor, with the advice to use a dump."""
-    fix = f'Write without = ["{part}"] in [apps.{app_name}], and use a dump: picluster docs moving-in'
-    return f"the files of {part} are from {old_architecture}, and do not open on {new_architecture}. {fix}"
+    fix = f'Set without = ["{part}"] in [apps.{app_name}], and use a dump: picluster docs moving-in'
+    return f"the files of {part} are from {old_architecture} and cannot be opened on {new_architecture}. {fix}"
 
 
 def guess_architecture(host: DockerHost) -> str:
@@ -93,7 +93,7 @@ def warn_of_images(apps: Mapping[str, DockerFacts], architecture: str) -> list[s
         if not (image := facts.images[container.image_id]).get("RepoDigests")
         if image["Architecture"] != ARCHITECTURES[architecture][0][0]
     ]
-    problem = f"Pis with {architecture} cannot run these images, which come from no registry: {', '.join(unfit_images)}"
+    problem = f"Pis with {architecture} cannot run these images, which are not from a registry: {', '.join(unfit_images)}"
     return [f"! {problem}. {_advise_on_image('APP', 'SERVICE')}"] if unfit_images else []
 
 
@@ -110,7 +110,7 @@ def warn_of_databases(app_name: str, facts: DockerFacts, architecture: str) -> I
 
 def _advise_on_image(app_name: str, part: str) -> str:
     """Return the advice on where to name an image for the Pis' processor in the inventory."""
-    return f"Set an image for their architecture as image in [apps.{app_name}.services.{part}]"
+    return f"Set image in [apps.{app_name}.services.{part}] to one built for their architecture"
 
 
 def check_processors(
@@ -132,7 +132,7 @@ def check_processors(
     warnings = []
     for part, image, architecture in sorted(uses):
         if not _is_image_made_for(images, image, architecture):
-            problem = f"the Pis cannot run the image of {part}, since {image} is not built for {architecture}"
+            problem = f"the Pis cannot run the image of {part} because {image} is not built for {architecture}"
             raise PiclusterError(f"{problem}. {_advise_on_image(app.name, part)}")
         container = project.container_of(part)
         if container and part in find_parts_with_data(inventory, app):

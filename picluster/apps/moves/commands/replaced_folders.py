@@ -39,7 +39,7 @@ def describe_replaced_files(inventory_path: Path, inventory: Inventory, members:
             example = f"{source}/{names[0]}".rstrip("/").encode(errors="surrogateescape").decode(errors="replace")
             others = f" and {len(names) - 1:,} more" if names[1:] else ""
             yield (
-                f"the Pis would get your {seed.source}, which lacks files of {host.name} or has older ones: "
+                f"the Pis would get your {seed.source}, in which files from {host.name} are missing or outdated: "
                 f"{example}{others}. Copy them here, unless you have removed or replaced them on purpose"
             )
 
@@ -56,8 +56,8 @@ def _describe_older_files(inventory: Inventory, members: Sequence[GroupMember]) 
                 entry = list_tree(host, source).get(b"") if copies else None
                 if entry and all(_is_missing_or_older(copy, entry) for copy in copies):
                     yield (
-                        f"the Pis would get your {copies[0]}, which is older than {source} on {host.name}. "
-                        "Copy that here, unless you have replaced it on purpose"
+                        f"the Pis would get your {copies[0]}, which is older than {source} on {host.name}. Copy the "
+                        "newer file here, unless you have replaced it on purpose"
                     )
 
 

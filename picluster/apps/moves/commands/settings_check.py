@@ -112,13 +112,15 @@ def check_movable(project: OldProject) -> None:
     for container in project.containers:
         if container.inspected["HostConfig"].get("AutoRemove"):
             raise PiclusterError(
-                f"Docker deletes {container.name} when it stops, so there is no way back. Run it without --rm"
+                f"Docker deletes {container.name} when it stops, so the migration could not be undone. Run it without --rm"
             )
         if "com.docker.swarm.task.id" in container.labels:
             raise PiclusterError(f"Swarm would start {container.name} again. Run it with docker compose")
         if len(project.select_parts([container.part]).containers) > 1:
             fix = f"Run docker compose up -d --scale {container.part}=1 there"
-            raise PiclusterError(f"Docker has several containers for {container.part}, and the Pis would run one. {fix}")
+            raise PiclusterError(
+                f"Docker has several containers for {container.part}, but the Pis would run only one. {fix}"
+            )
 
 
 def digest_settings(facts: DockerFacts) -> Digests:
@@ -166,7 +168,7 @@ def check_settings(
     for container in project.containers:
         if container.is_running and container.part not in expected_parts:
             fix = f'Add it to the Compose file, or add "{container.part}" to leave_out in [apps.{app.name}]'
-            raise PiclusterError(f"Docker runs {container.name} too, and the Pis would not. {fix}")
+            raise PiclusterError(f"Docker also runs {container.name}, but the Pis would not. {fix}")
     facts = fetch_docker_facts(host, project.select_parts(app.parts))
     check_movable(facts.project)
     compose = load_project_beside(str(path), app.compose)
@@ -177,13 +179,14 @@ def check_settings(
         for name in (str(setting) for setting in settings if setting.key != "image"):  # `pin_images` compares that
             is_edit = part in record and record[part].get(name) == digests[part].get(name)
             (edits if is_edit else losses).setdefault(part, []).append(name)
-    lines = [f"{app.name} migrates with the edits of {describe_differences(edits)}"] if edits else []
+    lines = [f"{app.name} migrates with the edits to {describe_differences(edits)}"] if edits else []
     if losses:
         problem = f"Docker differs from {compose.path} in {describe_differences(losses)}"
         if not accepts_differences:
             raise PiclusterError(
-                f"{problem}. To keep the file's values, add --accept-differences. To take Docker's, edit the file; or run "
-                f"picluster services remove {app.name}, move a folder that add has fetched away, and add the app again"
+                f"{problem}. To keep the file's values, add --accept-differences. To use Docker's, edit the file. Or "
+                f"run picluster services remove {app.name}, rename any folder that services add fetched, and add the "
+                "app again"
             )
         lines.append(f"! {problem}. The Pis get the file's values")
     return [*lines, *describe_unknown_settings(app.name, facts.project)]
@@ -192,8 +195,8 @@ def check_settings(
 def describe_unknown_settings(app_name: str, project: OldProject) -> list[str]:
     """Return a warning for each container with Docker settings that are not carried over to the Pis."""
     return [
-        f"! {app_name}: the Pis run {container.part} without these settings of Docker: {', '.join(names)}. "
-        f"If it needs one, write Podman's option into options of [apps.{app_name}.services.{container.part}]"
+        f"! {app_name}: the Pis run {container.part} without these Docker settings: {', '.join(names)}. If it needs "
+        f"one, add the Podman equivalent to options in [apps.{app_name}.services.{container.part}]"
         for container in project.containers
         if (names := list_unknown_settings(container))
     ]

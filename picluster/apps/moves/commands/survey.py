@@ -178,7 +178,7 @@ class Survey:
             plan = replace(plan, secrets=dict(plans[-1].secrets))
         staying_routes = [route for route in self._routes if route.key not in decisions]
         plan.add_staying_routes(
-            [route.close("--set site does not name it") for route in staying_routes]
+            [route.close("--set site does not list it") for route in staying_routes]
             if "site" in self._answers
             else staying_routes
         )

@@ -124,7 +124,9 @@ class Transfer:
             growth_bytes += count_stored_bytes(difference.source.values()) - count_stored_bytes(difference.copy.values())
             total_bytes += count_stored_bytes(difference.source[name] for name in difference.to_send)
         if growth_bytes > free_bytes:
-            problem = f"{format_size(growth_bytes)} would be copied, and its volume has room for {format_size(free_bytes)}"
+            problem = (
+                f"{format_size(growth_bytes)} would be copied, but its volume only has room for {format_size(free_bytes)}"
+            )
             raise PiclusterError(f"{problem}. {advise_on_room(self._volume)}")
         show_progress(f"copying {'the last ' if is_last else ''}{format_size(total_bytes)} of {self._volume.name}")
         progress = CopyProgress(total_bytes)
@@ -153,7 +155,7 @@ class Transfer:
         if self._mount_points is not None and (changed_points := self._mount_points ^ mount_points):
             # It would look as if its files had been deleted.
             problem = f"{min(changed_points)} was mounted or unmounted on {self._host.name} during the copy"
-            raise PiclusterError(f"{problem}. Mount it so that it stays while the app is stopped")
+            raise PiclusterError(f"{problem}. Mount it so that it stays mounted while the app is stopped")
         self._mount_points = mount_points
         to_sync = []
         if not is_last:
@@ -172,7 +174,7 @@ class Transfer:
         """
         source = list_tree(self._host, pair.source, pair.without, is_strict=since_s is not None)
         if not source:
-            raise PiclusterError(f"{pair.source} is missing on {self._host.name}. If it is on a disk, mount that")
+            raise PiclusterError(f"{pair.source} is missing on {self._host.name}. If it is on a disk, mount the disk")
         _refuse_links_above_inner_folders(pair, source)
         copy = send(self.shell, ListFolder(self._volume, staging_path))
         copied_folders = send(self.shell, GetCopiedFolders(self._volume, staging_path)) if copy else set()
@@ -223,5 +225,5 @@ def _refuse_links_above_inner_folders(pair: FolderPair, source: Listing) -> None
             if (entry := source.get(ancestor.encode(errors="surrogateescape"))) and not entry.is_folder:
                 problem = f"{pair.source}/{inner} is mounted through the link {ancestor}"
                 raise PiclusterError(
-                    f"{problem}. Name its real path in both Compose files, and run docker compose up -d there"
+                    f"{problem}. Use its real path in both Compose files, and run docker compose up -d there"
                 )

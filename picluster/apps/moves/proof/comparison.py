@@ -61,7 +61,7 @@ def list_doubts(before: Observation) -> list[Finding]:
             subjects += [(part.app, "link", f"what {part} reaches", result) for result in inside.links.values()]
     for entrance, answer in before.answers.items():
         if entrance.name and entrance.app and not _get_answer_by_other_scheme(entrance, before).is_given:
-            subjects.append((entrance.app, "route", f"what {entrance.name} answers", answer))
+            subjects.append((entrance.app, "route", f"what {entrance.name} returns", answer))
     doubts = (
         _build_unknown_finding(app, kind, subject, value)
         for app, kind, subject, value in subjects
@@ -100,7 +100,7 @@ def is_same_answer(before: Answer, after: Answer) -> bool:
 
 
 def _build_unknown_finding(app: str, kind: str, subject: str, unknown: Unknown) -> Finding:
-    return Finding(app, kind, subject, f"{subject} is unknown, since {unknown.reason}", FAILING_S)
+    return Finding(app, kind, subject, f"{subject} is unknown because {unknown.reason}", FAILING_S)
 
 
 def _compare_containers(parts: list[Part], before: Observation, after: Observation) -> Iterator[Finding]:
@@ -119,15 +119,15 @@ def _compare_containers(parts: list[Part], before: Observation, after: Observati
         view = after.containers.get(part, NOT_ASKED)
         finding = Finding(part.app, "container", str(part), patience_s=FAILING_S)
         if isinstance(view, Unknown):
-            yield replace(finding, difference=f"whether {part} works is unknown, since {view.reason}")
+            yield replace(finding, difference=f"the health of {part} is unknown because {view.reason}")
         elif part.name in comparison.broken and view.is_starting:
             yield replace(finding, difference=f"{part} is still starting", patience_s=STARTING_S)
         elif part.name in comparison.broken:
-            yield replace(finding, difference=f"{part} does not work")
+            yield replace(finding, difference=f"{part} is not working")
         elif old_view and isinstance(view.inside, Unknown):
-            yield replace(finding, difference=f"what {part} sees is unknown, since {view.inside.reason}")
+            yield replace(finding, difference=f"what {part} sees is unknown because {view.inside.reason}")
         elif old_view and view.inside is None:
-            yield replace(finding, difference=f"{part} ran before, and has ended")
+            yield replace(finding, difference=f"{part} was running before, but has exited")
         elif isinstance(view.inside, InsideView) and view.inside.age_s < min(
             STEADY_S, old_view.age_s if old_view else STEADY_S
         ):
@@ -156,7 +156,7 @@ def _compare_network(part: Part, questions: PartQuestions, old: InsideView, new:
     """Yield findings on whether the container still listens at its ports, resolves its names and reaches its links."""
     for number, protocol in sorted(questions.ports & old.listening):
         port = f"port {number}" if protocol == "tcp" else f"port {number}/{protocol}"
-        difference = "" if (number, protocol) in new.listening else f"{part} no longer listens at its {port}"
+        difference = "" if (number, protocol) in new.listening else f"{part} no longer listens on its {port}"
         yield Finding(part.app, "port", f"{port} of {part}", difference)
     for link in (link for link in questions.links if old.links.get(link) is True):
         link_state = new.links.get(link, NOT_ASKED)
@@ -164,9 +164,7 @@ def _compare_network(part: Part, questions: PartQuestions, old: InsideView, new:
         if isinstance(link_state, Unknown):
             yield _build_unknown_finding(part.app, "link", subject, link_state)
         elif not link.port:
-            yield Finding(
-                part.app, "name", subject, "" if link_state else f"{part} no longer finds the name {link}", FAILING_S
-            )
+            yield Finding(part.app, "name", subject, "" if link_state else f"{part} can no longer resolve {link}", FAILING_S)
         elif link_state or not (old.links.get(Endpoint(link.host)) is True and new.links.get(Endpoint(link.host)) is False):
             yield Finding(part.app, "link", subject, "" if link_state else f"{part} no longer reaches {link}")
 
@@ -192,11 +190,11 @@ def _compare_answers(entrance: Entrance, questions: Questions, before: Observati
         kind = "guard" if entrance.is_guarded and old.status in REFUSAL_STATUSES else "route"
         finding = Finding(entrance.app, kind, entrance.name + entrance.path)
     if isinstance(new, Unknown) or not new.is_given:
-        yield replace(finding, difference=f"{entrance.label} answered before, and does not at {entrance.new}")
+        yield replace(finding, difference=f"{entrance.label} responded before, but does not respond at {entrance.new}")
     elif is_same_answer(old, new):
         yield finding
     elif entrance.app not in questions.apps_without_data or (old.status in REFUSAL_STATUSES and new.status < 400):
-        difference = f"{entrance.label} answered {old} before, and answers {new} at {entrance.new}"
+        difference = f"{entrance.label} returned {old} before, but returns {new} at {entrance.new}"
         yield replace(finding, difference=difference, patience_s=_choose_patience_s(new, after))
 
 

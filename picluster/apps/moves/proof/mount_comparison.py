@@ -31,19 +31,19 @@ def describe_mount_change(path: str, before: MountView, after: MountView, *, is_
     if before.kind != after.kind:
         return f"saw a {before.kind} at {path}, and now sees {'nothing' if after.kind == 'missing' else f'a {after.kind}'}"
     if is_exact and (missing := sorted(before.files.keys() - after.files.keys())):
-        return f"misses {path}/{_name_first(missing)}"
+        return f"is missing {path}/{_name_first(missing)}"
     lasting_files = {name: file for name, file in before.files.items() if _is_lasting(f"{path}/{name}", file)}
     if lasting_files and not before.is_in_memory and (loss := _describe_loss(path, lasting_files, before, after)):
         return loss
     if after.is_read_only and not before.is_read_only and any(not file.is_inherited for file in before.files.values()):
-        return f"wrote to {path}, and now may only read there"
+        return f"could write to {path}, but now has read-only access"
     return ""
 
 
 def describe_other_content(path: str, before: Mapping[str, str], after: Mapping[str, str]) -> str:
     """Name the files in a mount whose digests have changed, in the form of `describe_mount_change`."""
     changed = sorted(file for file, digest in before.items() if is_within(file, path) and after.get(file, digest) != digest)
-    return f"sees another version of {_name_first(changed)}" if changed else ""
+    return f"sees a different version of {_name_first(changed)}" if changed else ""
 
 
 def _name_first(paths: Sequence[str]) -> str:
@@ -74,15 +74,15 @@ def _describe_loss(path: str, lasting_files: Mapping[str, FileView], before: Mou
         is_emptied = lasting_files[""].size and not any(file.size for file in after.files.values())
         return f"sees an empty file at {path}, which had content" if is_emptied else ""
     if not after.files:
-        return f"sees no files in {path}, where it had {find_largest_file(list(lasting_files))}"
+        return f"sees no files in {path}, which used to contain {find_largest_file(list(lasting_files))}"
     successors = {NUMBERED.sub("0", name) for name in after.files if name not in before.files}
     missing = [name for name in lasting_files if name not in after.files and NUMBERED.sub("0", name) not in successors]
     if len(missing) * 2 > len(lasting_files):
-        return f"lacks most of its files in {path}, such as {find_largest_file(missing)}"
+        return f"is missing most of its files in {path}, such as {find_largest_file(missing)}"
     has_shrunk = sum(file.size for file in after.files.values()) * 2 < sum(file.size for file in lasting_files.values())
     # A program with a single file may replace that at each start.
     if (len(lasting_files) > 1 or has_shrunk) and not _has_old_file(before, after):
-        return f"has started from scratch in {path}, where no file is older than its start"
+        return f"has started from scratch in {path}, where all files are new"
     return ""
 
 

@@ -205,7 +205,7 @@ def parse_inside_views(lines: Sequence[str], searches: Mapping[str, Search]) -> 
         sections = _split_sections(records, "container")
         return {container: _read_container(sections[container], search) for container, search in searches.items()}
     except (ValueError, LookupError, zlib.error):
-        return dict.fromkeys(searches, Unknown("the machine's answer is not understood"))
+        return dict.fromkeys(searches, Unknown("the machine's response could not be parsed"))
 
 
 def _split_sections(records: Iterable[str], heading: str) -> dict[str, list[str]]:
@@ -265,7 +265,7 @@ def _read_mount(records: Records, started_s: float) -> MountView | Unknown:
     Files from before `started_s`, the container's start, are marked as inherited.
     """
     if not records["listed"] or (records["partial"] and not records["file"]):
-        return Unknown("root cannot list it, or not in time")
+        return Unknown("root cannot list it, or the listing timed out")
     files = {}
     for text in records["file"]:
         size, modified_s, born_s, path = text.split(" ", 3)

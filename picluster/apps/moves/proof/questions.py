@@ -109,12 +109,14 @@ class Move:
         )
         for app, name in dict.fromkeys((entrance.app, entrance.name) for entrance in unreachable):
             yield Finding(
-                app, "route", name, f"{name} cannot be probed under Docker, since that machine has no known address"
+                app, "route", name, f"{name} cannot be probed under Docker because that machine has no known address"
             )
         for moving_part in self.parts.values() if self.to_docker else ():
             for site in self._list_open_sites():
                 if site.service == moving_part.service.name and _find_route(site, moving_part.machine) is None:
-                    sentence = f"{site.key} will not answer, since no proxy on {moving_part.machine.name} has a route for it"
+                    sentence = (
+                        f"{site.key} will not respond because no proxy on {moving_part.machine.name} has a route for it"
+                    )
                     yield Finding(moving_part.app.name, "route", site.key, sentence)
 
     def list_closed_routes(self) -> dict[str, set[str]]:

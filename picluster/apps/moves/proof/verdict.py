@@ -50,10 +50,10 @@ class Verdict:
             {finding.subject: finding.kind for finding in findings if finding.subject not in changed_subjects}.values()
         )
         amounts = join_with_and(f"{counts[kind]} {kind}{'s' * (counts[kind] > 1)}" for kind in KINDS if counts[kind])
-        evidence = f"{amounts or 'nothing'} {'are' if counts.total() > 1 else 'is'} as before"
+        evidence = f"{amounts or 'nothing'} {'are' if counts.total() > 1 else 'is'} unchanged"
         if not findings:
-            return "checked only by whether it runs"
-        outage = f"away for {format_duration(self.outages_s[app])}" if app in self.outages_s else "outage not measured"
+            return "only checked that it is running"
+        outage = f"down for {format_duration(self.outages_s[app])}" if app in self.outages_s else "outage not measured"
         return f"{outage}; {evidence}"
 
 

@@ -94,7 +94,9 @@ class Correction:
         # No key takes away a variable that an `env_file` gives.
         has_surplus = key == "environment" and any(name not in values and name not in pairs for name in names)
         if has_surplus and service.pop("env_file", None):
-            self.notes.append(f"{container.part} lists its variables in place of env_file, which has more than Docker runs")
+            self.notes.append(
+                f"{container.part} lists its variables instead of using env_file, which has more than Docker's container"
+            )
         if has_surplus or has_variable_names:
             pairs = {name: value for name, value in pairs.items() if "$" not in name}
             docker_names = self._docker_content["services"][container.part].get(key, ())

@@ -78,8 +78,8 @@ class DockerHost:
             "docker --host unix:///var/run/docker.sock ps --quiet 2>/dev/null || :"
         ):
             raise PiclusterError(
-                f"Docker on {self.name} is rootless, so its files' owners differ from those in its containers. "
-                "Add each app by its Compose file, and bring its data by a dump: picluster docs moving-in"
+                f"Docker on {self.name} is rootless, so file owners differ between the host and its containers. Add "
+                "each app from its Compose file, and transfer its data with a dump: picluster docs moving-in"
             )
 
     def find_compose(self) -> tuple[str, ...]:
@@ -90,7 +90,8 @@ class DockerHost:
         if command := self.run_script(FIND_COMPOSE).split():
             return tuple(command)
         raise PiclusterError(
-            f"{self.name} has no Compose, which services export needs. Run there: sudo apt install docker-compose"
+            f"{self.name} does not have Docker Compose, which services export needs. Run there: sudo apt install "
+            "docker-compose"
         )
 
     def run_script(self, script: str, *arguments: str, fed: bytes = b"", as_login: bool = False) -> str:
@@ -148,7 +149,7 @@ class DockerHost:
             volumes = json.loads(self.run_script('docker volume inspect "$@"', *names)) if names else []
             return parse_docker_projects(containers, {volume["Name"]: volume for volume in volumes})
         except (ValueError, LookupError, TypeError) as error:
-            raise PiclusterError(f"Docker's answer on {self.name} is not understood: {error!r}") from None
+            raise PiclusterError(f"cannot parse Docker's output on {self.name}: {error!r}") from None
 
     def read_project(self, name: str) -> OldProject | None:
         """Ask Docker for the project with this name, and return None if there is none."""
@@ -212,7 +213,9 @@ def connect_to_docker_host(name: str, ssh: Sequence[str], ask_password: Callable
     `ask_password` is called if sudo needs a password. If it is None, scripts then run as the login user.
     """
     if not shutil.which(program := ssh[0] if ssh else "sh"):
-        raise PiclusterError(f"this machine has no {program}. Install OpenSSH's client, and name the machine as USER@HOST")
+        raise PiclusterError(
+            f"{program} is not installed on this machine. Install the OpenSSH client, and specify the host as USER@HOST"
+        )
     with tempfile.TemporaryDirectory(dir=None if sys.platform == "win32" else "/tmp") as socket_folder:  # noqa: S108  a socket's path has to be short
         is_shared = bool(ssh) and sys.platform != "win32"
         options = (

@@ -73,7 +73,9 @@ class OldMachine:
         self._sudo: tuple[str, ...] = ()
         self._home = ""
         if not shutil.which(program := ssh[0] if ssh else "sh"):
-            raise PiclusterError(f"this machine has no {program}. Copy from a Linux machine: --from USER@HOST:FOLDER")
+            raise PiclusterError(
+                f"{program} is not installed on this machine. Copy from a Linux machine: --from USER@HOST:FOLDER"
+            )
 
     def measure_paths(self, paths: Sequence[str], projects: Sequence[str]) -> list[MeasuredPath | None]:
         """Return each path with its size on the old machine, or None where it is missing. Uses sudo if that is needed.
@@ -95,8 +97,10 @@ class OldMachine:
             fix = "Log in as root, or allow sudo without a password" if self._sudo else "Check the machine and the folder"
             raise PiclusterError(f"the data on {self._name} cannot be read ({attempt.reason}). {fix}")
         if "mounted" in lines:
-            problem = f"{expanded_paths[lines.index('mounted')]} on {self._name} has its data only while a container runs"
-            fix = "Name the folder with the data in the Compose file; docker volume inspect shows it as the device"
+            problem = (
+                f"{expanded_paths[lines.index('mounted')]} on {self._name} holds data only while a container is running"
+            )
+            fix = "Specify the data folder in the Compose file; docker volume inspect shows it as the device"
             raise PiclusterError(f"{problem}. {fix}")
         return [
             MeasuredPath(path, int(line) * 1_024) if line.isdecimal() else None
@@ -130,12 +134,14 @@ class OldMachine:
                 last_attempt = capture(self._build_command(CHECK_STOPPED, "installed", *projects), None)
             self._sudo = ()
         if last_attempt.code == IN_USE:
-            raise PiclusterError(f"the app still runs on {self._name}, and changes its data. Run docker compose stop there")
+            raise PiclusterError(
+                f"the app is still running on {self._name}, so its data may change. Run docker compose stop there"
+            )
         if last_attempt.code and first_attempt.code != USE_UNKNOWN:
             raise PiclusterError(f"the data on {self._name} cannot be read ({last_attempt.reason}). Check the machine")
         if last_attempt.code:
             raise UseUnknownError(
-                f"Docker on {self._name} does not report whether the app still runs ({first_attempt.reason})"
+                f"Docker on {self._name} did not report whether the app is still running ({first_attempt.reason})"
             )
 
     def _use_sudo(self) -> None:

@@ -46,7 +46,7 @@ def pack_image(directory: Path, digest: str, name: str) -> Iterator[bytes]:
             with (directory / blob).open("rb") as file:
                 yield from _pack_file(blob, file)
         except OSError as error:
-            raise PiclusterError(f"a part of {name} cannot be read: {error}. Restore the folder {directory}") from error
+            raise PiclusterError(f"part of {name} cannot be read: {error}. Restore the folder {directory}") from error
     yield bytes(2 * tarfile.BLOCKSIZE)
 
 

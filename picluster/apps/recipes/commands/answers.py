@@ -77,7 +77,7 @@ def collect_answers(
             if question.name in preset_answers:
                 earlier_question, _, beginning = question.when.partition("=")
                 raise PiclusterError(
-                    f"--set {question.name}: that is only asked if {earlier_question} begins with {beginning}"
+                    f"--set {question.name}: this applies only if {earlier_question} starts with {beginning}"
                 )
             continue
         if question.kind == PASSWORD:
@@ -93,7 +93,7 @@ def collect_answers(
             raise PiclusterError(f"{question.words}: {problem}. Add --set {question.name}=…")
         if asks and not settled_answer:
             raise PiclusterError(
-                f"there is no terminal for questions. Add --set {question.name}={proposal!r}; or --yes for all"
+                f"cannot prompt without a terminal. Add --set {question.name}={proposal!r}, or --yes to accept all defaults"
             )
         answers[question.name] = proposal
     return answers
@@ -109,10 +109,10 @@ def _check_preset_names(recipe: ServiceRecipe, preset_answers: Mapping[str, str]
     settable_names = ", ".join(name for name, question in questions.items() if question.kind != PASSWORD)
     for name in preset_answers:
         if name not in questions:
-            raise PiclusterError(f"--set {name}: {recipe.key} asks for {settable_names}")
+            raise PiclusterError(f"--set {name}: unknown setting. {recipe.key} accepts {settable_names}")
         if questions[name].kind == PASSWORD:
-            problem = "others could read a password in a command line"
-            raise PiclusterError(f"--set {name}: {problem}. Write it into {secrets / questions[name].secret} (chmod 600)")
+            problem = "other users could see a password on the command line"
+            raise PiclusterError(f"--set {name}: {problem}. Put it in {secrets / questions[name].secret} (chmod 600)")
 
 
 def propose_answer(question: RecipeQuestion, inventory: Inventory) -> str:
@@ -163,17 +163,17 @@ def choose_new_password(question: RecipeQuestion, path: Path, *, terminal: bool)
     is a secret of picluster itself.
     """
     if path.name in OWN_SECRETS:
-        raise PiclusterError(f"{path.name} is a secret of picluster itself, which no recipe may read")
+        raise PiclusterError(f"{path.name} is one of picluster's own secrets, which recipes cannot read")
     generated_password = "" if question.service else base64.b32encode(os.urandom(PASSWORD_BYTES)).decode().lower()
     if terminal:
         answer = (
-            ask_at_terminal(f"{question.words}{' [Enter: one is made up]' if generated_password else ''}: ", secret=True)
+            ask_at_terminal(f"{question.words}{' [Enter: generate one]' if generated_password else ''}: ", secret=True)
             or generated_password
         )
     else:
         answer = generated_password
     if problem := question.find_answer_problem(answer):
-        raise PiclusterError(f"{question.words}: {problem}. Write it into {path} (chmod 600)")
+        raise PiclusterError(f"{question.words}: {problem}. Put it in {path} (chmod 600)")
     return answer
 
 
@@ -181,7 +181,7 @@ def _read_password_file(path: Path) -> str:
     """Return the password in a file. Raises PiclusterError if it cannot be read, or if other users may read it."""
     try:
         if not is_private(path):
-            raise PiclusterError(f"others may read {path}. Run: {suggest_make_private_command(path)}")
+            raise PiclusterError(f"{path} is readable by other users. Run: {suggest_make_private_command(path)}")
         return decode_password_file(path.read_bytes(), str(path))
     except OSError as error:
         raise PiclusterError(f"{path} cannot be read: {error.strerror}") from error

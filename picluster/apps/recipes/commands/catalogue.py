@@ -30,7 +30,7 @@ def read_recipe(file: Path, source: str) -> ServiceRecipe:
 
     def read_text(path: Path) -> str:
         """Return the text of a file with Unix line ends. Raises PiclusterError."""
-        return read_file(path, "Name a recipe, and put its programs beside it").text.replace("\r\n", "\n")
+        return read_file(path, "Specify a recipe, and put its programs next to it").text.replace("\r\n", "\n")
 
     return parse_service_recipe(read_text(file), source, lambda name: read_text(file.parent / name))
 

@@ -49,7 +49,7 @@ def plan_recipe_files(directory: Path, filled: FilledRecipe) -> Mapping[Path, st
     paths = {directory / name: text for name, text in filled.files.items()}
     for path, text in paths.items():
         if path.exists() and path.read_bytes() != text.encode():
-            raise PiclusterError(f"{path} already exists with different content: move it away, or remove it")
+            raise PiclusterError(f"{path} already exists with different content: move or delete it")
     return paths
 
 
@@ -69,9 +69,9 @@ def plan_recipe_secrets(
     for name, text in filled.secrets.items():
         path = directory / name
         if name in OWN_SECRETS:
-            raise PiclusterError(f"{name} is a secret of picluster itself, which no recipe may write")
+            raise PiclusterError(f"{name} is one of picluster's own secrets, which recipes cannot write")
         if path.exists() and missing_files:
-            raise PiclusterError(f"{path} already exists, made from a different password: move it away, or remove it")
+            raise PiclusterError(f"{path} already exists and was created with a different password: move or delete it")
         if not path.exists():
             missing_files[path] = text
     return missing_files

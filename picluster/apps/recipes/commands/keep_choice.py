@@ -21,7 +21,7 @@ from picluster.provision.trust.known_hosts import KnownHosts
 from picluster.volumes.install.volume_space import COPIES
 
 Answer = TypeVar("Answer")
-WHAT_KEEP_COVERS = "what a program has written to its files"
+WHAT_KEEP_COVERS = "data written to disk"
 ANSWER_S = 4.0
 FIND_PLACE = f'place={COPIES}; [ -d "$place" ] || place=/var/lib'
 LIST_DEVICES = f"""{FIND_PLACE}
@@ -39,7 +39,7 @@ class _NoQuestions(QuietWatcher):
 
         `question` and `secret` are ignored; the error always says that the node wants a password.
         """
-        raise AccessError("the node wants a password")
+        raise AccessError("the node requires a password")
 
 
 def is_on_ssd(devices: Sequence[str]) -> bool:
@@ -131,10 +131,10 @@ def describe_keep(services: Iterable[Service]) -> list[str]:
     chosen_s = {volume.copy_s for service in services for volume in service.volumes if len(volume.nodes) > 1}
     if CARD_KEEP_S in chosen_s:
         return [
-            f'New volumes get keep = "{CARD_KEEP_S} s", which spares SD cards: '
-            f"a Pi failure loses up to a minute of {WHAT_KEEP_COVERS}.",
-            "  A change after a quiet time is copied within seconds. "
-            f'On SSDs write "{SSD_KEEP_S} s", which writes several times as much.',
+            f'New volumes get keep = "{CARD_KEEP_S} s", to reduce SD card wear: a Pi failure loses up to a minute of '
+            f"{WHAT_KEEP_COVERS}.",
+            f'  A change after an idle period is replicated within seconds. On SSDs, use "{SSD_KEEP_S} s", which '
+            "writes several times as much.",
         ]
     if SSD_KEEP_S in chosen_s:
         return [

@@ -61,7 +61,7 @@ def test_what_programs_do_at_a_restart_is_no_difference(before, after):
 @cases(
     "before, after, words",
     {
-        "empty": (folder("a"), folder(), "sees no files in /data, where it had a"),
+        "empty": (folder("a"), folder(), "sees no files in /data, which used to contain a"),
         "a cache that lasts": (folder("cache/model"), folder(), "sees no files"),
         "not mounted": (folder(), MountView("missing"), "now sees nothing"),
         "a folder for a file": (MountView("file"), folder(), "now sees a folder"),
@@ -70,8 +70,8 @@ def test_what_programs_do_at_a_restart_is_no_difference(before, after):
             MountView("file", files={"": EMPTY}),
             "empty",
         ),
-        "the folder above": (folder("a b"), folder("inner/a inner/b"), "lacks most"),
-        "one photo of many": (folder("1.jpg 2.jpg 3.jpg"), folder("1.jpg"), "lacks most"),
+        "the folder above": (folder("a b"), folder("inner/a inner/b"), "is missing most"),
+        "one photo of many": (folder("1.jpg 2.jpg 3.jpg"), folder("1.jpg"), "is missing most"),
         "a new database with the same names": (folder(written="a b c"), folder(new="a b c"), "has started from scratch"),
         "Prometheus": (
             folder(written="lock queries.active wal/00"),
@@ -83,7 +83,7 @@ def test_what_programs_do_at_a_restart_is_no_difference(before, after):
             folder(new="a"),
             "has started from scratch",
         ),
-        "read-only": (folder(written="a"), folder("a", is_read_only=True), "may only read"),
+        "read-only": (folder(written="a"), folder("a", is_read_only=True), "has read-only access"),
     },
 )
 def test_other_data_is_a_difference(before, after, words):
@@ -112,12 +112,12 @@ def list_differences(questions, before, after):
 @cases(
     "view, words",
     {
-        "fails": (ContainerView(works=False), "does not work"),
+        "fails": (ContainerView(works=False), "is not working"),
         "starts": (ContainerView(works=False, is_starting=True), "is still starting"),
-        "ends": (ContainerView(works=True), "ran before, and has ended"),
+        "ends": (ContainerView(works=True), "was running before, but has exited"),
         "keeps crashing": (running(age_s=1.0), "has not run for 5 s without a restart"),
-        "port": (running(listening=frozenset({(80, "udp")})), "no longer listens at its port 80"),
-        "name": (running(links=dict.fromkeys(LINKS, False)), "no longer finds the name db"),
+        "port": (running(listening=frozenset({(80, "udp")})), "no longer listens on its port 80"),
+        "name": (running(links=dict.fromkeys(LINKS, False)), "can no longer resolve db"),
         "link": (running(links={LINKS[0]: True, LINKS[1]: False}), "no longer reaches db:5432"),
     },
 )
@@ -139,16 +139,16 @@ def test_a_container_differs_only_if_it_gets_worse(view, words):
 def test_unknown_is_not_equal(view):
     [doubt] = list_doubts(observe(view))
     [difference] = list_differences(QUESTIONS, observe(running()), observe(view))
-    assert doubt.difference.endswith("is unknown, since it is dark")
-    assert difference.endswith("is unknown, since it is dark")
+    assert doubt.difference.endswith("is unknown because it is dark")
+    assert difference.endswith("is unknown because it is dark")
 
 
 @cases(
     "keys, expected",
     {
         "the program may have deleted it": ({}, []),
-        "a mount that no program changes": ({"fixed_mounts": ("/data",)}, ["news/web misses /data/d"]),
-        "a mount that the owner's copy replaces": ({"replaced_mounts": ("/data",)}, ["news/web misses /data/d"]),
+        "a mount that no program changes": ({"fixed_mounts": ("/data",)}, ["news/web is missing /data/d"]),
+        "a mount that the owner's copy replaces": ({"replaced_mounts": ("/data",)}, ["news/web is missing /data/d"]),
     },
 )
 def test_one_missing_file_counts_where_no_program_deletes_any(keys, expected):
@@ -231,8 +231,8 @@ def test_the_report_has_only_what_was_observed():
     findings += [Finding("", "route", "nas.home/", "nas.home is gone")]
     differences = tuple(finding.difference for finding in findings if finding.difference)
     verdict = Verdict(differences, (), tuple(findings), {"news": find_longest_gap_s([14.0, 1.0, 2.0, 15.0])})
-    assert verdict.describe("news") == "away for 12 s; 1 mount, 1 name and 1 link are as before"
-    assert verdict.describe("other") == "checked only by whether it runs"
+    assert verdict.describe("news") == "down for 12 s; 1 mount, 1 name and 1 link are unchanged"
+    assert verdict.describe("other") == "only checked that it is running"
 
 
 def test_traefik_gets_more_time_while_a_container_is_not_healthy_yet():
@@ -263,11 +263,11 @@ def test_a_proxys_refusal_proves_its_guard_and_not_the_route():
     guarded = replace(ROUTES[0], is_guarded=True)
     refused = Observation(answers={guarded: Answer(True, 401)})
     findings = compare_observations(Questions(entrances=(guarded,)), refused, refused)
-    assert Verdict(findings=tuple(findings)).describe("news") == "outage not measured; 1 guard is as before"
+    assert Verdict(findings=tuple(findings)).describe("news") == "outage not measured; 1 guard is unchanged"
 
 
 def test_a_file_that_nothing_writes_has_to_keep_its_content():
     before = {"/www/index": "1", "/www/same": "2", "/www/not-read-again": "3", "/www2/other": "4"}
     after = {"/www/index": "5", "/www/same": "2", "/www2/other": "6"}
-    assert describe_other_content("/www", before, after) == "sees another version of /www/index"
+    assert describe_other_content("/www", before, after) == "sees a different version of /www/index"
     assert describe_other_content("/www", before, before) == ""

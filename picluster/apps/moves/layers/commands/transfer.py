@@ -64,7 +64,7 @@ def stage_archived_layers(
 ) -> Iterator[str]:
     """Stage the layers that are no folders under the next numbers, and yield their folders. The containers have stopped."""
     for number, layer in enumerate((layer for layer in layers if not layer.pair.source), first_number):
-        show_progress(f"copying the files of {layer.container.name}, for which Docker reads its whole image")
+        show_progress(f"copying the files of {layer.container.name} (Docker must read its whole image)")
         place = f"{INCOMING}/{number}"
         send(shell, DeleteFiles(volume, place, [b""]))
         send(shell, UnpackFiles(volume, place, "d", read_layer_archive(host, layer.container)))
@@ -80,8 +80,8 @@ def label_layers(host: DockerHost, shell: Shell, volume: Volume, layers: Sequenc
         send(shell, SetLayerKey(volume, layer.service, image_id, is_foreign))
         if is_foreign and _has_files(shell, volume, layer):
             show_message(
-                f"! {layer.service.name} has another image on the Pis, so its files outside its mounts are set aside: "
-                f"picluster services kept {layer.service.app}"
+                f"! {layer.service.name} has a different image on the Pis, so the files outside its mounts are set "
+                f"aside: picluster services kept {layer.service.app}"
             )
 
 
@@ -93,7 +93,9 @@ def deliver_layers(host: DockerHost, shell: Shell, volume: Volume, layers: Seque
         installed = send(shell, GetInstalledImage(volume, layer.service))
         if not installed.has_layer or not _has_same_image(host, layer, installed):
             if _has_files(shell, volume, layer):
-                show_message(f"! {layer.container.name} has another image, so its files outside its mounts stay on the Pis")
+                show_message(
+                    f"! {layer.container.name} has a different image, so the files outside its mounts stay on the Pis"
+                )
         elif layer.pair.source:
             yield layer.pair
         else:
@@ -110,7 +112,7 @@ def _copy_by_docker(host: DockerHost, shell: Shell, volume: Volume, layer: Movin
     with copy_into_container(host, layer.container) as write:
         send(shell, PackFolder(volume, layer.pair.folder, without), lambda line: write(base64.b64decode(line)))
     if any(entry.kind == b"c" for entry in send(shell, ListFolder(volume, layer.pair.folder, without)).values()):
-        show_message(f"! {layer.container.name} has deleted files of its image. This Docker restores them")
+        show_message(f"! {layer.container.name} has deleted files from its image. They will reappear on this Docker host")
 
 
 def _has_same_image(host: DockerHost, layer: MovingLayer, installed: InstalledImage) -> bool:

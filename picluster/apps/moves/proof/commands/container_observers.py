@@ -43,7 +43,7 @@ def observe_docker(members: Sequence[GroupMember], searches: Mapping[Part, Searc
         try:
             views |= dict.fromkeys(host_searches, ContainerView(works=False)) | _observe_host(host, apps, host_searches)
         except PiclusterError as error:
-            views |= dict.fromkeys(host_searches, Unknown(f"a command fails {error}"))
+            views |= dict.fromkeys(host_searches, Unknown(f"a command failed {error}"))
     return views
 
 
@@ -105,7 +105,7 @@ def observe_pis(session: Session, searches: Mapping[Part, Search]) -> Views:
     for part, service in services.items():
         inside: InsideView | Unknown | None = None
         if outcome := outcomes.get(holders.get(part, "")):
-            inside = outcome.value[service.name] if outcome.value else Unknown(f"{holders[part]} fails: {outcome.failure}")
+            inside = outcome.value[service.name] if outcome.value else Unknown(f"{holders[part]} failed: {outcome.failure}")
         is_starting = not service.runs_on and not any(report.state.is_trouble for report in service.nodes)
         views[part] = ContainerView(working[service.name], is_starting or service.name in health.starting, inside)
     return views

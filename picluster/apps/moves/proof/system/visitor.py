@@ -69,7 +69,7 @@ def _classify_network_error(error: OSError, endpoint: Endpoint) -> Answer | Unkn
     """Return `SILENCE` for a refused or broken connection or a TLS error, and `Unknown` for others, such as a timeout."""
     if isinstance(error, ConnectionError | ssl.SSLError):
         return SILENCE
-    return Unknown(f"this machine gets no answer from {endpoint.host}")
+    return Unknown(f"this machine gets no response from {endpoint.host}")
 
 
 def _ask_name_server(endpoint: Endpoint, timeout_s: float) -> Answer:
