@@ -87,7 +87,7 @@ def _find_subcommand(verb: str, group: CommandGroup, description: str, line: Seq
         raise PiclusterError(f"there is no command {name!r}; choose from {names}")
     options_only = [word for word in line if word.startswith("-")]
     parse_options(Options, options_only, f"picluster {verb} COMMAND", replace_page_paths(description))  # answers --help
-    raise PiclusterError(f"which command? Choose from {names}")
+    raise PiclusterError(f"a command is required; choose from {names}")
 
 
 def _describe_group(verb: str, group: CommandGroup, description: str) -> str:

@@ -112,7 +112,7 @@ end"""
 
 
 class CompletionOptions(Options):
-    shell: str = word("bash|zsh|fish", choices=("bash", "zsh", "fish"), help="the shell for which the script is printed")
+    shell: str = word("bash|zsh|fish", choices=("bash", "zsh", "fish"), help="the shell to print the script for")
 
 
 def run(options: CompletionOptions) -> int:

@@ -26,25 +26,25 @@ BEGINNING = {
         "picluster new home": "answer a few questions to create a cluster",
         "picluster image flash pi1": "write an SD card, if the Pi has no system yet",
         "picluster services add ./app": "add the folder of a Compose file",
-        "picluster up": "show the plan, ask, and set up the Pis",
-        "picluster ps": "list your apps, and where each runs",
+        "picluster up": "review the plan and set up the Pis",
+        "picluster ps": "list your apps and where they run",
         "picluster watch": "open the live dashboard",
     },
     "Step by step": {"picluster docs first-cluster": "read the walk-through"},
 }
 NEXT_COMMANDS = {
     "services add ./app": "add the folder of a Compose file",
-    "ps": "list your apps, and where each runs",
+    "ps": "list your apps and where they run",
     "watch": "open the live dashboard",
     "logs APP": "show the log of an app",
     "update": "look for newer images of your apps",
     "up": "set up the Pis, or apply your changes",
     "status": "show all apps, Pis and problems",
     "status NAME": "show the state of one of them",
-    "doctor": "find the causes, and their fixes",
+    "doctor": "diagnose problems and suggest fixes",
     "check": "list all errors in the inventory",
-    "new NAME": "create them, if the cluster is new",
-    "docs lost": "read what to do if they are lost",
+    "new NAME": "create the keys for a new cluster",
+    "docs lost": "read what to do about lost keys",
 }
 
 
@@ -67,16 +67,19 @@ def _describe_this_folder() -> list[str]:
     paths = [find_inventory(None)] if os.environ.get(ENVIRONMENT) else list_inventories()
     clusters = [path for path in paths if path.with_suffix(".secrets").is_dir() or path.with_suffix(".key").exists()]
     if len(clusters) > 1:
-        return [_wrap(f"Several clusters are here: {', '.join(path.stem for path in clusters)}."), _offer("status NAME")]
+        return [
+            _wrap(f"This folder has several clusters: {', '.join(path.stem for path in clusters)}."),
+            _offer("status NAME"),
+        ]
     if clusters:
         return _describe_cluster(clusters[0])
     if len(paths) == 1:
         secrets = paths[0].with_suffix(".secrets")
         return [
-            _wrap(f"The Pis of {paths[0]} cannot be reached without its keys in {secrets}."),
+            _wrap(f"The Pis in {paths[0]} cannot be reached without the keys in {secrets}."),
             _offer("new NAME", "docs lost"),
         ]
-    return [PURPOSE, *format_sections(BEGINNING), "If you have a cluster already, go to the folder of its inventory."]
+    return [PURPOSE, *format_sections(BEGINNING), "If you already have a cluster, go to the folder with its inventory."]
 
 
 def _describe_cluster(path: Path) -> list[str]:
@@ -89,7 +92,7 @@ def _describe_cluster(path: Path) -> list[str]:
     except InventoryError as error:
         mistakes = _format_problems([str(mistake) for mistake in error.mistakes])
         return [
-            _wrap(f"{path} has errors. What runs on the Pis is not affected."),
+            _wrap(f"{path} has errors. The running cluster is not affected."),
             mistakes,
             _offer("check", "status"),
         ]
@@ -100,7 +103,7 @@ def _describe_cluster(path: Path) -> list[str]:
     if snapshot.observer_fault:
         return [f"{snapshot.cluster}: unknown. {snapshot.observer_fault}"]
     if not any(node.version for node in snapshot.nodes):
-        silence = f"{snapshot.cluster}: no Pi answered within {options.wait_s:g} s."
+        silence = f"{snapshot.cluster}: no Pi responded within {options.wait_s:g} s."
         return [
             f"{silence}\nThey are off or not set up yet, or this computer is on another network.",
             _offer("up", "doctor"),

@@ -46,10 +46,10 @@ LIMITED = {
     "executor": (UNIX, ON_NODES),
     "replicator": (LINUX, ON_NODES),
     "notifier": (LINUX, "`picluster notify add` installs it on the Pis"),
-    "reload": (UNIX, "it is for a node, so run: picluster run --root -- picluster reload"),
+    "reload": (UNIX, "it must run on a node: picluster run --root -- picluster reload"),
     "demo": (UNIX, "run it in WSL (`wsl --install`), where it needs no Pi and no network"),
-    "lab": (LINUX, "run it in a virtual machine with Debian"),
-    "spread": (UNIX, "run it in WSL, or on a Pi as the controller"),
+    "lab": (LINUX, "run it in a Debian virtual machine"),
+    "spread": (UNIX, "run it in WSL, or use a Pi as the controller"),
 }
 """The systems on which each of these verbs works, and the advice for others. The daemons that macOS has are those of the
 demo."""
@@ -92,7 +92,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             print(f"{program}: this command is not installed on nodes; run it on your own machine", file=sys.stderr)
             return 2
         if library in NODE_LIBRARIES and WINDOWS:
-            print(f"{program}: this option is for a node; log in to one with `picluster ssh NODE`", file=sys.stderr)
+            print(f"{program}: this option works only on a node; log in with `picluster ssh NODE`", file=sys.stderr)
             return 2
         if library not in CONSOLE_LIBRARIES:
             raise
@@ -147,7 +147,7 @@ def dispatch(arguments: Sequence[str]) -> int:
     if reason := explain_unsupported_verb(verb):
         if not {"-h", "--help"} & set(arguments):
             raise PiclusterError(reason)
-        print(f"usage: picluster {verb}\n\n{VERBS[verb]}. But {reason}")
+        print(f"usage: picluster {verb}\n\n{VERBS[verb]}. However, {reason}")
         return 0
     return run_command(verb, arguments[1:])
 
@@ -174,7 +174,7 @@ def warn_once(warned: set[str], error: InventoryError) -> None:
     if str(error) not in warned:
         warned.add(str(error))
         print(
-            f"{replace_page_paths(str(error))}\n! skipping the invalid lines, so something may be missing below",
+            f"{replace_page_paths(str(error))}\n! skipping the invalid lines, so the output may be incomplete",
             file=sys.stderr,
         )
 

@@ -54,7 +54,7 @@ PROGRAM = (sys.executable, "-m", "picluster.cli.main")
 
 class WatchOptions(ObserverOptions, RunDirOption):
     inventory: Path | None = inventory_option("the cluster's inventory", also_word=True)
-    once: bool = flag("--once", help="print one snapshot, with the exit code of `picluster status`")
+    once: bool = flag("--once", help="print one snapshot and exit with the same code as `picluster status`")
     json: bool = flag("--json", help="print one JSON snapshot per second")
     picture: Path | None = option(
         "--picture", parse=Path, metavar="FILE", help="save one snapshot of the dashboard as an SVG picture"

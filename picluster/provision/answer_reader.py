@@ -119,6 +119,6 @@ class AnswerReader:
     def _build_type_error(self, name: str, expected_type: str, member: object) -> ProvisionError:
         """Return the error for a member of the wrong type. It names the type and not the value, which may be long or
         hostile."""
-        fix = "Check that the node's python3 is the distribution's"
+        fix = "Check that the node's python3 comes from its distribution"
         problem = f"{self._path_prefix}{name} is {type(member).__name__}, expected {expected_type}"
-        return ProvisionError(f"invalid answer of the node: {problem}. {fix}")
+        return ProvisionError(f"invalid response from the node: {problem}. {fix}")

@@ -43,7 +43,7 @@ def describe_busy_controller(who: str, since_s: float, now_s: float, doing: str 
     since = time.strftime(time_format, time.localtime(since_s))
     command_note = f" (picluster {doing})" if doing else ""
     holder = who or "another controller"
-    return f"{holder}{command_note} has been running here since {since}; wait until it ends, and run this again"
+    return f"{holder}{command_note} has been running here since {since}; wait for it to finish, then run this again"
 
 
 def _describe_lock_holder(file: TextIO) -> str:

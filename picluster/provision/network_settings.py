@@ -79,7 +79,7 @@ def _declare_wifi_country(context: NodeContext) -> Iterator[Resource]:
     yield Effect(
         PART,
         "Wi-Fi country",
-        "is not in force",
+        "is not in effect",
         "wifi-country",
         (persistent_setting,),
         (Run("iw", "reg", "set", country), *radio_on_steps),

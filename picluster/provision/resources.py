@@ -132,7 +132,7 @@ class LineInFile:
         if file is None:
             reason = "missing"
         elif after != before:
-            reason = "lacks a line"
+            reason = "is missing a line"
         else:
             reason = self._describe_wrong_permissions(file)
         if reason:
@@ -190,7 +190,7 @@ class KernelParameters:
         present_words = before.split()
         if set(self.words) <= set(present_words):
             if not self.in_force:
-                yield Change(self.part, self.path, f"{' '.join(self.words)} waits for a reboot", (), reboot=True)
+                yield Change(self.part, self.path, f"{' '.join(self.words)} takes effect after a reboot", (), reboot=True)
             return
         kept_words = [
             word
@@ -199,7 +199,7 @@ class KernelParameters:
         ]
         missing_words = [word for word in self.words if word not in present_words]
         after = " ".join([*kept_words, *missing_words]) + "\n"
-        reason = "missing" if file is None else f"lacks {' '.join(missing_words)}"
+        reason = "missing" if file is None else f"is missing {' '.join(missing_words)}"
         mode = file.mode if file else DEFAULT_FILE_MODE
         owner = file.owner if file else ROOT
         step = steps.Write(self.path, after.encode(), mode=mode, owner=owner)
@@ -246,7 +246,7 @@ class Link:
         """Yield a change that makes the link if it is missing or leads elsewhere."""
         current_target = facts.links.get(self.path)
         if current_target != self.target:
-            reason = "missing" if current_target is None else f"leads to {current_target}"
+            reason = "missing" if current_target is None else f"points to {current_target}"
             yield Change(self.part, self.path, reason, (steps.MakeLink(self.path, self.target),))
 
 
@@ -309,7 +309,7 @@ def _decode_for_editing(path: str, file: FileFact | None) -> str:
 
 def _raise_not_editable(path: str) -> str:
     """Raise ProvisionError for a file that is not text, or too long to be edited."""
-    raise ProvisionError(f"{path} is not text, or too long to be edited. Check it on the node")
+    raise ProvisionError(f"{path} is not a text file or is too large to edit. Check it on the node")
 
 
 def _describe_wrong_permissions(file: FileFact, mode: int, owner: str) -> str:

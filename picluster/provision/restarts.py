@@ -121,7 +121,7 @@ class Service:
         if unit.active not in RUNNING and not self.may_idle:
             return "started", "is not running"
         if is_due(facts, self.name, hash_dependencies(self.restart_for)):
-            return "restarted", "runs with the old files"
+            return "restarted", "is still using the old files"
         if is_due(facts, f"{self.name}.reload", hash_dependencies(self.reload_for)):
             return self._reload_state, "has not reloaded the changed files"
         if self.stale:

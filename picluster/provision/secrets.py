@@ -80,7 +80,7 @@ class Secrets:
         try:
             return HostKey.parse(_read_secret_file(path).text)
         except ValueError as error:
-            raise PiclusterError(f"{path} is not a public key ({error}); remove it and the file beside it") from None
+            raise PiclusterError(f"{path} is not a public key ({error}); remove it and its private key") from None
 
 
 def locate_secrets(inventory: Path) -> Path:
@@ -94,13 +94,13 @@ def open_secrets(inventory: Path) -> Secrets:
     secrets = Secrets(locate_secrets(inventory))
     if not secrets.directory.is_dir():
         command = f"picluster new {inventory.stem}"
-        raise PiclusterError(f"{inventory} has no secrets beside it ({secrets.directory}); create them with `{command}`")
+        raise PiclusterError(f"{inventory} has no secrets folder ({secrets.directory}); create them with `{command}`")
     key_files = [secrets.cluster_key_path, secrets.controller_key_path]
     for path in (secrets.directory, *key_files):
         try:
             require_private(path)
         except OSError as error:
-            fix = f"`picluster new {inventory.stem}` creates what is missing"
+            fix = f"`picluster new {inventory.stem}` creates any missing secrets"
             raise PiclusterError(f"{path} cannot be read: {error.strerror}; {fix}") from error
     return secrets
 

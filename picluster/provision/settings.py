@@ -75,7 +75,7 @@ class HostName:
         if reason:
             diff = build_unified_diff("/etc/hostname", _file_content_of(facts, "/etc/hostname"), f"{self.name}\n".encode())
             old_name = facts.host_name
-            meaning = f"the node's name replaces the host name {old_name}, so {old_name}.local stops answering"
+            meaning = f"the node's name replaces the host name {old_name}, so {old_name}.local will no longer resolve"
             step = steps.SetHostName(self.name)
             yield Change(self.part, "host name", reason, (step,), diff, meaning="" if old_name == self.name else meaning)
 
@@ -117,7 +117,7 @@ class TimeZone:
         current_zone = SAME_ZONES.get(facts.time_zone, facts.time_zone)
         if current_zone != SAME_ZONES.get(self.zone, self.zone):
             if "tzdata" in facts.packages and self.zone_file not in facts.files:
-                fix = "Correct [system] time_zone in the inventory: `timedatectl list-timezones` lists all"
+                fix = "Correct [system] time_zone in the inventory; `timedatectl list-timezones` lists the valid names"
                 raise ProvisionError(f"this system has no time zone {self.zone}. {fix}")
             yield Change(self.part, "time zone", f"is {current_zone}", tuple(self._build_steps(facts)))
 
@@ -192,7 +192,7 @@ class Packages:
             return
         if facts.packages_broken:
             yield Change(
-                self.part, "dpkg", "was interrupted, and would refuse the next package", (steps.InstallPackages(()),)
+                self.part, "dpkg", "was interrupted and would block the next installation", (steps.InstallPackages(()),)
             )
 
     def _build_install_step(self, *names: str) -> Step:
@@ -338,8 +338,8 @@ class Software:
         old = installed_version.partition("+")[0]
         new = self.version.partition("+")[0]
         if not old or not new:
-            return "is another version"
-        return f"{old} → {new}" if old != new else f"is another build of {new}"
+            return "is a different version"
+        return f"{old} → {new}" if old != new else f"is a different build of {new}"
 
 
 @frozen_dataclass

@@ -123,7 +123,7 @@ def _declare_card_protection(context: NodeContext) -> Iterator[Resource]:
     journal = build_managed_file(PART, JOURNAL_DROP_IN, JOURNAL_TEXT)
     restart_steps = (ChangeUnit("systemd-journald.service", state="restarted"),)
     yield journal
-    yield Effect(PART, "journal", "runs with the old files", "systemd-journald.service", (journal,), restart_steps)
+    yield Effect(PART, "journal", "is still using the old files", "systemd-journald.service", (journal,), restart_steps)
     if "rpi-swap" in context.facts.packages:
         yield build_managed_file(PART, SWAP_DROP_IN, SWAP_TEXT)
     elif "dphys-swapfile" in context.facts.packages:
@@ -140,7 +140,7 @@ def _declare_quick_logins() -> Iterator[Resource]:
         "sh", "-c", "systemctl kill --signal=HUP systemd-logind.service || :"
     )  # where it is masked, nothing is due
     yield drop_in
-    yield Effect(PART, "logins", "run with the old files", "systemd-logind.service", (drop_in,), (reload_step,))
+    yield Effect(PART, "logins", "are still using the old files", "systemd-logind.service", (drop_in,), (reload_step,))
 
 
 def _declare_memory_accounting(context: NodeContext) -> Iterator[Resource]:

@@ -244,11 +244,11 @@ class _NodePush:
         if agent is None:
             return
         if (agent.node, agent.cluster) != (self._node.name, inventory.cluster):
-            raise ProvisionError(f"the agent there is {agent.node} of cluster {agent.cluster}; check its address")
+            raise ProvisionError(f"this is {agent.node} of cluster {agent.cluster}; check the node's address")
         if agent.epoch > inventory.configuration.epoch:
             raise ProvisionError(
-                f"its agent runs with epoch {agent.epoch}, and this inventory has {inventory.configuration.epoch}: "
-                "this copy is older; use the newest one"
+                f"its agent is at epoch {agent.epoch}, but this inventory is at {inventory.configuration.epoch}: "
+                "this copy is out of date; use the newest one"
             )
 
     def _refuse_unsafe_edits(self, facts: Facts) -> None:
@@ -259,7 +259,7 @@ class _NodePush:
             require_app_files(self._files.inventory, [Holdings(text=text)])
         installed = read_installed(text)
         if installed and (service := find_service_needing_up(installed, self._files.inventory)):
-            raise ProvisionError(f"it lacks an edit of {service} or its volumes. Apply that first: picluster up")
+            raise ProvisionError(f"{service} or its volumes have unapplied changes. Apply them first: picluster up")
 
     def _refuse_old_software(self, facts: Facts, shell: Shell) -> None:
         """Raise ProvisionError if the node's version of picluster cannot read this inventory.
@@ -302,7 +302,7 @@ class _NodePush:
         resources: list[Resource] = [
             self._inventory_file,
             self._key_file,
-            self._make_agent_resource("runs with different files" if is_stale else ""),
+            self._make_agent_resource("is running with different files" if is_stale else ""),
         ]
         plan = compare_resources(self._node.name, resources, facts)
         if plan.problem:
@@ -314,7 +314,7 @@ class _NodePush:
             return changes
         restart = steps.ChangeUnit(replicator.UNIT, state="restarted")
         # Before the agent, whose epoch shows that all is done.
-        return (*changes[:-1], Change(PART, "picluster-volumes", "counts the old voters", (restart,)), *changes[-1:])
+        return (*changes[:-1], Change(PART, "picluster-volumes", "still uses the old voter list", (restart,)), *changes[-1:])
 
     def _make_agent_resource(self, reload_reason: str) -> Service:
         return Service(PART, UNIT, (), (self._inventory_file, self._key_file), stale=reload_reason)
@@ -339,7 +339,7 @@ def stop_agent(shell: Shell, node: str, who: str, pool: NodePool) -> None:
     unit = facts.units.get(UNIT)
     if unit is None or unit.load == "not-found":
         return
-    stop = Change(PART, "picluster", "must not vote any more", (steps.ChangeUnit(UNIT, enabled=False, state="stopped"),))
+    stop = Change(PART, "picluster", "must no longer vote", (steps.ChangeUnit(UNIT, enabled=False, state="stopped"),))
     apply_steps(shell, node, label_steps([stop]), (), who, pool.prompts.emit)
 
 
@@ -363,8 +363,8 @@ def _reload_if_outdated(digest: str, shell: Shell) -> str:
             return ""
         send(shell, AskAgent(Reload()))
     except ControlError as error:
-        return f"its agent keeps its old files: {error}"
-    return "its agent runs with different files"
+        return f"its agent is still using its old files: {error}"
+    return "its agent is running with different files"
 
 
 def _read_electorate(agent: AgentFact) -> Electorate | None:

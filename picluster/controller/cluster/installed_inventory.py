@@ -76,7 +76,7 @@ class InstalledServices:
         if not self.text:
             return ()
         headings = ", ".join(f"[{name}]" for name in self.differences)
-        return (f"This inventory differs from what the Pis run, in {headings}. picluster up applies that.",)
+        return (f"This inventory differs from the one on the Pis in {headings}. To apply it, run picluster up.",)
 
 
 def find_installed_services(nodes: Iterable[Holdings], content: bytes) -> InstalledServices:

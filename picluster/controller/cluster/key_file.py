@@ -46,8 +46,8 @@ def read_rotation_stage(text: str, source: str = "key file") -> RotationStage:
         if comment in text.splitlines():
             return stage
     raise ProvisionError(
-        f"{source} has two keys, and no comment that shows which is new. If it is the second, write this line above "
-        f"them: {COMMENT_BY_STEP['add']}\nIf it is the first, this one: {COMMENT_BY_STEP['swap']}"
+        f"{source} has two keys, but no comment says which is new. If it is the second, add this line above "
+        f"them: {COMMENT_BY_STEP['add']}\nIf it is the first, add this line: {COMMENT_BY_STEP['swap']}"
     )
 
 
@@ -57,10 +57,10 @@ def apply_rotation_step(step: str, keyring: Keyring, source: str) -> str:
     keys = [key.hex() for key in keyring.keys]
     if step == "add" and len(keys) > 1:
         raise PiclusterError(
-            f"{source} has two keys already; continue with --rotate swap, or with --rotate drop if they are swapped"
+            f"{source} already has two keys; continue with --rotate swap, or with --rotate drop if they are swapped"
         )
     if step != "add" and len(keys) == 1:
-        raise PiclusterError(f"{source} has only one key; begin with --rotate add")
+        raise PiclusterError(f"{source} has only one key; start with --rotate add")
     comment, new_key = Keyring.fresh().splitlines()
     next_keys = {"add": [*keys, new_key], "swap": keys[::-1], "drop": keys[:1]}[step]
     stage_comment = [COMMENT_BY_STEP[step]] if step in COMMENT_BY_STEP else []

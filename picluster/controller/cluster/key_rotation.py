@@ -44,7 +44,7 @@ class KeyRotation:
         has_begun = self._stage is not RotationStage.ONE
         push_results = self._push_key()
         if not has_begun and any(push_result.other_key for push_result in push_results):
-            emit("an earlier change of the key is now complete on all nodes. Run this again for another key")
+            emit("an earlier key rotation is now complete on all nodes. Run this again to rotate the key once more")
             return False
         while True:
             step = self._stage.value
@@ -63,24 +63,22 @@ class KeyRotation:
         """Push the key file to every node, and return their results. Raises ProvisionError unless all agents run with
         it."""
         files = PushedFiles(self._inventory, self._text, self._file.read())
-        outcomes = self._pusher.push_files(files, self._inventory.nodes, "bringing the key")
+        outcomes = self._pusher.push_files(files, self._inventory.nodes, "sending the key")
         failures = {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}
         push_results = {name: outcome.value for name, outcome in outcomes.items() if outcome.value is not None}
-        failures |= {
-            name: "no agent was set up there" for name, push_result in push_results.items() if not push_result.set_up
-        }
+        failures |= {name: "no agent is installed" for name, push_result in push_results.items() if not push_result.set_up}
         if failures:
             reasons = "\n".join(f"  {line}" for line in describe_failures_by_reason(failures))
             raise ProvisionError(
-                f"the key can only be changed if every node is reachable, or some would be cut off:\n{reasons}\n"
-                "Bring these back, or remove them from the inventory (picluster node remove), and run this again: it "
-                "continues here. Until then the cluster keeps running"
+                f"every node must be reachable to change the key, or some would be cut off:\n{reasons}\n"
+                "Bring these nodes back online or remove them (picluster node remove), then run this again to "
+                "resume. The cluster keeps running in the meantime"
             )
         return list(push_results.values())
 
 
 MESSAGE_BY_STEP = {
     "add": "all nodes accept the new key",
-    "swap": "all nodes send with the new key",
+    "swap": "all nodes use the new key",
     "drop": "no node accepts the old key any more",
 }

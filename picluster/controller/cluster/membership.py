@@ -31,7 +31,7 @@ from picluster.inventory.loader import load_for_nodes
 from picluster.inventory.toml.editor import Setting, TomlEditor
 from picluster.provision.nodes.pool import Outcome
 
-UNFINISHED_ADVICE = "The step has not finished. Bring these back, and run this again to resume"
+UNFINISHED_ADVICE = "The step has not finished. Bring these nodes back online, then run this again to resume"
 
 
 @frozen_dataclass
@@ -102,11 +102,11 @@ class Membership:
         electorates = [before.electorate, after.electorate] if is_new_epoch else []
         # Checked before the file is written: during a step that cannot become final, no node may be able to hold an
         # address.
-        advice = "Bring these back first, and run this again. If they are permanently lost: picluster recover"
+        advice = "Bring these nodes back online, then run this again. If they are permanently lost: picluster recover"
         self._require_majorities(electorates, f"Nothing was changed. {advice}")
         self._write(text)
         self.edition = after
-        self._push_inventory(f"taking epoch {after.configuration.epoch}")
+        self._push_inventory(f"applying epoch {after.configuration.epoch}")
         if is_new_epoch:
             self._require_majorities(electorates, UNFINISHED_ADVICE)
             self.wait_for_lease_expiry(max(longest_lease_ms(edition.configuration) for edition in (before, after)))
@@ -130,9 +130,9 @@ class Membership:
         if self._nobody_set_up or is_final(self._up_to_date | self._silenced, electorates):
             return
         missing_voters = sorted(frozenset().union(*electorates) - self._up_to_date - self._silenced)
-        reason_by_node = {name: self.missed.get(name, "no agent was set up there") for name in missing_voters}
+        reason_by_node = {name: self.missed.get(name, "no agent is installed") for name in missing_voters}
         reasons = "\n".join(f"  {line}" for line in describe_failures_by_reason(reason_by_node))
-        raise ProvisionError(f"a majority of the voters, before and after the step, must run with it:\n{reasons}\n{fix}")
+        raise ProvisionError(f"this step must reach a majority of both the old and the new voters:\n{reasons}\n{fix}")
 
     def wait_for_lease_expiry(self, lease_ms: int) -> None:
         """The margin counts twice: for the grant, and for this machine's clock."""
@@ -186,7 +186,7 @@ class Membership:
         """Return the inventory's node with this name. Raises ProvisionError if there is none."""
         node = self.edition.inventory.node(name)
         if node is None:
-            raise ProvisionError(f"there is no node {name} in {self._source}; the agents run with that file")
+            raise ProvisionError(f"there is no node {name} in {self._source}, the file that the agents use")
         return node
 
     def require_removable(self, name: str) -> None:
@@ -236,7 +236,7 @@ def remove_tie_breaker(text: str, source: str) -> str:
     editor.set(("quorum", "voters"), f"[{voters}]")
     editor.remove_path(("quorum", "two_node"))
     editor.set(("cluster", "epoch"), str(expected.configuration.epoch))
-    by_hand = f"Delete it manually, set voters = [{voters}], and epoch = {expected.configuration.epoch} in [cluster]"
+    by_hand = f"Delete it manually, then set voters = [{voters}] and epoch = {expected.configuration.epoch} in [cluster]"
     return _verify_edit(editor.text, source, expected, "quorum.two_node", by_hand)
 
 
@@ -247,4 +247,4 @@ def _verify_edit(text: str, source: str, expected: Inventory, key: str, by_hand:
             return text
     except InventoryError:
         pass
-    raise InventoryError([Mistake(source, None, key, "this has a layout that cannot be edited safely", by_hand)])
+    raise InventoryError([Mistake(source, None, key, "this layout cannot be edited safely", by_hand)])

@@ -15,7 +15,7 @@ from picluster.core.console.options import Completion, word
 
 class ActiveOptions(AgentOptions):
     node: str | None = word(
-        "NODE", completes=Completion.NODES, default=None, help="the node, which is reached over SSH (default: this machine)"
+        "NODE", completes=Completion.NODES, default=None, help="the node to connect to over SSH (default: this machine)"
     )
 
 

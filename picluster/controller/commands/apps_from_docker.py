@@ -102,7 +102,7 @@ class ArrivingApps:
                 final_report = install(list(self._moved))
             except PiclusterError as error:
                 final_report = replace(
-                    report, troubles=(*report.troubles, f"the Pis did not get the new inventory: {error}")
+                    report, troubles=(*report.troubles, f"the Pis did not receive the new inventory: {error}")
                 )
             report = replace(
                 report,
@@ -121,9 +121,7 @@ class ArrivingApps:
         for machine in dict.fromkeys(host.name for _, host, _ in self._waiting.values()):
             staying = [name for name, (_, host, _) in self._waiting.items() if host.name == machine]
             verb = "stay" if staying[1:] else "stays"
-            lines.append(
-                f"! {join_with_and(staying)} {verb} on {machine}, under Docker as before, until the next picluster up"
-            )
+            lines.append(f"! {join_with_and(staying)} {verb} under Docker on {machine} until the next picluster up")
         for machine in dict.fromkeys(self._moved.values()):
             names = " ".join(name for name, origin in self._moved.items() if origin == machine)
             lines.append(f"Nothing on {machine} was deleted. To revert: picluster services export {names} --to {machine}")
@@ -156,11 +154,11 @@ class ArrivingApps:
         except PiclusterError as error:
             advice = advise_on_lost_host(app.name)
             if mark and mark.place is AppPlace.UNPROVED_HERE:
-                advice = f"The Pis run it. If that machine is lost for good, remove the key from of [apps.{app.name}]"
+                advice = f"It runs on the Pis. If the old machine is permanently lost, remove `from` in [apps.{app.name}]"
             self._troubles.append(f"{app.name} was not migrated: {error}\n{advice}")
             return
         if mark and mark.place is AppPlace.GIVEN_AWAY and mark.host not in (machine, host.name):
-            self._troubles.append(f"{host.name} has only older data, since {describe_refusal(mark)}")
+            self._troubles.append(f"{host.name} has only older data because {describe_refusal(mark)}")
         else:
             self._waiting[app.name] = (app, host, project)
 
@@ -175,9 +173,7 @@ class ArrivingApps:
             self._find_docker_project(app, marks[app.name])
         names = [app.name for app in group if app.name in self._waiting]
         if len(names) < len(group) and marks[names[0]].place is AppPlace.UNPROVED_HERE:
-            self._abandon_move(
-                names, f"the migration of {join_with_and(app.name for app in group)} can be finished only for all of them"
-            )
+            self._abandon_move(names, f"{join_with_and(app.name for app in group)} must finish migrating together")
         else:
             self._attempt_move(names, resume_move)
         for app in unnamed:
@@ -239,7 +235,7 @@ class ArrivingApps:
         except UnfinishedMoveError as error:
             self._abandon_move(
                 names,
-                f"the migration of {join_with_and(names)} is not finished: {error}\nCorrect that, and run: picluster up",
+                f"the migration of {join_with_and(names)} is not finished: {error}\nFix the problem, then run: picluster up",
             )
         except PiclusterError as error:
             self._abandon_move(

@@ -100,7 +100,7 @@ def _describe_no_moves(snapshot: ClusterSnapshot) -> str:
     """Return the line that explains why no app is moved, with the number of apps on each node."""
     counts = count_apps(snapshot)
     if not counts:
-        return "nothing to move: no app runs"
+        return "nothing to move: no apps are running"
     used_addresses = {service.address for service in snapshot.services}
     nodes = sorted(
         {name for floating in snapshot.addresses if floating.name in used_addresses for name in floating.candidates}

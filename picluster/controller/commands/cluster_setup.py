@@ -149,4 +149,4 @@ def open_probing_pool(session: Session) -> Iterator[NodePool]:
 
 def build_declined_report(plan: Plan) -> Report:
     """Return the report for a plan that the user has declined: every node is left as it was."""
-    return Report(tuple(NodeReport(node.node, State.NOTHING, text="left as it was") for node in plan.nodes), 0.0)
+    return Report(tuple(NodeReport(node.node, State.NOTHING, text="left unchanged") for node in plan.nodes), 0.0)

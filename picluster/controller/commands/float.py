@@ -39,13 +39,13 @@ def parse_address(text: str) -> str:
     try:
         return str(IPv4Address(text))
     except ValueError:
-        raise InvalidValueError(f"{text!r} is not an IPv4 address; write one such as 192.168.1.248") from None
+        raise InvalidValueError(f"{text!r} is not an IPv4 address, such as 192.168.1.248") from None
 
 
 class FloatOptions(InventoryOption, YesOption, DryRunOption):
     address: str = word("ADDRESS", help="the old machine's address, such as 192.168.1.11")
     new_address: str | None = option(
-        "--new-address", parse=parse_address, metavar="ADDRESS", help="the address that the Pi gets (default: a free one)"
+        "--new-address", parse=parse_address, metavar="ADDRESS", help="the Pi's new address (default: a free one)"
     )
     undo: bool = flag("--undo", help="give the address back")
 
@@ -55,7 +55,7 @@ def run(options: FloatOptions) -> int:
     _check_old_address(inventory, options.address)
     floating = find_floating(inventory, options.address)
     if options.undo and floating is None:
-        raise PiclusterError(f"{options.address} does not float. If its return was interrupted, run picluster up")
+        raise PiclusterError(f"{options.address} is not a floating address. If --undo was interrupted, run picluster up")
     with (
         nullcontext() if options.dry_run else lock_cluster(path, "float"),
         open_session(path, inventory, choose_watcher(inventory.nodes)) as session,
@@ -66,7 +66,7 @@ def run(options: FloatOptions) -> int:
         elif node := handover.find_node_at(options.address):
             report = _take_from_node(handover, session, node, options)
         else:
-            plan = f"The Pis answer at {options.address}. Its machine has to stay off, and the router must not hand it out."
+            plan = f"The Pis will take over {options.address}. Keep the old machine off, and exclude the address from DHCP."
             report = handover.take_from_absent_machine(options.address) if _agrees(handover, options, plan) else None
     if report is None:
         return 0
@@ -77,12 +77,12 @@ def run(options: FloatOptions) -> int:
 def _check_old_address(inventory: Inventory, address: str) -> None:
     known = list_old_addresses(inventory)
     if address not in known:
-        choice = f"Name {' or '.join(known)}" if known else "A move from Docker writes that key"
-        raise PiclusterError(f"{address} is the old_address of no app. {choice}")
+        choice = f"Specify {' or '.join(known)}" if known else "That key is set when you migrate from Docker"
+        raise PiclusterError(f"{address} is not the old_address of any app. {choice}")
     if awaited := list_awaited_apps(inventory, address):
-        raise PiclusterError(f"the migration of {join_with_and(awaited)} from {address} comes first: picluster up")
+        raise PiclusterError(f"migrate {join_with_and(awaited)} from {address} first: picluster up")
     if (floating := find_floating(inventory, address)) and (services := inventory.services_of(floating.name)):
-        raise PiclusterError(f"{address} floats already, as the address of {services[0].app_name}")
+        raise PiclusterError(f"{address} is already the floating address of {services[0].app_name}")
 
 
 def _agrees(handover: Handover, options: FloatOptions, *plan: str) -> bool:
@@ -99,11 +99,11 @@ def _change_floating(
     handover: Handover, inventory: Inventory, floating: FloatingAddress, options: FloatOptions
 ) -> Report | None:
     if not options.undo:
-        plan = f"{floating.address} floats already. Its ports will be updated."
+        plan = f"{floating.address} is already a floating address. Its ports will be updated."
         return handover.finish(floating) if _agrees(handover, options, plan) else None
-    plan = f"The Pis no longer answer at {floating.address}."
+    plan = f"The Pis will no longer respond at {floating.address}."
     if inventory.node(floating.was):
-        plan = f"{floating.was} gets {floating.address} back, and forwards its ports only while it runs."
+        plan = f"{floating.was} gets {floating.address} back. Its ports are forwarded only while that Pi is up."
     return handover.give_back(floating) if _agrees(handover, options, plan) else None
 
 
@@ -112,7 +112,7 @@ def _take_from_node(handover: Handover, session: Session, node: Node, options: F
         raise PiclusterError(f"no Pi could hold {options.address} while {node.name} is off. Add one: picluster node add")
     new_address = options.new_address or str(node.new_address or "") or find_free_floating_address(session.inventory)
     if not new_address:
-        raise PiclusterError(f"no free address was found for {node.name}. Name one with --new-address")
+        raise PiclusterError(f"no free address was found for {node.name}. Specify one with --new-address")
     document = read_document(session.path)
     text = write_new_address(document.text, node.name, options.address, new_address)
     [planned] = (other for other in load(text, str(session.path)).nodes if other.name == node.name)

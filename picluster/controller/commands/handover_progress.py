@@ -46,5 +46,5 @@ def await_services(agents: Agents, address: str, node: str) -> list[str]:
     with open_handover_progress() as show:
         problems = agents.wait_until_healthy(node, services, patience_s=START_S, address=address, show=show)
     for name, why in problems.items():
-        raise ControlError(f"{name} does not answer on {node} ({why}). See picluster services logs {name}")
+        raise ControlError(f"{name} is not responding on {node} ({why}). See picluster services logs {name}")
     return list(dict.fromkeys(view.app_name for view in views if view.name in services))

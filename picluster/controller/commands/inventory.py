@@ -42,7 +42,7 @@ from picluster.provision.ssh.user_config import UserSshConfig
 
 class InventoryListOptions(InventoryWord):
     json: bool = flag("--json", help="print the whole inventory as JSON, with defaults filled in")
-    ansible: bool = flag("--ansible", help="print the format of Ansible's inventory scripts")
+    ansible: bool = flag("--ansible", help="print in Ansible's dynamic inventory format")
     list: bool = flag("--list", help="with --ansible, print all groups and hosts (the default)")
     host: str | None = option(
         "--host", completes=Completion.NODES, metavar="NODE", help="with --ansible, print the variables of one host"

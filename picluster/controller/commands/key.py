@@ -51,7 +51,7 @@ def run(options: FileOptions) -> int:
     else:
         create_key_file(path)
     sealing_id, *other_ids = (key_id.hex() for key_id in read_keyring(path).ids)
-    print(f"{path}: key {sealing_id} seals" + "".join(f", and {key_id} is accepted too" for key_id in other_ids))
+    print(f"{path}: key {sealing_id} is in use" + "".join(f", and {key_id} is also accepted" for key_id in other_ids))
     return 0
 
 
@@ -61,7 +61,7 @@ def create_key_file(path: Path) -> None:
         create_file(path, Keyring.fresh(), PRIVATE_MODE)
     except FileExistsError as error:
         raise PiclusterError(
-            f"{path} already exists and is kept; choose another name, or change it with --rotate"
+            f"{path} already exists and was not overwritten; choose another name, or change it with --rotate"
         ) from error
     except OSError as error:
         raise PiclusterError(f"{path} cannot be written: {error.strerror}") from error
@@ -74,7 +74,7 @@ def rotate_key_file(path: Path, step: str) -> None:
     try:
         replace_file_without_backup(path, text.encode())
     except OSError as error:
-        raise PiclusterError(f"{path} cannot be written, and is unchanged: {error.strerror}") from error
+        raise PiclusterError(f"{path} cannot be written and is unchanged: {error.strerror}") from error
 
 
 def run_rotate(options: RotateOptions) -> int:
@@ -121,10 +121,10 @@ COMMAND = CommandGroup(
     Subcommand("", "create the key file FILE with mode 0600; never overwrites", Command(FileOptions, run)),
     Subcommand(
         "rotate",
-        "replace the key of a running cluster, without an outage",
+        "replace the key of a running cluster without an outage",
         Command(RotateOptions, run_rotate),
         "    picluster key rotate    replace the key on all nodes\n\n"
-        "All nodes have to answer. If one does not, the cluster keeps running, and the next run continues the\n"
+        "All nodes must be reachable. If one is not, the cluster keeps running, and the next run resumes the\n"
         "rotation. See docs/guides/nodes.md.",
     ),
 )

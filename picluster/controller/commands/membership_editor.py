@@ -105,7 +105,7 @@ class MembershipEditor:
             return undo_provisioning(shell, target.name, identify_controller(), pool.prompts.emit)
 
         outcome = (
-            pool.run_on_each([node], uninstall, STEPS_S, "taking away")[node.name]
+            pool.run_on_each([node], uninstall, STEPS_S, "uninstalling")[node.name]
             if clean
             else self.dispatch.disable_agent(node)
         )
@@ -128,7 +128,7 @@ class MembershipEditor:
             ]
             if hearing_nodes:
                 heard = f"{node.name} cannot be reached, but {' and '.join(hearing_nodes)} still receive its heartbeats"
-                raise ProvisionError(f"{heard}. Two nodes with the same name would vote twice: switch it off first")
+                raise ProvisionError(f"{heard}. Two nodes with the same name would vote twice: turn it off first")
             self.members.count_as_silent(node.name)
         self.members.wait_for_lease_expiry(LONGEST_LEASE_MS)
 
@@ -150,7 +150,7 @@ class MembershipEditor:
         self.session.watcher.clear_display()
         missed = {name: why for name, why in self.members.missed.items() if name != expected}
         for name, why in missed.items():
-            show_message(f"✗ {name} gets it with the next `picluster up`: {why}")
+            show_message(f"✗ {name} will get the change with the next `picluster up`: {why}")
         return bool(missed)
 
 

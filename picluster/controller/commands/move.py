@@ -45,17 +45,17 @@ def run(options: MoveOptions) -> int:
     """Move an address through the local agent or over SSH, or balance the apps, and return the exit code."""
     if options.balance:
         if options.address or options.to or options.force or options.no_wait:
-            raise PiclusterError("--balance chooses the moves itself. Leave out the address, --to, --force and --no-wait")
+            raise PiclusterError("--balance chooses the moves itself. Omit the address, --to, --force and --no-wait")
         if uses_local_agent(options.inventory, options.run_dir):
             raise PiclusterError(
-                "--balance logs in to several Pis. Run it on the machine with the inventory, or add -i NAME"
+                "--balance logs in to several Pis. Run it on the machine that has the inventory, or add -i NAME"
             )
         from picluster.controller.commands.balance import run_balance  # noqa: PLC0415  SSH is loaded only if needed
 
         return run_balance(options.inventory, dry_run=options.dry_run, as_json=options.json)
     if not (options.address and options.to):
         raise PiclusterError(
-            "name an address and a node, as in picluster move web --to pi3, or run picluster move --balance"
+            "specify an address and a node, as in picluster move web --to pi3, or run picluster move --balance"
         )
     if options.dry_run or options.json:
         raise PiclusterError("--dry-run and --json work only with --balance, so nothing was moved")
@@ -95,16 +95,16 @@ def move_address(
         is_there = status.node == to and address in list_held_addresses(status)
         is_leaving = address in (status.leaving or {})
     if is_there and is_leaving:
-        raise PiclusterError(f"{address} is leaving {to} at this moment. Run this again when it has moved")
+        raise PiclusterError(f"{address} is currently moving off {to}. Try again when the move has finished")
     if not is_there:
         agents.ask(None, Move(address, to, force))
     if no_wait:
-        print(f"{address} is on {to} already" if is_there else f"{address} is moving to {to}")
+        print(f"{address} is already on {to}" if is_there else f"{address} is moving to {to}")
         return
     if not is_there:
         with open_handover_progress() as show:
             agents.wait_until_released(None, [address], show)
-    print(f"{address} is on {to} already" if is_there else f"{address} released for {to}", flush=True)
+    print(f"{address} is already on {to}" if is_there else f"{address} released for {to}", flush=True)
     for name in await_services(agents, address, to):
         print(f"{name} runs on {to}")
 

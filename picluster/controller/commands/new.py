@@ -73,7 +73,7 @@ class SetupAnswers(Options):
     """Answers the questions about a new cluster in advance."""
 
     nodes: int | None = option(
-        "--nodes", parse=int, metavar="N", help="the number of Pis, named pi1, pi2, … (default: those that are found, or 3)"
+        "--nodes", parse=int, metavar="N", help="the number of Pis, named pi1, pi2, … (default: the Pis discovered, or 3)"
     )
     node: tuple[str, ...] = repeated(
         "--node", metavar="NAME[=ADDRESS]", help="the name of a Pi, and its address if it has a fixed one; may be repeated"
@@ -93,7 +93,7 @@ class SetupAnswers(Options):
     interface: str | None = option(
         "--interface", metavar="NAME", help="network interface for the floating address (default: automatic)"
     )
-    user: str | None = option("--user", metavar="NAME", help="the login on the cards (default: pi)")
+    user: str | None = option("--user", metavar="NAME", help="the user name on the cards (default: pi)")
     time_zone: str | None = option(
         "--time-zone", metavar="ZONE", help="time zone of all nodes, such as Europe/Berlin (default: this machine's)"
     )
@@ -112,7 +112,7 @@ class NewOptions(SetupAnswers):
     )
     no_look: bool = flag("--no-look", help="do not scan the network")
     dry_run: bool = flag("--dry-run", help="print what would be written")
-    json: bool = flag("--json", help="print what was written as JSON; asks nothing")
+    json: bool = flag("--json", help="print what was written as JSON; never prompts")
     yes: bool = flag("-y", "--yes", help="accept all defaults")
 
 
@@ -144,7 +144,7 @@ def run(options: NewOptions) -> int:
     new_secrets = create_missing_secrets(path, inventory.node_names)
     create_inventory_file(path, text)
     if not is_private(secrets := locate_secrets(path)):
-        show_message(f"! others may read {secrets}, so it cannot be used yet; run: {suggest_make_private_command(secrets)}")
+        show_message(f"! {secrets} cannot be used while others can read it; run: {suggest_make_private_command(secrets)}")
     print_summary(path, new_secrets, inventory, as_json=options.json)
     return 0
 
@@ -153,7 +153,9 @@ def choose_inventory_path(name: str, directory: Path | None) -> Path:
     """Return the path of NAME.toml: in `directory`, else in ./inventory if that exists, else here. Raises PiclusterError for
     a name that is a path."""
     if Path(name).name != name or name.startswith("."):
-        raise PiclusterError(f"{name!r} cannot be a cluster's name; write one such as home, and --directory for the place")
+        raise PiclusterError(
+            f"{name!r} is not a valid cluster name; use one such as home, and set the folder with --directory"
+        )
     default_directory = Path("inventory")
     directory = directory or (default_directory if default_directory.is_dir() else Path())
     return Path(directory) / f"{name.removesuffix('.toml')}.toml"
@@ -167,10 +169,10 @@ def complete_existing_cluster(inventory_path: Path, *, dry_run: bool, as_json: b
     """
     inventory = read_inventory(inventory_path)
     if dry_run:
-        show_message(f"{inventory_path} exists, and would not be changed; missing keys would be added")
+        show_message(f"{inventory_path} already exists and would not be changed; missing keys would be added")
         return 0
     new_secrets = create_missing_secrets(inventory_path, inventory.node_names)
-    show_message(f"{inventory_path} exists, and was not changed")
+    show_message(f"{inventory_path} already exists and was not changed")
     print_summary(inventory_path, new_secrets, inventory, as_json=as_json)
     return 0
 
@@ -198,15 +200,15 @@ def print_summary(path: Path, new_secrets: Sequence[Path], inventory: Inventory,
     if as_json:
         print(json.dumps({"inventory": str(path), "secrets": [str(file) for file in new_secrets]}, indent=2))
         return
-    print(f"{path}  the inventory: review it, and adjust it for your network")
+    print(f"{path}  the inventory: review it and adjust it for your network")
     print(
-        f"{locate_secrets(path)}/  {len(new_secrets)} new files with keys: keep them private"
+        f"{locate_secrets(path)}/  {len(new_secrets)} new key files: keep them private"
         if new_secrets
-        else "no key is missing"
+        else "no keys are missing"
     )
     steps = {
-        f"picluster check {path}": "checks the inventory, and explains it",
-        f"picluster image flash {inventory.node_names[0]}": "writes a card, for each Pi without a system",
+        f"picluster check {path}": "checks and explains the inventory",
+        f"picluster image flash {inventory.node_names[0]}": "writes a card; repeat for each Pi without an OS",
         "picluster services add": "lists recipes, or adds a Compose folder",
         f"picluster up {path}": "installs the cluster on the Pis",
     }
@@ -241,23 +243,23 @@ def scan_network() -> NetworkScan:
     try:
         hosts = scan_until_stable(scan_once)
     except KernelError as error:
-        show_message(f"no Pi can be found by mDNS: {error}")
+        show_message(f"cannot search for Pis by mDNS: {error}")
         hosts = merge_into_hosts([], neighbours())
     scan = NetworkScan(hosts, find_uplink())
     if is_hidden_by_wsl(scan.hosts, is_behind_wsl):
-        show_message(f"{BEHIND_WSL}.\nNo network is proposed, since this is not your home network")
+        show_message(f"{BEHIND_WSL}.\nNo network is suggested because this is not your home network")
         return NetworkScan((), None)
     count = len(select_fresh_pis(scan.hosts))
     show_message(
         f"found {count} new Pi{'' if count == 1 else 's'}"
         if count
-        else "found no new Pi: list those whose cards you will write later"
+        else "found no new Pis: list the ones whose cards you will write later"
     )
     for host in scan.hosts:
         if host.agent is not None:
-            show_message(f"left out: {host.address}, node {host.agent.node} of cluster {host.agent.cluster}")
+            show_message(f"skipped: {host.address}, node {host.agent.node} of cluster {host.agent.cluster}")
         elif host.card is not None:
-            show_message(f"left out: {host.address}, a new card for {host.card.node} of cluster {host.card.cluster}")
+            show_message(f"skipped: {host.address}, a new card for {host.card.node} of cluster {host.card.cluster}")
     return scan
 
 
@@ -271,16 +273,16 @@ def propose_floating_address(draft: Draft, scan: NetworkScan) -> Draft:
     if draft.addresses:
         return draft
     if not candidates:
-        show_message("no floating address is proposed, since the network is not known")
+        show_message("cannot suggest a floating address because the network is unknown")
         return draft
     if scan.way is None or str(scan.way.address.network) != draft.subnet:
         return replace_floating_address(draft, candidates[0], "not checked whether it is in use")
     in_use, by_arp = find_occupied_addresses(scan.way.interface, [*candidates, scan.way.gateway], PROBE_S)
     if not by_arp and scan.way.gateway not in in_use:  # macOS hides the network from a program without the permission
-        show_message(f"cannot tell whether {candidates[0]} is in use: this machine's neighbour table lacks even the router")
+        show_message(f"cannot tell whether {candidates[0]} is in use: even the router is not in the neighbour table")
         return replace_floating_address(draft, candidates[0], "not checked whether it is in use")
     free = next((address for address in candidates if address not in in_use), None)
-    method = "asked by ARP" if by_arp else f"by this machine's neighbour table{'; root can ask by ARP' if LINUX else ''}"
+    method = "checked by ARP" if by_arp else f"according to the neighbour table{'; run as root to use ARP' if LINUX else ''}"
     show_message(f"{free} is free ({method})" if free else "found no free address at the end of the subnet")
     return replace_floating_address(draft, free, "it was free when this file was written") if free else draft
 
@@ -335,8 +337,8 @@ def complete_draft(draft: Draft, scan: NetworkScan, flags: Sequence[str], *, ask
     if not has_keyboard():
         draft = propose_floating_address(draft, scan)
         options = " ".join(format_proposal_as_options(question, draft) for question in missing)
-        raise PiclusterError(f"there is no terminal for questions. Add {options}; or --yes to accept what is found")
-    show_message(f"A new cluster, {draft.cluster}. Press Enter to accept the value in brackets.")
+        raise PiclusterError(f"cannot prompt without a terminal. Add {options}; or use --yes to accept the defaults")
+    show_message(f"Creating the cluster {draft.cluster}. Press Enter to accept the value in brackets.")
     asked_flags: list[str] = []
     while due := [question for question in list_open_questions(flags, draft) if question.flag not in asked_flags]:
         asked_flags.append(due[0].flag)

@@ -47,33 +47,31 @@ FIRST_BOOT_S = 1_800.0
 
 
 class InstallOptions(InventoryWord, WheelsOption, YesOption):
-    with_edits: bool = flag(
-        "--with-edits", help="install the services of this inventory (default: those that the Pis run now)"
-    )
+    with_edits: bool = flag("--with-edits", help="install the services in this inventory (default: those now on the Pis)")
 
 
 class AddOptions(InstallOptions):
     node: str = word("NODE", completes=Completion.NODES, help="the name of the node, such as pi4")
     address: str | None = option("--address", help="the node's IP address (default: found by mDNS)")
-    user: str | None = option("--user", help="the user for logging in to the node (default: the inventory's)")
-    voter: bool = flag("--voter", help="give the node a vote, once it is set up")
-    witness: bool = flag("--witness", help="add the node as a witness, which votes and never holds an address")
+    user: str | None = option("--user", help="the user to log in as (default: from the inventory)")
+    voter: bool = flag("--voter", help="give the node a vote once it is set up")
+    witness: bool = flag("--witness", help="add the node as a witness, which votes but never holds an address")
 
 
 class RemoveOptions(InventoryWord, OwnMachineOption, YesOption):
     node: str = word("NODE", completes=Completion.NODES, help="the name of the node, such as pi3")
     reset: bool = flag("--reset", help="also uninstall picluster from the node")
-    gone: bool = flag("--gone", help="do not wait for the node's vote, since it is permanently off")
+    gone: bool = flag("--gone", help="the node is permanently off; do not wait for its vote")
 
 
 class ReplaceOptions(InstallOptions):
     node: str = word("NODE", completes=Completion.NODES, help="the name of the node, such as pi2")
-    force: bool = flag("--force", help="continue even if the majority, and so every address, is lost")
+    force: bool = flag("--force", help="continue even if this loses the majority and takes every address down")
     wait_s: float | None = option(
         "--wait",
         parse=parse_wait,
         metavar="TIME",
-        help="write no card, and wait this long for one that you write yourself, such as 10m",
+        help="wait this long, such as 10m, for a card that you write yourself",
     )
 
 
@@ -111,7 +109,7 @@ def run_replace(options: ReplaceOptions) -> int:
             return code
         if not write_replacement_card(path, name):
             return 1
-    show_message(f"Put the new card into {name}, and switch it on.")
+    show_message(f"Insert the new card into {name} and turn it on.")
     up_settings = UpSettings(yes=True, limit=(name,), wheels=options.wheels)
     set_up_cluster(path, replace(up_settings, wait_s=options.wait_s or FIRST_BOOT_S, installed=installed, expects_data=True))
     with lock_cluster(path, "node replace"):
@@ -137,7 +135,7 @@ def add_node(path: Path, up_settings: UpSettings, settings: Mapping[str, Setting
         make_host_key(path, name)
         if code := set_up_node(editor, name, replace(up_settings, expects_data=is_known)):
             vote = " It does not vote yet." if voter else ""
-            show_message(f"{name} is in {path}, but not set up.{vote} When it can be reached, run this again")
+            show_message(f"{name} is in {path} but is not set up.{vote} Run this again when it is reachable")
             return code
         if voter and settings.get("role") != Role.WITNESS.value:
             editor.members.finish_interrupted_step()
@@ -159,7 +157,7 @@ def warn_of_ignored_settings(editor: MembershipEditor, path: Path, name: str, se
     for key, value in differing.items():
         description = f"{key} = {current[key]}" if current[key] else f"no {key}"
         editor.session.watcher.clear_display()
-        show_message(f"{node.name} is in {path} already, and keeps {description}. For {value}, edit the file")
+        show_message(f"{node.name} is already in {path} with {description}. To use {value}, edit the file")
 
 
 def build_node_settings(address: str | None, user: str | None, *, witness: bool) -> Mapping[str, Setting]:
@@ -203,10 +201,10 @@ def remove_node(path: Path, name: str, own_machine: str | None, *, reset: bool, 
         if reset and (floating := find_given_up_address(editor.session.inventory, name)):
             undo = f"picluster float {floating.address} --undo"
             raise PiclusterError(
-                f"{name} has given up {floating.address}. Give that back first ({undo}), or leave out --reset"
+                f"{name} has given up {floating.address}. Give the address back first ({undo}), or omit --reset"
             )
         editor.session.watcher.clear_display()
-        is_agreed = confirm(f"Remove {name} from {path}{', and uninstall picluster' if reset else ''}?", yes=yes)
+        is_agreed = confirm(f"Remove {name} from {path}{' and uninstall picluster' if reset else ''}?", yes=yes)
         if not is_agreed or (reset and not confirm_own_machine(editor.session.inventory, [name], own_machine, "clean")):
             show_message(NOTHING_DONE)
             return 0
@@ -219,7 +217,7 @@ def remove_node(path: Path, name: str, own_machine: str | None, *, reset: bool, 
     forget_host_key(path, name)
     if not is_reached:
         show_message(
-            f"{name} was not reached, so nothing was changed there; keep it switched off, since its agent would still run"
+            f"{name} was unreachable, so nothing on it was changed; keep it turned off, or its agent will run again"
         )
     warn_of_even_voters(path)
     return 1 if missed or (reset and not is_reached) else 0
@@ -241,7 +239,7 @@ def retire_board(path: Path, name: str, *, with_edits: bool, force: bool, yes: b
         node = editor.members.require_node(name)
         editor.session.watcher.clear_display()
         show_lines(*describe_node_replacement(editor.members.installed.merge_into(*read_for_nodes(path))[0], name))
-        if not confirm(f"Replace {name}? The current node with this name is stopped.", yes=yes):
+        if not confirm(f"Replace {name}? The current node with this name will be stopped.", yes=yes):
             show_message(NOTHING_DONE)
             return None
         if not force:
@@ -251,7 +249,7 @@ def retire_board(path: Path, name: str, *, with_edits: bool, force: bool, yes: b
         missed = editor.report_missed_nodes(name)
     key_path = forget_host_key(path, name)
     make_host_key(path, name)
-    show_message(f"{name} may be another board now; do not switch the old one on again with its old card")
+    show_message(f"{name} can now be a different board; do not boot the old one from its old card again")
     show_message(f"  its new host key, for the card: {key_path}")
     return 1 if missed else 0, editor.members.installed
 
@@ -264,7 +262,7 @@ def require_majority_without(editor: MembershipEditor, node: Node) -> None:
     if problem := explain_majority_loss(
         inventory, Cluster(editor.session.pool, inventory).fetch_agent_reports(), [node.name]
     ):
-        raise PiclusterError(f"{problem}, so no floating address would answer. --force does it anyway")
+        raise PiclusterError(f"{problem}, so no floating address would respond. Use --force to continue anyway")
 
 
 # ── shared ──────────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -295,7 +293,7 @@ def warn_of_even_voters(path: Path) -> None:
 COMMAND = CommandGroup(
     Subcommand(
         "add",
-        "add a node to the inventory of a running cluster, and set it up",
+        "add a node to the inventory of a running cluster and set it up",
         Command(AddOptions, run_add),
         "    picluster node add pi4 --address 192.168.1.24    add the Pi at this address\n"
         "    picluster node add pi4 --voter                   also give it a vote, even if it was added before\n\n"
@@ -303,18 +301,18 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "remove",
-        "move a node's addresses away, and take the node out of the cluster",
+        "move a node's addresses elsewhere and remove it from the cluster",
         Command(RemoveOptions, run_remove),
-        "    picluster node remove pi3 --reset    remove pi3, and uninstall picluster there\n"
+        "    picluster node remove pi3 --reset    remove pi3 and uninstall picluster from it\n"
         "    picluster node remove pi3 --gone     remove a Pi that is permanently off\n\n"
         "After an interruption, run the command again. See docs/guides/nodes.md.",
     ),
     Subcommand(
         "replace",
-        "replace a node's board or card, and keep its name",
+        "replace a node's board or card, keeping its name",
         Command(ReplaceOptions, run_replace),
-        "    picluster node replace pi2               stop pi2, write a new card, and set that up\n"
-        "    picluster node replace pi2 --wait 10m    stop pi2, and wait for a card that you write yourself\n\n"
+        "    picluster node replace pi2               stop pi2, write a new card and set it up\n"
+        "    picluster node replace pi2 --wait 10m    stop pi2 and wait for a card that you write yourself\n\n"
         "See docs/guides/nodes.md.",
     ),
 )

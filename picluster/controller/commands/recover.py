@@ -36,7 +36,7 @@ def _parse_data_choice(argument: str) -> tuple[str, str]:
     """Split an argument of `--use`, such as `wiki=pi2`, into the service and its chosen data."""
     name, _, choice = argument.partition("=")
     if not name or not choice:
-        raise InvalidValueError(f'cannot read "{argument}"; write a service and its data, such as wiki=pi2')
+        raise InvalidValueError(f'cannot read "{argument}"; expected a service and a data source, such as wiki=pi2')
     return name, choice
 
 
@@ -44,7 +44,7 @@ class RecoverOptions(InventoryWord, YesOption):
     source: str | None = option(
         "--from",
         metavar="PLACE",
-        help="first fetch the inventory and secrets into this folder: from a repository, a disk, or the Pi with the backups",
+        help="first fetch the inventory and secrets into this folder from a repository, a disk or the Pi with the backups",
     )
     use: tuple[tuple[str, str], ...] = repeated(
         "--use",
@@ -52,15 +52,13 @@ class RecoverOptions(InventoryWord, YesOption):
         metavar="NAME=DATA",
         help="use this data for a service; recover prints the choices",
     )
-    with_edits: bool = flag(
-        "--with-edits", help="install the services of this inventory (default: those that the Pis run now)"
-    )
-    dry_run: bool = flag("--dry-run", help="only show what was found; change no node")
+    with_edits: bool = flag("--with-edits", help="install the services in this inventory (default: those now on the Pis)")
+    dry_run: bool = flag("--dry-run", help="show what was found without changing any node")
     wheels: Path | None = option(
         "--wheels",
         parse=Path,
         metavar="DIR",
-        help="take Python libraries from the wheels in this folder (default: from a package index)",
+        help="install Python libraries from the wheels in this folder (default: from a package index)",
     )
 
 
@@ -71,7 +69,7 @@ def run(options: RecoverOptions) -> int:
     an inventory is named as well.
     """
     if options.source and options.inventory:
-        raise PiclusterError("--from restores the inventory from the backup. Leave out the inventory's name")
+        raise PiclusterError("--from restores the inventory from the backup. Omit the inventory name")
     settings = RecoverySettings(
         dict(options.use), options.wheels, with_edits=options.with_edits, dry_run=options.dry_run, yes=options.yes
     )
@@ -83,7 +81,7 @@ def run(options: RecoverOptions) -> int:
             show_lines(f"{path.name}, its files and its secrets would be written into this folder")
             return recover_cluster(path, settings)
     path = restore_controller_files(options.source, Path())
-    show_lines(f"✓ {path}, its files and its secrets are back")
+    show_lines(f"✓ {path}, its files and its secrets were restored")
     return recover_cluster(path, settings)
 
 
@@ -98,7 +96,7 @@ def _find_inventory(named_path: Path | None) -> Path:
         if list_inventories():
             raise
         advice = "On a new computer, run: picluster recover --from PLACE-OF-THE-BACKUPS"
-        raise PiclusterError(f"no inventory is here. {advice}") from error
+        raise PiclusterError(f"there is no inventory here. {advice}") from error
 
 
 def recover_cluster(inventory_path: Path, settings: RecoverySettings) -> int:

@@ -32,7 +32,7 @@ from picluster.services.old_addresses.ports import find_given_up_address
 
 class ResetOptions(InventoryOption, YesOption, OwnMachineOption):
     node: str = word("NODE", completes=Completion.NODES, help="the node from which to uninstall picluster, such as pi3")
-    force: bool = flag("--force", help="continue even if the majority, and so every address, is lost")
+    force: bool = flag("--force", help="continue even if this loses the majority and takes every address down")
 
 
 def run(options: ResetOptions) -> int:
@@ -50,7 +50,7 @@ def run(options: ResetOptions) -> int:
             require_majority_without(pool, inventory, node)
         session.watcher.clear_display()
         if floating := find_given_up_address(inventory, node.name):
-            show_message(f"{node.name} first gets {floating.address} back. The apps on the Pis then no longer answer there.")
+            show_message(f"{node.name} first gets {floating.address} back. The apps will no longer respond at that address.")
         is_agreed = confirm(f"Uninstall picluster from {node.name}?", yes=options.yes)
         if not is_agreed or not confirm_own_machine(inventory, [node.name], options.own_machine, "reset"):
             show_message("nothing was done")
@@ -66,8 +66,8 @@ def run(options: ResetOptions) -> int:
     if outcome.failure is not None:
         show_message(f"{node.name}: {outcome.failure}")
         return 2
-    exception = "" if has_own_address else " but for its address"
-    print(f"{node.name} is as it was before{exception}, after {outcome.took_s:.1f} s")
+    exception = "" if has_own_address else " except for its address"
+    print(f"{node.name} is back to its original state{exception} ({outcome.took_s:.1f} s)")
     return 0
 
 
@@ -77,7 +77,7 @@ def _give_address_back(session: Session, floating: FloatingAddress, *, is_forced
     except PiclusterError as error:
         if not is_forced:
             raise
-        show_message(f"! {floating.was} keeps its present address: {error}")
+        show_message(f"! {floating.was} keeps its current address: {error}")
         return False
     return True
 
@@ -88,7 +88,7 @@ def require_majority_without(pool: NodePool, inventory: Inventory, node: Node) -
         return
     problem = explain_majority_loss(inventory, Cluster(pool, inventory).fetch_agent_reports(), [node.name])
     if problem:
-        raise PiclusterError(f"{problem}, so no floating address would answer. --force does it anyway")
+        raise PiclusterError(f"{problem}, so no floating address would respond. Use --force to continue anyway")
 
 
 COMMAND = Command(ResetOptions, run)

@@ -16,7 +16,7 @@ from picluster.sites.commands.site_users import store_site_password
 
 
 class PasswordOptions(ServiceArgument):
-    yes: bool = flag("-y", "--yes", help="generate a password, and do not ask for confirmation")
+    yes: bool = flag("-y", "--yes", help="generate a password without asking for confirmation")
 
 
 def run(options: PasswordOptions) -> int:
@@ -26,7 +26,7 @@ def run(options: PasswordOptions) -> int:
     services, and the password stays stored if that fails. Raises PiclusterError with neither a terminal nor `--yes`.
     """
     if not (options.yes or has_keyboard()):
-        raise PiclusterError("there is no terminal to read a password from. With --yes one is generated")
+        raise PiclusterError("there is no terminal to read a password from. Use --yes to generate one")
     path = find_inventory(options.inventory)
     if "@" in options.service:
         file = store_site_password(path, options.service, asks=not options.yes)
@@ -38,7 +38,7 @@ def run(options: PasswordOptions) -> int:
         code = set_up_cluster(path, UpSettings(only=("services",), yes=options.yes))
     finally:
         if code:
-            show_lines("✗ not all Pis have it yet. When that is fixed, run: picluster up")
+            show_lines("✗ not all Pis have it yet. Fix the problem, then run: picluster up")
     return code
 
 

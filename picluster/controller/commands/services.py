@@ -16,7 +16,7 @@ COMMAND = CommandGroup(
     Subcommand("", "list all services", "picluster.services.commands.list_services:LIST"),
     Subcommand(
         "ps",
-        "list apps and services, and where each runs",
+        "list apps and services and where they run",
         "picluster.services.commands.list_services:PS",
         "    picluster services ps              list all apps and services, one row for each healthy one\n"
         "    picluster services ps immich       show one app in detail\n"
@@ -25,18 +25,18 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "add",
-        "add a service from a recipe, or apps from Compose folders or a machine with Docker",
+        "add a service from a recipe, or apps from Compose folders or a Docker host",
         "picluster.apps.commands.add_service",
         "    picluster services add                  list the recipes\n"
         "    picluster services add mosquitto        add a service from its recipe\n"
         "    picluster services add ./immich         add the app whose Compose file is in this folder\n"
         "    picluster services add --from me@old    add the apps that Docker runs on that machine\n\n"
-        "The command edits the inventory. `picluster up` then installs what was added. See docs/guides/recipes.md and\n"
+        "The command edits the inventory. `picluster up` then installs the additions. See docs/guides/recipes.md and\n"
         "docs/guides/moving-in.md.",
     ),
     Subcommand(
         "copy",
-        "copy the data that an app had under Docker into its volume",
+        "copy an app's existing Docker data into its volume",
         "picluster.apps.commands.copy_data",
         "    picluster services copy immich                              copy from the folder of its Compose file\n"
         "    picluster services copy immich --from me@old:/opt/immich    copy from another machine, over SSH\n\n"
@@ -44,10 +44,10 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "export",
-        "move apps and their data from the Pis to a machine with Docker",
+        "move apps and their data from the Pis to a Docker host",
         "picluster.controller.old_addresses.commands.export",
         "    picluster services export immich --to me@nas    run immich under Docker on nas from now on\n\n"
-        "The named apps move together. If they do not answer there as before, all run on the Pis again. After an\n"
+        "The named apps move together. If they do not respond there as before, all return to the Pis. After an\n"
         "interruption, run the command again. See docs/guides/moving-in.md.",
     ),
     Subcommand(
@@ -55,7 +55,7 @@ COMMAND = CommandGroup(
         "copy the services of a Compose file into the inventory, once",
         "picluster.apps.commands.import_services",
         "    picluster services import compose.yml    write its services into the inventory\n\n"
-        "Later edits of the Compose file have no effect. To keep using that file, run `picluster services add FOLDER`\n"
+        "Later changes to the Compose file have no effect. To keep using that file, run `picluster services add FOLDER`\n"
         "instead. See docs/guides/compose.md.",
     ),
     Subcommand(
@@ -63,7 +63,7 @@ COMMAND = CommandGroup(
         "remove an app, service or site from the inventory; its data is kept",
         "picluster.apps.commands.remove_service",
         "    picluster services remove wiki             remove wiki from the inventory\n"
-        "    picluster services remove --delete-data    list the data that removed services have left\n\n"
+        "    picluster services remove --delete-data    list the data left by removed services\n\n"
         "`picluster up` then removes the service from the Pis. See docs/guides/services.md.",
     ),
     Subcommand(
@@ -77,7 +77,7 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "renew",
-        "update a service to the current version of its recipe; your changes stay",
+        "update a service to the current version of its recipe; your changes are kept",
         "picluster.apps.commands.renew_service",
         "    picluster services renew --dry-run    show what has changed in the recipes of your services\n"
         "    picluster services renew mosquitto    apply the fixes to one service\n\n"
@@ -85,10 +85,10 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "password",
-        "change the password of a service from a recipe, or of USER@SITE, also on the Pis",
+        "change the password of a recipe's service or of USER@SITE, and apply it",
         "picluster.controller.commands.service_password",
         "    picluster services password pihole               change the password of a service\n"
-        "    picluster services password anna@printer.home    change the password of a user of a site\n\n"
+        "    picluster services password anna@printer.home    change a site user's password\n\n"
         "The command asks for the new password; with --yes it generates one. See docs/guides/recipes.md and\n"
         "docs/guides/sites.md.",
     ),
@@ -105,27 +105,27 @@ COMMAND = CommandGroup(
         "list, restore or delete the earlier data that picluster has set aside",
         "picluster.services.commands.kept_data",
         "    picluster services kept                       list that data on all nodes, with age and size\n"
-        "    picluster services kept --restore 3fa9c1d2    restore this data, and set the current data aside\n"
+        "    picluster services kept --restore 3fa9c1d2    restore this data and set the current data aside\n"
         "    picluster services kept --delete 3fa9c1d2     permanently delete this data\n\n"
         "See docs/guides/volumes.md.",
     ),
     Subcommand(
         "rehearse",
-        "test whether the node that would take an app over can start it",
+        "test whether the node that would take over an app can start it",
         "picluster.services.commands.rehearse_takeovers",
         "    picluster services rehearse           test the takeover of every app\n"
         "    picluster services rehearse immich    test the takeover of one app\n\n"
         "That node starts the app on a snapshot of its copy of the data, while the real app keeps running. To test\n"
-        "the restore of a backup instead, use `picluster rehearse`. See docs/guides/takeovers.md. Exit code 0: each\n"
+        "restoring a backup instead, use `picluster rehearse`. See docs/guides/takeovers.md. Exit code 0: each\n"
         "app passed its rehearsal.",
     ),
     Subcommand(
         "accept",
-        "let a service start on an older copy of its data, or in an untested version",
+        "let a service start on an older copy of its data, or with an untested version",
         "picluster.services.commands.accept_version",
         "    picluster services accept wiki --dry-run    show what would be accepted\n"
-        "    picluster services accept wiki              let wiki start with what the Pis have\n\n"
-        "If a machine with Docker is lost, this also lets the Pis start an app that they were to get from it or have\n"
+        "    picluster services accept wiki              let wiki start with the data or version on the Pis\n\n"
+        "If a Docker host is lost, this also lets the Pis start an app that was being migrated from it or was\n"
         "exported to it. See docs/guides/lost.md and docs/guides/updates.md.",
     ),
     Subcommand(
@@ -150,7 +150,7 @@ COMMAND = CommandGroup(
         "logs",
         "show the log of a service",
         "picluster.services.commands.logs:SERVICE_LOGS",
-        "    picluster services logs immich       show the last lines, from all nodes on which it has run\n"
+        "    picluster services logs immich       show the last lines from every node it has run on\n"
         "    picluster services logs immich -f    keep showing new lines\n\n"
         "See docs/guides/logs.md.",
     ),
@@ -165,10 +165,10 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "cp",
-        "copy files or folders into a running container, or out of it",
+        "copy files or folders to or from a running container",
         "picluster.services.commands.copy_files",
         "    picluster services cp ./theme gitea:/data/custom    copy a folder into a container\n"
         "    picluster services cp gitea/db:/tmp/dump.sql .      copy a file out of a container\n\n"
-        "Paths mean the same as for docker compose cp. See docs/guides/compose.md.",
+        "Paths work as in docker compose cp. See docs/guides/compose.md.",
     ),
 )

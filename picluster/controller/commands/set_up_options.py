@@ -16,7 +16,7 @@ def parse_wait(text: str) -> float:
     with suppress(ValueError):
         if 0 < (wait_s := parse_duration_s(text)) <= LONGEST_WAIT_S:
             return wait_s
-    raise InvalidValueError(f"cannot use the time {text!r}; write 90s, 10m or 1h, at most a day")
+    raise InvalidValueError(f"invalid duration {text!r}; use a value such as 90s, 10m or 1h, up to a day")
 
 
 class WheelsOption(Options):
@@ -24,7 +24,7 @@ class WheelsOption(Options):
         "--wheels",
         parse=Path,
         metavar="DIR",
-        help="take Python libraries from the wheels in this folder (default: from a package index)",
+        help="install Python libraries from the wheels in this folder (default: from a package index)",
     )
 
 

@@ -20,7 +20,7 @@ from picluster.core.console.options import Completion, flag, word
 
 class StandbyOptions(AgentOptions):
     node: str | None = word(
-        "NODE", completes=Completion.NODES, default=None, help="the node, which is reached over SSH (default: this machine)"
+        "NODE", completes=Completion.NODES, default=None, help="the node to connect to over SSH (default: this machine)"
     )
     no_wait: bool = flag("--no-wait", help="return before the node's addresses have moved")
 
@@ -39,7 +39,7 @@ def run(options: StandbyOptions) -> int:
 
         with connect_to_agent(options.inventory, options.node) as ask:
             enter_standby(ask, wait=not options.no_wait)
-    print("on standby; `picluster active` ends it")
+    print("on standby; to end standby, run `picluster active`")
     return 0
 
 

@@ -57,7 +57,7 @@ def positive(text: str) -> float:
 class TuneOptions(Options):
     config: Path | None = option("--config", parse=Path, help=f"the agent's configuration (default: {CONFIG})")
     inventory: Path | None = inventory_option(
-        "with --from, the inventory", "on a node, that of its agent; elsewhere, the only one"
+        "with --from, the inventory", "on a node, the agent's; elsewhere, the only one found"
     )
     seconds: float = option("--seconds", parse=positive, default=60.0, metavar="S", help="how long to measure (default: 60)")
     files: tuple[Path, ...] = several(
@@ -68,15 +68,15 @@ class TuneOptions(Options):
         parse=positive,
         default=1.0,
         metavar="N",
-        help="acceptable number of unwanted moves in a year (default: 1)",
+        help="acceptable number of unwanted moves per year (default: 1)",
     )
     json: bool = flag("--json", help="print the measurements and the recommendation as JSON")
     apply: bool = flag(
         "--apply",
         exclusive="action",
-        help="write the recommended lease to the inventory, and have this machine's agent read it",
+        help="write the recommended lease to the inventory and reload this machine's agent",
     )
-    dry_run: bool = flag("--dry-run", exclusive="action", help="show as a diff what --apply would write")
+    dry_run: bool = flag("--dry-run", exclusive="action", help="show a diff of what --apply would write")
 
 
 @frozen_dataclass
@@ -125,7 +125,7 @@ def read_local_agent_configuration(config: Path | None, inventory_path: Path | N
     named."""
     if inventory_path is not None or not has_agent(config):
         why = "only an agent can measure" if has_agent(config) else "no agent is installed on this machine"
-        raise PiclusterError(f"{why}. Log in to a node with `picluster ssh NODE`, and run there: sudo picluster tune")
+        raise PiclusterError(f"{why}. Log in to a node with `picluster ssh NODE`, and run: sudo picluster tune")
     return read_configuration(config or CONFIG)
 
 
@@ -156,7 +156,7 @@ def measure_with_agent(settings: AgentConfiguration, seconds: float) -> Measurem
             if "measured" in answer:
                 show_on_terminal("\n")
                 tick = tick_ns() if settings.mode is Mode.KERNEL else 0
-                return replace(parse_measurement(answer["measured"], "what the agent says"), tick_ns=tick)
+                return replace(parse_measurement(answer["measured"], "the agent's response"), tick_ns=tick)
             if "measuring" in answer:
                 show_on_terminal(f"\r{describe_progress(answer['measuring'])}")
     raise ControlError("the agent closed the connection before the measurement ended. Run picluster tune again")
@@ -206,7 +206,7 @@ def parse_measurement(entry: Plain, source: str) -> Measurement:
 
 def make_format_error(source: str) -> PiclusterError:
     """Return the error which says that `source` is not a measurement of this version."""
-    return PiclusterError(f"{source} is not a measurement of this version of `picluster tune --json`; measure again")
+    return PiclusterError(f"{source} was not written by this version of `picluster tune --json`; measure again")
 
 
 # ── applying ────────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -243,7 +243,7 @@ def apply_recommended_timers(cluster: TunedCluster, advice: Advice, *, dry: bool
     from picluster.agent.system.control import ask  # noqa: PLC0415  only nodes have an agent
 
     ask(settings.run_dir, Reload())
-    print(f"the agent of {settings.node.name} lives by it\n{describe_manual_rollout(settings)}", file=sys.stderr)
+    print(f"the agent on {settings.node.name} now uses it\n{describe_manual_rollout(settings)}", file=sys.stderr)
 
 
 def describe_manual_rollout(settings: AgentConfiguration) -> str:
@@ -252,10 +252,10 @@ def describe_manual_rollout(settings: AgentConfiguration) -> str:
     if not others:
         return "there are no other nodes"
     return (
-        f"the others do not yet, since each reads a copy of its own: {', '.join(others)}.\n"
-        "Write the same numbers into the inventory from which you run `picluster up`, and run it: otherwise the next `up`\n"
-        f"brings the old ones back. Without `up`, put {settings.inventory_file.resolve()} in the place of theirs, in any\n"
-        "order, and run there: systemctl reload picluster"
+        f"the other nodes do not yet, because each reads its own copy: {', '.join(others)}.\n"
+        "Set the same values in the inventory that you use for `picluster up`, then run it. Otherwise the next `up`\n"
+        f"restores the old values. If you do not use `up`, copy {settings.inventory_file.resolve()} to each node, in any\n"
+        "order, and run on each: systemctl reload picluster"
     )
 
 

@@ -52,7 +52,7 @@ def parse_parts(text: str) -> tuple[str, ...]:
     chosen_parts = split_names(text)
     for part in chosen_parts:
         if part not in PARTS:
-            raise InvalidValueError(f"there is no part {part!r}; there are {', '.join(PARTS)}")
+            raise InvalidValueError(f"there is no part {part!r}; choose from {', '.join(PARTS)}")
     return chosen_parts
 
 
@@ -70,7 +70,7 @@ class UpOptions(
     targets: tuple[str, ...] = words(
         "NAME", completes=Completion.INVENTORIES, help="the inventory, or apps and services (default: all)"
     )
-    detach: bool = flag("-d", "--detach", help="has no effect; accepted because docker compose up has it")
+    detach: bool = flag("-d", "--detach", help="has no effect; accepted for compatibility with docker compose up")
     only: tuple[str, ...] = option(
         "--only",
         parse=parse_parts,
@@ -79,14 +79,14 @@ class UpOptions(
         help=f"apply only these parts: {', '.join(PARTS)} (default: all)",
     )
     diff: bool = flag("--diff", help="show the changes to each file in the plan")
-    reboot: bool = flag("--reboot", help="reboot the nodes that need it, one after the other")
+    reboot: bool = flag("--reboot", help="reboot the nodes that need it, one at a time")
     wait_s: float | None = option(
         "--wait",
         parse=parse_wait,
         metavar="TIME",
         help="how long to wait for missing nodes, such as 10m (default: do not wait)",
     )
-    no_rehearsal: bool = flag("--no-rehearsal", help="do not test new versions on a copy, or wait for rehearsals")
+    no_rehearsal: bool = flag("--no-rehearsal", help="do not test new versions on a copy or wait for rehearsals")
     no_undo: bool = flag("--no-undo", help="keep new versions of services, even if they fail")
     overwrite: bool = flag(
         "--overwrite", help="undo what was applied from another copy of the inventory; --yes is not enough"
@@ -95,19 +95,19 @@ class UpOptions(
     erase: tuple[str, ...] = repeated(
         "--erase",
         metavar="[NODE=]SERIAL",
-        help="erase this node's disk with this serial number, if a volume needs it; --yes is not enough",
+        help="erase the disk with this serial number on this node if a volume needs it; --yes is not enough",
     )
 
 
 def run(options: UpOptions) -> int:
     """Check that the options fit together, set the nodes up, and return the exit code."""
     if options.wait_s and options.dry_run:
-        raise PiclusterError("--wait and --dry-run cannot be combined: a missing node has no plan; leave one out")
+        raise PiclusterError("--wait and --dry-run cannot be combined: a missing node has no plan; omit one of them")
     path, app_names = split_inventory_and_names(options.inventory, options.targets)
     if app_names and (options.no_undo or options.wait_s):
-        raise PiclusterError("--no-undo and --wait are for all apps and services; leave out the name")
+        raise PiclusterError("--no-undo and --wait apply to all apps and services; omit the name")
     if options.json and not (options.yes or options.dry_run):
-        raise PiclusterError("--json asks no questions; add --yes to apply the plan, or --dry-run to see it")
+        raise PiclusterError("--json never prompts; add --yes to apply the plan, or --dry-run to see it")
     gc.set_threshold(100_000)  # imports and planning make many objects, and almost no garbage
     with nullcontext() if options.wait_s is not None else log_in_early(path, options.limit) as connector:
         return _set_up(options, path, app_names, connector)

@@ -92,9 +92,9 @@ def offer_passwordless_sudo(path: Path, inventory: Inventory, asking: Collection
         return False
     user = nodes[0].access.user
     show_message(
-        f"sudo on {', '.join(node.name for node in nodes)} needs a password, so each command that changes something asks. "
-        f"picluster can turn that off, as on the cards that it writes. Then whoever logs in as {user}, or has "
-        f"{path.with_suffix('.secrets')}, is root on the Pis without a password. `picluster reset` undoes it."
+        f"sudo on {', '.join(node.name for node in nodes)} needs a password, so you are asked for it on every change. "
+        f"picluster can turn this off, as it does on the cards it writes. Anyone who can log in as {user} or read "
+        f"{path.with_suffix('.secrets')} is then root on the Pis. `picluster reset` undoes this."
     )
     keeps_password = not confirm("Use sudo without a password from now on?", yes=settings.yes)
     document = read_document(path)
@@ -102,7 +102,7 @@ def offer_passwordless_sudo(path: Path, inventory: Inventory, asking: Collection
     editor.set(("access", "sudo_password"), str(keeps_password).lower())
     load(editor.text, str(path))
     replace_file_without_backup(path, document.encode(editor.text))
-    show_message(f"{path} has your answer: sudo_password = {str(keeps_password).lower()} in [access]")
+    show_message(f"your answer was saved in {path}: sudo_password = {str(keeps_password).lower()} in [access]")
     return True
 
 
@@ -352,7 +352,7 @@ class UpRun:
         ]
         if skipped := [plan.node for plan in survey.plan.nodes if plan not in applicable]:
             self._session.watcher.clear_display()
-            show_message(f"! copies and backups on {summarize_node_names(skipped)} learn of this with the next picluster up")
+            show_message(f"! copies and backups on {summarize_node_names(skipped)} will be updated by the next picluster up")
         failed = up.apply(replace(survey, plan=Plan(tuple(applicable)))).failed if applicable else ()
         self._session.watcher.clear_display()
         relist_backups(self._session.path, inventory, [plan.node for plan in applicable])
@@ -373,7 +373,7 @@ class UpRun:
             names, (outcome.value for outcome in outcomes if outcome.value), inventory, content
         )
         if not any(outcome.value and outcome.value.inventory for outcome in outcomes):
-            raise PiclusterError("no Pi that answers has been set up yet. Run picluster up without a name")
+            raise PiclusterError("none of the reachable Pis is set up yet. Run picluster up without a name")
         return installed
 
     def _read_inventory(self) -> tuple[Inventory, bytes]:
@@ -432,7 +432,7 @@ class UpRun:
         names = list_manual_dns_entries(self._inventory) if are_sites_ready and not are_names_known else []
         steps = [task.removeprefix("! ") for task in join_paragraphs(report.tasks)]
         if names:
-            advice = "Enter these names in your router, or let the Pis resolve them: picluster services add dns"
+            advice = "Add these names to your router's DNS, or let the Pis resolve them: picluster services add dns"
             steps.append("\n  ".join([advice, *names]))
         path = None if is_found_without_name(self._session.path) else self._session.path
         return format_next_steps([*steps, *suggest_next_commands(report, path, self._settings.limit, self.verb)])
@@ -523,9 +523,9 @@ class UpRun:
         changed = summarize_node_names([node.node for node in plans if node.steps])
         rebooted = summarize_node_names([node.node for node in plans if node.needs_reboot and self._settings.reboot])
         actions = [f"apply this to {changed}"] if changed else []
-        actions += [f"reboot {rebooted} one after the other"] if rebooted else []
+        actions += [f"reboot {rebooted} one at a time"] if rebooted else []
         if (going_back := " and ".join(survey.plan.reverted_services)) and not confirm(
-            f"Take {going_back} back?", yes=self._settings.yes
+            f"Roll back {going_back}?", yes=self._settings.yes
         ):
             return False
         if actions and not confirm(f"{' and '.join(actions).capitalize()}?", yes=self._settings.yes):
@@ -546,8 +546,8 @@ class UpRun:
 
 def _describe_new_addresses(inventory: Inventory) -> list[str]:
     return [
-        f"{node.name} gets the address {node.new_address} once its apps have moved, and {node.address} floats. "
-        "Your router must give neither to another device"
+        f"{node.name} gets the address {node.new_address} once its apps have moved, and {node.address} will float. "
+        "Your router must not assign either address to another device"
         for node in inventory.nodes
         if node.new_address
     ]
@@ -562,7 +562,7 @@ def _refresh_recovery_archive(up: ClusterProvisioner, report: Report) -> Report:
         (node.node for node in report.nodes if node not in report.failed), (CLUSTER_FILES, PAPER_FILES)
     )
     troubles = (
-        f"backups of {name} name the failed image until the next picluster up: {why}" for name, why in failures.items()
+        f"backups of {name} refer to the failed image until the next picluster up: {why}" for name, why in failures.items()
     )
     return replace(report, troubles=(*report.troubles, *troubles))
 

@@ -132,15 +132,13 @@ def run_add(options: AddOptions) -> int:
         print(json.dumps({"name": device.name, "address": device.address, **configuration_entry}, indent=2))
     elif options.to:
         show_lines(
-            f"Import {options.to} into WireGuard on {device.name}, and then delete it: it gives access to your network."
+            f"Import {options.to} into WireGuard on {device.name}, then delete the file: it gives access to your network."
         )
     else:
         show_qr_code(text)
-        show_lines(
-            f"Scan this with the WireGuard app on {device.name}. Show it to nobody else: it gives access to your network."
-        )
+        show_lines(f"Scan this with the WireGuard app on {device.name}. Keep it private: it gives access to your network.")
     if not read_wireguard_setting(text, "DNS"):
-        show_message(f"{device.name} keeps its own DNS server, which may not know your sites. See picluster docs vpn")
+        show_message(f"{device.name} keeps its own DNS server, which may not resolve your sites. See picluster docs vpn")
     if code:
         show_message(f"{device.name} may not be able to connect until `picluster up` succeeds")
     return code
@@ -169,7 +167,7 @@ def run_remove(options: DeviceOptions) -> int:
     elif not code:
         show_lines(f"✓ {name} can no longer connect")
     if code:
-        show_message(f"a Pi that did not get the change still lets {name} in. Run `picluster up` until it succeeds")
+        show_message(f"{name} can still connect to any Pi that missed the change. Run `picluster up` until it succeeds")
     return code
 
 
@@ -193,7 +191,7 @@ def apply_server_configuration(path: Path, file: Path, before: str, after: str, 
         open_session(path, inventory, choose_watcher(inventory.nodes, quiet=as_json)) as session,
     ):
         if read_document(file).text != before:
-            raise PiclusterError(f"{file} has been changed meanwhile. Run this again")
+            raise PiclusterError(f"{file} was changed in the meantime. Run this again")
         up_run = UpRun(session, UpSettings(yes=yes))
         replace_file_without_backup(file, after.encode())
         try:
@@ -203,10 +201,10 @@ def apply_server_configuration(path: Path, file: Path, before: str, after: str, 
             raise
         if up_round.plan.refusals:
             replace_file_without_backup(file, before.encode())
-            raise RefusedPlanError("the devices stay as they were. Correct the cause above, and run this command again")
+            raise RefusedPlanError("the devices are unchanged. Fix the problem above, then run this command again")
         if up_round.report is None:
             replace_file_without_backup(file, before.encode())
-            raise PiclusterError("the devices stay as they were")
+            raise PiclusterError("the devices are unchanged")
         return up_run.print_result(up_round.plan, up_round.report)
 
 
@@ -222,17 +220,17 @@ COMMAND = CommandGroup(
     Subcommand("", "list the devices that may connect to the VPN", Command(ListOptions, run_list, only_looks=True)),
     Subcommand(
         "add",
-        "add a device to the VPN, and show a QR code for its WireGuard app",
+        "add a device to the VPN and show a QR code for its WireGuard app",
         Command(AddOptions, run_add),
         "    picluster vpn add phone                      show a QR code to scan\n"
         "    picluster vpn add laptop --to laptop.conf    write a configuration file instead\n\n"
-        "The command runs `picluster up`. The device's key is shown once, and is not stored. See docs/guides/vpn.md.",
+        "The command runs `picluster up`. The device's key is shown once and is not stored. See docs/guides/vpn.md.",
     ),
     Subcommand(
         "remove",
-        "remove a device from the VPN, which ends its connection",
+        "remove a device from the VPN and disconnect it",
         Command(DeviceOptions, run_remove),
-        "    picluster vpn remove phone    lock a lost phone out\n\n"
+        "    picluster vpn remove phone    lock out a lost phone\n\n"
         "The command runs `picluster up`. See docs/guides/vpn.md.",
     ),
 )

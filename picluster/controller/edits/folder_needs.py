@@ -96,11 +96,12 @@ class FolderNeeds:
             names = " and ".join(dict.fromkeys(service.app_name for service in self._list_services_using(volume)))
             if self.judge_start(node, volume).verdict is Verdict.START:
                 if volume.path in noted.keys() - binding.keys() and self.seen[node].inventory is None:
-                    yield f"{names} starts empty on {node}, since its data there has no backup"
+                    yield f"{names} starts empty on {node} because its data there has no backup"
             elif binding[volume.path].is_guess:
-                yield f"{names} waits until picluster up has reached all voters, which know whether it has had data"
+                yield f"{names} waits until picluster up has reached all voters, to find out whether it had data before"
             else:
-                yield f"{names} waits on {node}, since {volume.path} lacks its data. To see what is left: picluster recover"
+                advice = "To see what is left: picluster recover"
+                yield f"{names} waits on {node} because its data is missing from {volume.path}. {advice}"
 
     @property
     def _witnesses(self) -> list[Holdings]:

@@ -50,7 +50,7 @@ ANSWER_S = 300.0
 RECORD_S = 30.0
 PARTS = frozenset({"agent", "services"})
 """The parts of a plan that bring the inventory and the services."""
-REFUSED = "this edit is refused, so no node is changed"
+REFUSED = "this edit was refused, so no node was changed"
 
 
 class InventoryFolder(Protocol):
@@ -294,7 +294,7 @@ class EditGuard:
             with suppress(PiclusterError):  # then the next run finds the journal
                 if is_first_attempt:
                     self._release_services(is_applied=False)
-                    consequence = "The edit was not applied, and the data is where it was"
+                    consequence = "The edit was not applied, and the data has not moved"
             raise ProvisionError(f"{error}\n{consequence}") from error
 
     def _recheck_verdict(self, before: EditSituation) -> None:

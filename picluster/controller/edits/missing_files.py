@@ -17,7 +17,7 @@ from picluster.inventory.apps import AppSource, apps_of, parse_compose_comments,
 from picluster.inventory.stored import read_installed
 from picluster.provision.plan import Refusal
 
-ADVICE = "Copy it from the computer that has it. To do without it, put an empty file in its place"
+ADVICE = "Copy it from the computer that has it. To continue without it, create an empty file in its place"
 
 
 def refuse_missing_files(asked: Inventory, nodes: Iterable[Holdings]) -> Iterator[Refusal]:
@@ -48,7 +48,10 @@ def _explain_missing_files(app: AppSource, installed_name: str, asked: Inventory
     for file in sorted(app.optional_files.absent.intersection(files or ())):
         yield f"{app.name} was installed with the file {_locate_file(app, file)}, which is missing here"
     if files is None and ".env" in app.optional_files.absent and (names := _list_changed_variables(app, asked, text)):
-        yield f"{app.name} would get other values for {join_unique_names(names)}, and {_locate_file(app, '.env')} is missing"
+        yield (
+            f"{app.name} would get different values for {join_unique_names(names)}, "
+            f"and {_locate_file(app, '.env')} is missing"
+        )
 
 
 def _locate_file(app: AppSource, file: str) -> str:

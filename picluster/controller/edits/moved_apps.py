@@ -27,13 +27,13 @@ def judge_origins(situation: EditSituation) -> Iterator[Refusal]:
         name = service.app_name
         mark = marks.get(name)
         if mark and mark.place.is_in_export:
-            advice = f"Remove `from` in [apps.{name}], and finish that: {advise_on_absence(mark)[1]}"
+            advice = f"Remove `from` in [apps.{name}], and finish the export: {advise_on_absence(mark)[1]}"
             yield Refusal(RefusalCode.MOVED_IN, name, f"{name} {describe_absence(mark)}", advice)
         elif mark and not mark.place.admits_start:
             continue
         elif name in started_apps or any(removed_volumes & {volume.name, volume.was} for volume in service.volumes):
-            reason = f"the Pis run {name} already, and its data there is newer than Docker's"
-            advice = f"Remove `from` in [apps.{name}]. To take Docker's data again, remove the app and run up first"
+            reason = f"{name} already runs on the Pis, and its data there is newer than Docker's"
+            advice = f"Remove `from` in [apps.{name}]. To copy Docker's data again, remove the app and run up first"
             yield Refusal(RefusalCode.MOVED_IN, name, reason, advice)
 
 
@@ -46,7 +46,8 @@ def judge_absent_apps(situation: EditSituation, successors: Mapping[Service, Ser
         if mark := absent.get(name):
             if mark.place is AppPlace.AWAITED:
                 advice = (
-                    f'Write from = "{mark.host}" in [apps.{name}], or do without that data: picluster services accept {name}'
+                    f'Set from = "{mark.host}" in [apps.{name}], '
+                    f"or continue without that data: picluster services accept {name}"
                 )
                 yield Notice(f"{name} {describe_absence(mark)}, and stays stopped. {advice}")
             elif mark.place.is_in_export or name not in list_installed_apps(situation):
@@ -56,8 +57,8 @@ def judge_absent_apps(situation: EditSituation, successors: Mapping[Service, Ser
         if name not in list_installed_apps(situation):  # an app's volume has the app's name
             earlier_names |= {alias for volume in service.volumes for alias in (volume.name, volume.was) if alias}
         for earlier in sorted(earlier_names.intersection(absent) - asked_apps):
-            reason = f"{earlier} {describe_absence(absent[earlier])}, and would run on the Pis too as {name}"
-            yield Refusal(RefusalCode.WITH_DOCKER, name, reason, f"Keep the name {earlier} until the Pis have the app")
+            reason = f"{earlier} {describe_absence(absent[earlier])}, and would also run on the Pis as {name}"
+            yield Refusal(RefusalCode.WITH_DOCKER, name, reason, f"Keep the name {earlier} until the app is on the Pis")
 
 
 def list_installed_apps(situation: EditSituation) -> set[str]:

@@ -27,7 +27,7 @@ def describe_moved_neighbours(situation: EditSituation, findings: Sequence[Findi
                 verb = "restart" if len(set(others)) > 1 else "restarts"
                 yield Notice(
                     f"{join_unique_names(others)} {verb} on another node, with the address {service.address}: "
-                    f"{service.app_name} cannot start on {holder}, since {why}"
+                    f"{service.app_name} cannot start on {holder} because {why}"
                 )
 
 

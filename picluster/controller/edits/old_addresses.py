@@ -23,5 +23,5 @@ def judge_old_addresses(situation: EditSituation) -> Iterator[Refusal]:
         if any(earlier and is_only_passed_on(inventory, earlier) for inventory, earlier in installed):
             reason = f"all ports of the old address {address}, such as SSH, would go to the Pi that holds it"
             section = format_toml_key((KEY, address, "ports"))
-            way = f"To keep them closed, add the line [{section}]. Or delete [addresses.{floating.name}]"
+            way = f"To keep them closed, add the line [{section}] or delete [addresses.{floating.name}]"
             yield Refusal(RefusalCode.OPENS_PORTS, floating.name, reason, way)

@@ -94,7 +94,7 @@ class LocalCopy:
             verb = "remove" if subject not in asked else "bring back" if subject not in installed else "change"
             subjects_by_verb.setdefault(verb, []).append(subject)
         effects = "; ".join(f"{verb} {', '.join(subjects)}" for verb, subjects in subjects_by_verb.items())
-        return f"{newest.describe_origin()}. This copy lacks those changes, and would {effects}"
+        return f"{newest.describe_origin()}. This copy is missing those changes and would {effects}"
 
     def build_records(self, newest: AppliedSettings) -> tuple[AppliedSettings, AppliedSettings]:
         """Return what the nodes and this copy store for this run."""

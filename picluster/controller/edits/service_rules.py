@@ -19,22 +19,25 @@ def judge_services(situation: EditSituation, successors: Mapping[Service, Servic
     for old, nodes in situation.installed_services.items():
         new = successors.get(old)
         if new is None:
-            yield Notice(f"{old.name} stops, and is removed")
+            yield Notice(f"{old.name} will be stopped and removed")
         elif old.name != new.name:
             images = {service.container.image for service in (old, new) if service.container}
             has_untried_image = old.volumes and (
                 len(images) > 1 or any(old.name in holdings.undone for holdings in situation.seen.values())
             )
             has_untried_image = has_untried_image and not (old.app and old.app == new.app)  # the app's next version is tried
-            image_warning = ". Its new image has no trial, and must not be an earlier version" if has_untried_image else ""
-            yield Notice(f"{old.name} stops, and starts as {new.name}{image_warning}")
+            image_warning = (
+                ". Its new image is not tested first and must not be an earlier version" if has_untried_image else ""
+            )
+            yield Notice(f"{old.name} will be stopped and restarted as {new.name}{image_warning}")
             if old.volumes and situation.asked.backup:
                 yield Notice(f"existing backups keep the name {old.name}: picluster backup --list")
         if new is None or new.name != old.name:
             local_path = f"{LOCAL_DATA}/{old.name}"
             if nodes_with_data := [node for node, holdings in situation.seen.items() if holdings.has_data(local_path)]:
                 yield Notice(
-                    f"what {old.name} wrote outside of volumes stays in {local_path} on {join_unique_names(nodes_with_data)}"
+                    f"files that {old.name} wrote outside its volumes "
+                    f"stay in {local_path} on {join_unique_names(nodes_with_data)}"
                 )
         yield from _judge_lease_change(situation, old, new, nodes)
         if new is not None:
@@ -69,7 +72,7 @@ def _judge_lease_change(
             elif new_service.run is old.run:
                 setting = "address"
             else:
-                setting = "value of run"
+                setting = "run mode"
             yield from (
                 RequiredNodes(new_service.name, f"the new {setting} of {new_service.name}", nodes),
                 RequiredStop(old.name),
@@ -117,7 +120,7 @@ def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -
         new_volume, new_folder = after[mount.target].key if mount.target in after else ("", "")
         if volume == new_volume and folder == f"/{image_folder(old.app, old.name, mount.target)}" and old.name == new.name:
             if folder != new_folder:
-                yield Notice(f"{new.name} takes its files in {mount.target} along")
+                yield Notice(f"the files in {mount.target} move with {new.name}")
             continue  # its next start moves them
         if (volume, folder) in still_mounted or (volume and (volume not in volume_names or new_volume not in ("", volume))):
             continue
@@ -129,11 +132,11 @@ def _judge_mount_changes(situation: EditSituation, old: Service, new: Service) -
             reason = f"{new.name} would find an empty folder at {mount.target}, while its data is in {mount.source}"
             advice = f"Keep the folder, or first copy it on the Pi that runs {old.name}: sudo cp -a {mount.source} {place}"
             if new.app:
-                advice = f'Write folders = {{ "{new_folder[1:]}" = "{folder[1:]}" }} in [apps.{new.app}]'
-                advice += f'. To start empty, write {{ "{new_folder[1:]}" = "" }} instead'
+                advice = f'Set folders = {{ "{new_folder[1:]}" = "{folder[1:]}" }} in [apps.{new.app}]'
+                advice += f'. To start empty, use {{ "{new_folder[1:]}" = "" }} instead'
             yield Refusal(RefusalCode.FOLDER_CHANGED, new.name, reason, advice)
         elif not mount.read_only:
-            yield Notice(f"{new.name} no longer has {mount.source} at {mount.target}. The files stay where they are")
+            yield Notice(f"{new.name} no longer mounts {mount.source} at {mount.target}. The files stay where they are")
 
 
 def _warn_of_unfilled_folders(situation: EditSituation, old: Service, new: Service) -> Iterator[Notice]:
@@ -150,7 +153,8 @@ def _warn_of_unfilled_folders(situation: EditSituation, old: Service, new: Servi
         is_filled = any(is_within(mount.source, path) or is_within(path, mount.source) for path in filled_paths)
         if mount.target not in old_targets and is_in_volume and not is_filled:
             yield Notice(
-                f"{mount.target} of {new.name} is a private folder that nothing fills. If it is on a NAS, add it to shares"
+                f"{mount.target} of {new.name} is a private folder that nothing writes to. "
+                "If it is on a NAS, add it to shares"
             )
 
 
@@ -179,9 +183,9 @@ def _judge_legacy_node_folders(
         eligible = volume.nodes if situation.locate_data(volume.name) else volume.nodes[:1]
         if not nodes_with_data and any(old.name in holdings.containers for holdings in situation.seen.values()):
             continue
-        yield RequiredNodes(new.name, f"bringing {target} of {new.name} into its volume", nodes)
+        yield RequiredNodes(new.name, f"moving {target} of {new.name} into its volume", nodes)
         if len(sources := running or nodes_with_data) > 1:
-            reason = f"{join_unique_names(nodes_with_data)} each have their own files of {old.name} in {folder}"
+            reason = f"{join_unique_names(nodes_with_data)} each have their own files for {old.name} in {folder}"
             yield Refusal(
                 RefusalCode.DATA_ELSEWHERE,
                 new.name,
@@ -189,14 +193,14 @@ def _judge_legacy_node_folders(
                 f"Start it to see which ones it uses: picluster services start {new.app}",
             )
         elif sources and sources[0] not in eligible:
-            reason = f"{old.name} has its files of {target} on {sources[0]}, and they would stay behind"
+            reason = f"{old.name} keeps the files in {target} on {sources[0]}, and they would be left behind"
             yield Refusal(
                 RefusalCode.DATA_ELSEWHERE, new.name, reason, f"List {sources[0]} first in the nodes of [apps.{new.app}]"
             )
         elif sources:
             yield from (RequiredStop(part.name) for part in situation.installed_services if part.app == new.app)
             yield FirstStart(new.name, str(new.address), sources[0])
-            yield Notice(f"the files of {new.name} in {target} go from {sources[0]} into the volume {volume.name}")
+            yield Notice(f"the files of {new.name} in {target} move from {sources[0]} into the volume {volume.name}")
 
 
 def _refuse_if_no_node_can_run(
@@ -231,7 +235,12 @@ def _refuse_if_no_node_can_run(
             }
     if all(obstacles.values()):
         reason = f"no Pi could run {new.name} any more ({'; '.join(f'{node}: {why}' for node, why in obstacles.items())})"
-        yield Refusal(RefusalCode.NO_NODE, new.name, reason, "Undo that part of the edit, or give one Pi all that it needs")
+        yield Refusal(
+            RefusalCode.NO_NODE,
+            new.name,
+            reason,
+            "Undo that part of the edit, or make sure that one Pi meets all its requirements",
+        )
 
 
 def _summarize_requirements(service: Service) -> object:
@@ -244,7 +253,7 @@ def _find_obstacle(situation: EditSituation, service: Service, node: str) -> str
     if why := service.describe_missing_data(node) or situation.unable.get((node, service.name)):
         return why
     if node not in situation.seen:
-        return "it does not answer"
+        return "it is not responding"
     hardware = {
         (other.devices, other.memory_mb) for other in situation.installed_services if other.name == service.name
     } or {((), 0)}
@@ -257,13 +266,15 @@ def judge_backups(situation: EditSituation) -> Iterator[Notice]:
     new = situation.asked.backup
     for old in (inventory.backup for _, inventory in situation.list_inventories() if inventory.backup):
         if new is None or new.to != old.to:
-            change = "backups end" if new is None else f"backups start over in {new.to}"
-            yield Notice(f"{change}. Existing versions stay in {old.to}, and restore needs that in [backup] to find them")
+            change = "backups stop" if new is None else f"backups start over in {new.to}"
+            yield Notice(
+                f"{change}. Existing versions stay in {old.to}; to restore them, set that location in [backup] again"
+            )
         if new is None:
             continue
         if old.also and new.also != old.also:
-            yield Notice(f"{old.also} gets no more backups. Existing versions stay there")
+            yield Notice(f"{old.also} no longer receives backups. Existing versions stay there")
         if omitted := [name for name in new.without if name not in old.without]:
-            yield Notice(f"backups of {join_unique_names(omitted)} end")
+            yield Notice(f"{join_unique_names(omitted)} will no longer be backed up")
         if fewer := [key for key in ("days", "weeks", "months") if getattr(new, key) < getattr(old, key)]:
-            yield Notice(f"the next backup deletes older versions, since fewer {join_unique_names(fewer)} are kept")
+            yield Notice(f"the next backup deletes older versions because fewer {join_unique_names(fewer)} are kept")

@@ -91,7 +91,7 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
     stops = tuple(dict.fromkeys(finding.service for finding in findings if isinstance(finding, RequiredStop)))
     notices = [finding.text for finding in findings if isinstance(finding, Notice)]
     if running := [service.name for service in situation.installed_services if service.name in stops]:
-        notices.insert(0, f"{describe_stopped_services(running)} until all nodes have this edit, which has no trial")
+        notices.insert(0, f"{describe_stopped_services(running)} until all nodes have this edit, which is not tested first")
     nodes = {node for need in needs for node in need.nodes}
     nodes |= {
         node for service in situation.asked.services if service.name in stops for node in runners(situation.asked, service)
@@ -153,8 +153,8 @@ def _resume_migrations(situation: EditSituation, journal: Journal) -> Iterator[F
     for carry in journal.carries:
         yield carry
         if collect_used_volumes(situation.asked).get(carry.to.name) != carry.to:
-            reason = f"an interrupted run has moved the data of {carry.to.name}, and the volume was edited since"
-            advice = f"Write [volumes.{carry.to.name}] as it was for that run, and finish it: picluster up"
+            reason = f"an interrupted run has moved the data of {carry.to.name}, and the volume has been edited since then"
+            advice = f"Change [volumes.{carry.to.name}] back to what it was, then finish that run: picluster up"
             yield Refusal(RefusalCode.UNFINISHED, carry.to.name, reason, advice)
 
 
@@ -172,8 +172,8 @@ def _refuse_missing_nodes(
             advice = "Run picluster up without --limit and --only"
             if silent := [node for node in missing if node not in situation.seen]:
                 command = "picluster recover" if is_begun else f"picluster node replace {silent[0]}"
-                advice += f" when they all answer. If {silent[0]} is permanently lost, first run: {command}"
-                advice += "" if is_begun else ". To do without it, undo this edit, and remove that Pi first"
+                advice += f" when all nodes are reachable. If {silent[0]} is permanently lost, first run: {command}"
+                advice += "" if is_begun else ". To continue without it, undo this edit and remove that Pi first"
             yield Refusal(
                 RefusalCode.NODES_MISSING,
                 need.subject,

@@ -38,7 +38,7 @@ def judge_incoming_folder(situation: EditSituation, place: MountedFolder, volume
     if missing := [] if home.kind else list(refuse_missing_data(situation, old, volume)):
         yield from missing
     elif home.nodes and not copiers:
-        reason = f"the files of {old.path}{place.folder} are on {join_unique_names(home.nodes)}, and would stay behind"
+        reason = f"the files of {old.path}{place.folder} are on {join_unique_names(home.nodes)} and would be left behind"
         advice = f"List {home.nodes[0]} first in the nodes of {volume.name}"
         address = next((service.address for service in list_installed_users(situation, old.name)), None)
         advice += (
@@ -76,7 +76,7 @@ def judge_migration(situation: EditSituation, carry: DataMigration) -> Iterator[
             needed_bytes = data_bytes + file_bytes + SPARE_BYTES
             free_size = format_size(free_bytes)
             reason = f"moving the data of {old.name} needs {format_size(needed_bytes)} on {node}, which has {free_size}"
-            yield Refusal(RefusalCode.NO_ROOM, volume.name, reason, "Free space there, or undo this edit")
+            yield Refusal(RefusalCode.NO_ROOM, volume.name, reason, "Free up space there, or undo this edit")
     yield carry
     if carry.folders:
         old_place = old.path + carry.folders[0]
@@ -109,7 +109,7 @@ def refuse_missing_data(situation: EditSituation, old: Volume, volume: Volume) -
     for node in (node for node in old.nodes if node in situation.seen and (old.path != volume.path or volume.is_copied)):
         if needs.judge_start(node, old).verdict is not Verdict.START:
             reason = f"{old.path} on {node} does not have the data of {old.name}"
-            yield Refusal(RefusalCode.DATA_MISSING, volume.name, reason, "Bring that back first: picluster recover")
+            yield Refusal(RefusalCode.DATA_MISSING, volume.name, reason, "Recover the data first: picluster recover")
 
 
 def _refuse_occupied_path(situation: EditSituation, carry: DataMigration, node: str) -> Iterator[Refusal]:
@@ -122,9 +122,9 @@ def _refuse_occupied_path(situation: EditSituation, carry: DataMigration, node: 
     if (old.path == volume.path) or (carry.folders and (carry.folders[1] or volume.is_copied)):
         return  # what is there is set aside
     if not carry.home.kind and (is_within(volume.path, old.path) or is_within(old.path, volume.path)):
-        reason = f"{volume.name} cannot move from {old.path} to {volume.path}, since one is inside the other"
-        yield Refusal(RefusalCode.PATH_IN_USE, volume.name, reason, "Set a path outside of both first, and run picluster up")
+        reason = f"{volume.name} cannot move from {old.path} to {volume.path} because one is inside the other"
+        yield Refusal(RefusalCode.PATH_IN_USE, volume.name, reason, "First set a path outside both and run picluster up")
     elif situation.seen[node].has_data(volume.path):
-        reason = f"the data of {old.name} cannot go to {volume.path}, which is not empty on {node}"
+        reason = f"the data of {old.name} cannot move to {volume.path}, which is not empty on {node}"
         advice = f"Move those files out of {volume.path}, or choose another path"
         yield Refusal(RefusalCode.PATH_IN_USE, volume.name, reason, advice)

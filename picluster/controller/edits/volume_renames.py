@@ -50,11 +50,11 @@ def refuse_unclear_rename(situation: EditSituation, volume: Volume, unclaimed: l
     app = next((app.name for app in apps_of(situation.asked).values() if app.volume == volume.name), "")
     section = f"[apps.{app}]" if app else f"[volumes.{volume.name}]"
     if volume.was is None and unclaimed:
-        reason = f"{volume.name} is new, and may be the new name of {' or '.join(unclaimed)}"
-        advice = f'To give it that data, write was = "{unclaimed[0]}" in {section}. To start empty, write was = ""'
+        reason = f"{volume.name} is new, but it may be a new name for {' or '.join(unclaimed)}"
+        advice = f'To keep that data, set was = "{unclaimed[0]}" in {section}. To start empty, set was = ""'
         yield Refusal(RefusalCode.UNCLEAR_RENAME, volume.name, reason, advice)
     elif volume.was and any(situation.list_inventories()):
         reason = f"{volume.name} would get the data of {volume.was}, which no node has"
         yield Refusal(
-            RefusalCode.UNCLEAR_RENAME, volume.name, reason, f'Correct `was` in {section}. To start empty, write was = ""'
+            RefusalCode.UNCLEAR_RENAME, volume.name, reason, f'Correct `was` in {section}. To start empty, set was = ""'
         )

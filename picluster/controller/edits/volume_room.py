@@ -30,8 +30,8 @@ def refuse_oversized_data(situation: EditSituation, volume: Volume, node: str, d
     if has_limit and data_bytes > USABLE_FRACTION * volume.size_mb * MEGABYTE:
         size_limit = format_size(volume.size_mb * MEGABYTE)
         reason = f"{volume.name} has {format_size(data_bytes)} of data on {node}, too much for {size_limit}"
-        advice = f"Write size_mb = {2 * data_bytes // MEGABYTE} in [volumes.{volume.name}]"
-        advice += "" if volume.mirrored else ", or delete its size"
+        advice = f"Set size_mb = {2 * data_bytes // MEGABYTE} in [volumes.{volume.name}]"
+        advice += "" if volume.mirrored else ", or remove its size limit"
         yield Refusal(RefusalCode.NO_ROOM, volume.name, reason, advice)
 
 
@@ -45,7 +45,9 @@ def _refuse_full_cards(situation: EditSituation, volume: Volume, data_bytes: int
         if data_bytes and needed_bytes > holdings.free.get(COPIES, needed_bytes):
             free_size = format_size(holdings.free[COPIES])
             reason = f"{volume.name} needs {format_size(needed_bytes)} for its data on {node}, which has {free_size}"
-            yield Refusal(RefusalCode.NO_ROOM, volume.name, reason, "Free space there, or add a disk (disks)")
+            yield Refusal(
+                RefusalCode.NO_ROOM, volume.name, reason, "Free up space there, or add a disk with the `disks` key"
+            )
 
 
 def estimate_card_bytes(volume: Volume, node: str, data_bytes: int) -> int:

@@ -114,13 +114,16 @@ def _refuse_foreign_mounts(situation: EditSituation, volume: Volume, home: DataL
             path for path in mounts if path == volume.path or (is_within(path, volume.path) and not is_running)
         ]:
             reason = (
-                f"{volume.name} cannot be copied at {volume.path}, since {node} mounts a disk of its own at {conflicts[0]}"
+                f"{volume.name} cannot be replicated at {volume.path} because {node} has a disk mounted at {conflicts[0]}"
             )
-            advice = f"To use that disk, delete keep and list only {node} in nodes. For copies, choose another path"
+            advice = f"To use that disk, remove `keep` and list only {node} in `nodes`. To replicate it, choose another path"
             if home is None:
                 advice += f", and first copy the files there on {node}: sudo cp -a {volume.path}/. NEW-PATH"
             yield Refusal(
-                RefusalCode.MOUNT_POINT, volume.name, reason, advice + (": the data comes along" if home is not None else "")
+                RefusalCode.MOUNT_POINT,
+                volume.name,
+                reason,
+                advice + (": the data moves with it" if home is not None else ""),
             )
             return
 
@@ -138,13 +141,13 @@ def _refuse_duplicate_data(situation: EditSituation, volume: Volume, home: DataL
         if len(kinds) > 1:
             advice = f"Move the one that you do not need out of {COPIES} on each node, and restart picluster-volumes there"
             yield Refusal(
-                RefusalCode.TWO_VERSIONS, name, f"{node} has data of {name} in both {join_unique_names(files)}", advice
+                RefusalCode.TWO_VERSIONS, name, f"{node} has data for {name} in both {join_unique_names(files)}", advice
             )
         elif kinds and home and old and not old.is_copied and kinds[0] != storage_kind_of(volume):
             keep = "every write" if kinds[0] == "drbd" else "10 s"
-            advice = f'To use the file, write keep = "{keep}" again. To use the directory, move the file out of {COPIES}'
+            advice = f'To use the file, set keep = "{keep}" again. To use the directory, move the file out of {COPIES}'
             yield Refusal(
-                RefusalCode.TWO_VERSIONS, name, f"{node} has data of {name} in both {old.path} and {files[0]}", advice
+                RefusalCode.TWO_VERSIONS, name, f"{node} has data for {name} in both {old.path} and {files[0]}", advice
             )
 
 
@@ -158,7 +161,7 @@ def _judge_new_volume(situation: EditSituation, volume: Volume) -> Iterator[Find
         yield from _judge_new_layer_volume(situation, volume)
     elif first in situation.seen and situation.seen[first].inventory and not situation.latest_record(volume.name).turn:
         has_data = situation.seen[first].has_data(volume.path)
-        with_data = f"the new volume {volume.name} starts with what {first} has in {volume.path}"
+        with_data = f"the new volume {volume.name} starts with the contents of {volume.path} on {first}"
         yield Notice(with_data if has_data else EMPTY_VOLUME_NOTICE.format(volume.name))
         yield from refuse_oversized_data(situation, volume, first, situation.seen[first].filled.get(volume.path, 0))
 
@@ -170,7 +173,7 @@ def _judge_new_layer_volume(situation: EditSituation, volume: Volume) -> Iterato
     if apps and not situation.latest_record(volume.name).turn:
         nodes = tuple(dict.fromkeys((*volume.nodes, *situation.asked.configuration.voters)))
         yield RequiredNodes(apps[0], f"giving {apps[0]} a volume for its files", nodes)
-        yield Notice(f"{apps[0]} gets a volume, and keeps the files outside its mounts from now on")
+        yield Notice(f"{apps[0]} gets a volume, which from now on stores the files outside its mounts")
 
 
 # ── the data is in a plain directory ────────────────────────────────────────────────────────────────────────────────────
@@ -191,15 +194,15 @@ def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: 
         and situation.latest_record(old.name).turn
         and kinds == {storage_kind_of(volume)}
     ):
-        yield Notice(f"{volume.name} reverts to the data that it had when it was last copied, not that in {old.path}")
+        yield Notice(f"{volume.name} reverts to the data from when it was last replicated, not the data in {old.path}")
         return
     keepers = tuple(node for node in home.nodes if node in (volume.nodes[:1] if volume.is_copied else volume.nodes))
     if home.nodes and not keepers:
         node = home.nodes[0]
-        advice = f"List {node} first in nodes"
+        advice = f"List {node} first in `nodes`"
         if node not in volume.nodes:
-            advice += ", and set keep; after picluster up, move the service and then drop that node"
-        reason = f"the data of {old.name} is in {old.path} on {join_unique_names(home.nodes)}, and would stay behind"
+            advice += " and set `keep`; after picluster up, move the service, then remove that node"
+        reason = f"the data of {old.name} is in {old.path} on {join_unique_names(home.nodes)} and would be left behind"
         yield Refusal(
             RefusalCode.DATA_ELSEWHERE,
             volume.name,
@@ -208,7 +211,7 @@ def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: 
         )
         return
     if others := [node for node in home.nodes if node not in keepers]:
-        yield Notice(f"what {old.name} has in {old.path} on {join_unique_names(others)} is no longer used, and stays there")
+        yield Notice(f"the data of {old.name} in {old.path} on {join_unique_names(others)} is kept but no longer used")
     is_stale = bool(situation.latest_record(old.name).turn) or (
         bool(kinds) and (kinds, old.name) != ({storage_kind_of(volume)}, volume.name)
     )
@@ -222,13 +225,16 @@ def _judge_directory_edit(situation: EditSituation, home: DataLocation, volume: 
         nodes = (*situation.asked.configuration.voters, *old.nodes, *volume.nodes[: 2 if volume.mirrored else 1])
         yield RequiredNodes(volume.name, f"the first copy of {volume.name}", nodes)
         for node in (node for node in keepers if node in situation.seen):
-            yield Notice(f"{volume.name} starts with a copy of {old.path} on {node}, and hides the files that stay there")
+            yield Notice(
+                f"{volume.name} starts with a copy of {old.path} on {node}; "
+                "the original files stay there, hidden by the volume"
+            )
             yield from refuse_oversized_data(situation, volume, node, situation.seen[node].filled[old.path])
     # The first service that restarts would take the copy, while the others still write to the directory.
     if old.path != volume.path or (
         becomes_copied and len({service.name for service in list_installed_users(situation, old.name)}) > 1
     ):
-        yield from require_stop(situation, old.name, f"the new place of {volume.name}", old.nodes)
+        yield from require_stop(situation, old.name, f"the new location of {volume.name}", old.nodes)
 
 
 # ── the data is in a copied volume ──────────────────────────────────────────────────────────────────────────────────────
@@ -252,10 +258,10 @@ def _judge_copied_volume_edit(
     leaves_disk = _is_on_disk(situation, home, source) and volume.disk_on(source) != old.disk_on(source)
     if begins_anew or not is_same or (leaves_disk and len(old.nodes) == 1):
         if source not in (volume.nodes[:1] if volume.is_copied else volume.nodes):
-            yield _refuse_leaving_data_behind(situation, home, volume, volume.nodes[:1], f"List {source} first in nodes")
+            yield _refuse_leaving_data_behind(situation, home, volume, volume.nodes[:1], f"List {source} first in `nodes`")
         elif source in situation.seen and not present_mb and not old.disk_on(source):
             reason = f"the data of {old.name} was last on {source}, which no longer has it"
-            advice = f"Bring that back first: picluster recover. {START_EMPTY_ADVICE}"
+            advice = f"Recover the data first: picluster recover. {START_EMPTY_ADVICE}"
             yield Refusal(RefusalCode.DATA_MISSING, volume.name, reason, advice)
         else:
             yield from judge_migration(situation, DataMigration(home, volume, (source,)))
@@ -273,13 +279,13 @@ def _judge_copied_volume_edit(
         )
     elif source not in eligible and was_eligible and (source not in volume.nodes or eligible):
         yield _refuse_leaving_data_behind(
-            situation, home, volume, tuple(eligible), f"Keep {source} in nodes, and as a candidate of the address"
+            situation, home, volume, tuple(eligible), f"Keep {source} in `nodes` and among the address's candidates"
         )
     else:
         yield from _judge_in_place_edit(situation, home, volume)
         if resize_obstacle:
-            advice = f"Write size_mb = {present_mb} and run picluster up; the next size change is then applied"
-            yield Notice(f"{volume.name} keeps its {format_size(present_mb * MEGABYTE)}, since {resize_obstacle}. {advice}")
+            advice = f"Set size_mb = {present_mb} and run picluster up; the next size change is then applied"
+            yield Notice(f"{volume.name} stays at {format_size(present_mb * MEGABYTE)} because {resize_obstacle}. {advice}")
 
 
 def _judge_in_place_edit(situation: EditSituation, home: DataLocation, volume: Volume) -> Iterator[Finding]:
@@ -293,8 +299,8 @@ def _judge_in_place_edit(situation: EditSituation, home: DataLocation, volume: V
         version for node, version in situation.list_volume_versions(name) if node in volume.nodes or node in home.nodes
     ]
     if not situation.list_volume_versions(name):
-        yield Notice(f"{name} continues with the data that it had before, from {home.nodes[0]}")
-        yield RequiredNodes(name, f"the return of {name}", staying)
+        yield Notice(f"{name} resumes with its earlier data from {home.nodes[0]}")
+        yield RequiredNodes(name, f"re-adding {name}", staying)
         return
     if any(version.path != volume.path for version in versions):
         yield from require_stop(situation, name, f"the new path of {name}", staying)
@@ -304,10 +310,10 @@ def _judge_in_place_edit(situation: EditSituation, home: DataLocation, volume: V
         # Fewer voters may not know whose copy is current.
         is_known = is_majority(situation.seen, voters)
         yield RequiredNodes(
-            name, f"taking {name} from {join_unique_names(dropped)}", (*staying, *(() if is_known else voters))
+            name, f"removing {name} from {join_unique_names(dropped)}", (*staying, *(() if is_known else voters))
         )
         yield Notice(
-            f"{join_unique_names(dropped)} gets no more copies of {name}. "
+            f"{join_unique_names(dropped)} will no longer receive copies of {name}. "
             f"The last one stays in {_describe_data_location(home, dropped)}"
         )
     for node in (node for node in old.nodes if node in volume.nodes and old.disk_on(node) != volume.disk_on(node)):
@@ -315,7 +321,7 @@ def _judge_in_place_edit(situation: EditSituation, home: DataLocation, volume: V
             yield RequiredNodes(name, f"the new disk of {name}", (node, *home.nodes))
             yield Notice(f"{node} gets a new copy of {name}. The old one stays on the disk {old.disk_on(node)}")
         elif volume.disk_on(node):
-            move = "" if volume.mirrored else f" until you run there: sudo picluster volumes move {name}"
+            move = "" if volume.mirrored else f" until you run this on that node: sudo picluster volumes move {name}"
             yield Notice(f"{name} stays on the card of {node}{move}")
 
 
@@ -331,14 +337,14 @@ def _refuse_leaving_data_behind(
     if not address:
         advice = f"{first_advice}, run picluster up, and move the service before you change that"
     elif not successor:
-        advice = f"{first_advice}. First add the new node to nodes, run picluster up, and move the service there"
+        advice = f"{first_advice}. First add the new node to `nodes`, run picluster up, and move the service there"
     elif source in situation.seen:
         advice = f"{first_advice}, or first move the service: picluster move {address} --to {successor}"
     else:
         move = f"picluster move {address} --to {successor} --force"
         accept = f"sudo picluster volumes accept {old.name}"
-        advice = f"Switch {source} on. If it is permanently lost, first run {move}, and on {successor}: {accept}"
-    reason = f"the newest data of {old.name} is on {source}, and would stay behind"
+        advice = f"Turn on {source}. If it is permanently lost, first run {move}, then on {successor}: {accept}"
+    reason = f"the newest data of {old.name} is on {source} and would be left behind"
     return Refusal(
         RefusalCode.DATA_ELSEWHERE,
         volume.name,

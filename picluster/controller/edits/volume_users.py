@@ -33,11 +33,7 @@ def refuse_unfit_first_node(situation: EditSituation, volume: Volume) -> Iterato
     first = volume.nodes[0]
     for service in list_requested_users(situation, volume) if volume.is_copied else ():
         is_runner = first in runners(situation.asked, service)
-        if (
-            why := situation.unable.get((first, service.name), "")
-            if is_runner
-            else "it is not among the nodes of the service"
-        ):
+        if why := situation.unable.get((first, service.name), "") if is_runner else "it is not one of the service's nodes":
             reason = f"{volume.name} would start on {first}, which cannot run {service.name}: {why}"
-            advice = f"Let {first} run the service for this picluster up, and change that afterwards"
+            advice = f"Allow {first} to run the service, run picluster up, then change it back"
             yield Refusal(RefusalCode.NO_NODE, volume.name, reason, advice)

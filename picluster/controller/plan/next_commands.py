@@ -26,14 +26,14 @@ def suggest_next_commands(
     if report.troubles and not failed:
         commands += [
             f"To find the cause: picluster doctor{inventory_option}",
-            f"To read what the Pis have logged: picluster logs{inventory_option}",
+            f"To read the logs: picluster logs{inventory_option}",
         ]
     if failed or report.is_unfinished or report.unmet or (report.not_moved and report.troubles):
         # Moves, edits of data and trials of updates need all nodes. Only `up` has --limit.
         needs_all = report.not_moved or report.is_unfinished or report.troubles or report.unmet or verb != "up"
         is_limited = not needs_all and (limit or len(failed) < len(report.nodes))
         option = f" --limit {','.join(failed)}" if is_limited else ""
-        condition = f"you have fixed {join_with_and(failed) if failed else 'that'}"
+        condition = f"you have fixed {join_with_and(failed) if failed else 'the problem'}"
         commands.append(f"When {condition}, run again: picluster {verb}{inventory}{option}")
     elif report.not_moved:
         commands.append(f"To migrate the rest: picluster up{inventory}")

@@ -58,7 +58,7 @@ def build_node_plan(
         return NodePlan(node.name, problem=problem, notes=node_notes)
     resources = list_desired_resources(inventory, node, material, facts, now_s=now_s)
     if _extend_question(asked or build_fact_question(inventory, node, material), resources) is not None:
-        return NodePlan(node.name, problem="its facts are incomplete, so no plan can be made for it", notes=node_notes)
+        return NodePlan(node.name, problem="its state could not be fully read, so no plan can be made", notes=node_notes)
     plan = compare_resources(node.name, resources, facts)
     if problem := describe_lack_of_space(context, plan.changes):
         return NodePlan(node.name, problem=problem, notes=node_notes)

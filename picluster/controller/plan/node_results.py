@@ -62,7 +62,7 @@ def judge_second_plan(report: NodeReport, second_plan: NodePlan, failure: str) -
     `failure` is the error of the node's clean-up after the updates.
     """
     if second_plan.problem:
-        return replace(report, state=State.FAILED, text=f"the check afterwards failed: {second_plan.problem}")
+        return replace(report, state=State.FAILED, text=f"the final check failed: {second_plan.problem}")
     if unapplied := list_unapplied_changes(second_plan):
         text = f"changed, but not in effect: {', '.join(unapplied)}"
         return replace(report, state=State.FAILED, text=f"{text}\n{failure}" if failure else text)

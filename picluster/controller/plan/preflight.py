@@ -82,7 +82,7 @@ def _describe_lack_of_volume_space(context: NodeContext, other_bytes: int) -> st
     available = max(0, free - other_bytes - volume_space.spare_bytes(context.facts))
     if sum(missing.values()) <= available:
         return ""
-    room = f"only {format_size(available)} of the {format_size(free)} that are free can be spared"
+    room = f"only {format_size(available)} of the {format_size(free)} free can be used"
     largest = max(missing, key=missing.__getitem__)
     keys = (f"size in [apps.{app.name}]" for app in apps_of(context.inventory).values() if app.volume == largest)
     volume = next(
@@ -92,7 +92,7 @@ def _describe_lack_of_volume_space(context: NodeContext, other_bytes: int) -> st
     )
     key = next(keys, f"size_mb in [volumes.{largest}]")
     fix = "Add" if volume.grows else f"Lower {key}, add" if volume.mirrored else f"Lower {key} or delete it, add"
-    fix += " a disk there (disks), or free space"
+    fix += " a disk with the `disks` key, or free up space"
     return f"volumes need {volume_space.describe_volume_sizes(missing)} on its card, but {room}. {fix}"
 
 
@@ -107,15 +107,15 @@ def list_node_notes(context: NodeContext) -> Iterator[str]:
     error_s = facts.clock_s - context.now_s
     if facts.synchronised and abs(error_s) > MAX_CLOCK_ERROR_S:
         side = "behind" if error_s > 0 else "ahead"
-        yield f"its clock is synchronised, but this machine's clock is {describe_time_span(error_s)} {side}: set it"
+        yield f"its clock is synchronised, but this machine's clock is {describe_time_span(error_s)} {side}; correct it"
     if facts.package_lock:
-        yield f"{facts.package_lock} is installing packages there; picluster waits for it"
+        yield f"{facts.package_lock} is installing packages; picluster will wait for it"
     if context.has_custom_authorized_keys and not context.is_guest:
-        yield "its sshd reads keys from another file (AuthorizedKeysFile in sshd_config), so passwords stay allowed"
+        yield "its sshd reads keys from another file (AuthorizedKeysFile in sshd_config), so password login stays on"
     if facts.cloud_init == "running":
         yield "cloud-init is still running there; the next run disables it"
     elif facts.cloud_init == "error":
-        yield "cloud-init failed there, and does not try again: cloud-init status --long shows why"
+        yield "cloud-init failed and will not retry. To see why, run: cloud-init status --long"
     if facts.reboot_required:
         yield "its system needs a reboot, unrelated to these changes"
     if facts.agent is not None and _has_another_key(context):
@@ -142,7 +142,7 @@ def _list_obstacles(context: NodeContext) -> Iterator[str]:
         fix = (
             f"If it is the new {context.node.name}, correct `serial` in the inventory; if not, check which Pi has which card"
         )
-        yield f"this board has the serial number {facts.serial}, the inventory has {context.node.serial}. {fix}"
+        yield f"this board has the serial number {facts.serial}, but the inventory lists {context.node.serial}. {fix}"
     if facts.agent is not None:
         yield from _describe_agent_mismatch(context, facts.agent)
     own_addresses = {address for link in facts.interfaces for address in link.addresses if not address.endswith("/32")}
@@ -150,11 +150,12 @@ def _list_obstacles(context: NodeContext) -> Iterator[str]:
         address.startswith(f"{floating.address}/") for address in own_addresses
     ):
         fix = (
-            f"Give it {context.node.address}, or delete [addresses.{floating.name}] and write that address into its section"
+            f"Give it {context.node.address}, or delete [addresses.{floating.name}] "
+            "and set that address in the node's section"
         )
-        yield f"it has {floating.address} as its own address, but the inventory lets that float. {fix}"
+        yield f"it has {floating.address} as its own address, but the inventory makes it a floating address. {fix}"
     if facts.read_only:
-        fix = "Check dmesg, since a failing card causes this; or disable the overlay file system (raspi-config)"
+        fix = "Check dmesg for signs of a failing card, or disable the overlay file system (raspi-config)"
         yield f"its root file system is read-only. {fix}"
 
 
@@ -177,8 +178,8 @@ def _describe_agent_mismatch(context: NodeContext, agent: AgentFact) -> Iterator
     if agent.cluster != cluster:
         yield f"it belongs to the cluster {agent.cluster}. Remove it from that cluster first: picluster reset"
     elif agent.node != name:
-        fix = "Check for two addresses of one machine in the inventory, or a copied card; if neither: picluster reset"
+        fix = "Check for a machine listed twice in the inventory, or a cloned card. Otherwise run: picluster reset"
         yield f"it runs as {agent.node}, not as {name}. {fix}"
     elif agent.epoch > context.inventory.configuration.epoch:
         own_epoch = context.inventory.configuration.epoch
-        yield f"it runs with epoch {agent.epoch} of the inventory, but this one has epoch {own_epoch}. Use the newer one"
+        yield f"its inventory is at epoch {agent.epoch}, but this one is at epoch {own_epoch}. Use the newer one"

@@ -9,7 +9,7 @@ from picluster.agent.clients.health import ClusterHealth
 from picluster.core.frozen import frozen_dataclass
 from picluster.core.texts.app_table import AppRow
 
-LEFT_UNCHANGED = "left as it was"
+LEFT_UNCHANGED = "left unchanged"
 
 
 class State(enum.Enum):

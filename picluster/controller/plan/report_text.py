@@ -62,7 +62,7 @@ def _format_nodes(nodes: Sequence[NodeReport], *, merges: bool) -> list[str]:
 
 def _list_cells(node: NodeReport) -> tuple[str, ...]:
     name = f"{SIGNS[node.state]} {node.node}"
-    remarks = "; ".join(filter(None, (node.text, "waits for a reboot" * node.awaits_reboot))).replace("\n", "\n    ")
+    remarks = "; ".join(filter(None, (node.text, "needs a reboot" * node.awaits_reboot))).replace("\n", "\n    ")
     if node.state is State.FAILED:
         return name, f"{node.result}: {remarks}"
     return name, node.result, f"{node.took_s:.1f} s", remarks

@@ -138,7 +138,7 @@ class ClusterProvisioner:
                 nodes = [self._node_named(plan.node)]
                 outcome = send_quietly(self._pool, nodes, GetLayerUsage(services), FACTS_TIMEOUT_S)[plan.node]
                 if not outcome.ok:
-                    yield f"what the recreated containers have outside their mounts is unknown: {outcome.failure}"
+                    yield f"cannot check the recreated containers for files outside their mounts: {outcome.failure}"
                 for name, usage in (outcome.value or {}).items():
                     yield from describe_left_files(wanted[name], usage)
 
@@ -325,7 +325,7 @@ class ClusterProvisioner:
         """
         outcomes: dict[str, Outcome[StepCounts]] = {}
         if blocker := self._find_rollout_blocker(survey, changes):
-            error = ProvisionError(f"left as it was: {blocker}")
+            error = ProvisionError(f"left unchanged: {blocker}")
             rolling = [name for name, node_changes in changes.items() if any(change.rolls for change in node_changes)]
             outcomes = {name: self._cluster.report_node_failure(self._node_named(name), error) for name in rolling}
         nodes = [self._node_named(name) for name in changes if name not in outcomes]

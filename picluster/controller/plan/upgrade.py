@@ -71,7 +71,7 @@ class Upgrade:
                     bring_address(self._cluster, str(service.address), node)
                 except PiclusterError as error:
                     troubles.append(
-                        f"{service.app} has files that only {node} has. Move it there before picluster up: {error}"
+                        f"{service.app} has files that exist only on {node}. Move it there before picluster up: {error}"
                     )
         return troubles
 
@@ -113,7 +113,7 @@ class _UpgradeProgress:
         elif not plan.steps:
             self.reports[node.name] = NodeReport(node.name, State.NOTHING, took_s, text="; ".join(plan.notes))
         elif self._stopped:
-            self.reports[node.name] = NodeReport(node.name, State.FAILED, took_s, text=f"left as it was: {self._stopped}")
+            self.reports[node.name] = NodeReport(node.name, State.FAILED, took_s, text=f"left unchanged: {self._stopped}")
         else:
             self._upgrade_node(plan)
 
@@ -141,9 +141,9 @@ class _UpgradeProgress:
         if report.standing is None:
             return ""
         if node in report.standing.unheard:
-            return f"its agent does not reach a majority; see picluster logs {node}"
+            return f"its agent cannot reach a majority; see picluster logs {node}"
         lost = [name for name in _list_vacant_addresses(report.standing) if name not in _list_vacant_addresses(self.before)]
-        return f"no node holds {' and '.join(lost)} since" if lost else ""
+        return f"no node holds {' and '.join(lost)} any more" if lost else ""
 
 
 def would_strand_layers(inventory: Inventory, survey: Survey) -> bool:

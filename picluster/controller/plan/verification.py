@@ -101,7 +101,7 @@ class Verification:
         try:
             snapshot = wait_for_rehearsals(self._cluster, new, self._cluster.make_stage_reporter(node))
         except ControlError as error:
-            doubt = (f"! it is not known whether other Pis could take over: {error}",)
+            doubt = (f"! cannot tell whether other Pis could take over: {error}",)
             return replace(report, takeovers=doubt, untried=doubt)
         finally:
             self._end_progress(node)
@@ -198,7 +198,7 @@ class Verification:
         """Wait until the agents of these nodes have joined, or the time is up, and return the cluster's health."""
         show_progress = self._pool.prompts.watcher.handle_progress
         for node in nodes:
-            show_progress(Progress(node.name, ProgressKind.STAGE, "waiting until its agent has joined"))
+            show_progress(Progress(node.name, ProgressKind.STAGE, "waiting for its agent to join"))
         health = self._cluster.wait_until_well(nodes)
         for node in nodes:
             self._end_progress(node.name)
@@ -214,7 +214,7 @@ class Verification:
         ports |= {one.name: holders[one.name].port for one in addresses if is_only_passed_on(self._inventory, one)}
         silent = [address for address in addresses if not self._reach(address, ports[address.name])]
         unreached = (
-            f"{floating.name} ({floating.address}) does not answer this machine, "
+            f"{floating.name} ({floating.address}) is not reachable from this machine, "
             f"though {holders[floating.name].name} holds it"
             for floating in silent
         )

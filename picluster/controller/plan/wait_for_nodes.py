@@ -73,7 +73,7 @@ class NodeWaiter:
 
         `secret` is ignored.
         """
-        raise NobodyAskedError(f"its login needs an answer that was not requested yet: {question.splitlines()[0].strip()}")
+        raise NobodyAskedError(f"its login needs your input: {question.splitlines()[0].strip()}")
 
     def tick(self) -> None:
         """Let the visible progress display redraw itself."""
@@ -82,7 +82,7 @@ class NodeWaiter:
 
 def mark_all_as_missing(nodes: Iterable[Node]) -> dict[str, str]:
     """Return the initial table of missing nodes, in which each has the reason that it was not tried yet."""
-    return {node.name: "was not tried yet" for node in nodes}
+    return {node.name: "has not been tried yet" for node in nodes}
 
 
 class NodeArrivals:

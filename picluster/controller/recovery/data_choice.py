@@ -110,7 +110,7 @@ def plan_rescue(state: SurvivingState, service: Service, node: str, rivals: Sequ
     if (choice := state.choices.get(service.app_name, "")) and choice in choices:
         return _build_rescue(state, service, node, choice)
     if choice and choices:
-        raise PiclusterError(f"{choice} is not a choice for {service.app_name}. There are: {', '.join(choices)}")
+        raise PiclusterError(f"{choice} is not a valid choice for {service.app_name}. Choose from: {', '.join(choices)}")
     is_lost = all(answer.verdict is Verdict.LOST for answer in answers.values())
     return Rescue(service, DataOrigin.NOTHING if is_lost else DataOrigin.UNDECIDED, node, unseen=unseen, choices=choices)
 

@@ -22,7 +22,7 @@ def describe_recovery_plan(state: SurvivingState, decision: RecoveryDecision) ->
     After an interrupted edit, the lines say instead that this edit is finished first.
     """
     if state.silent_nodes:
-        yield f"Only {join_with_and(state.nodes)} answer{'s' if len(state.nodes) == 1 else ''}."
+        yield f"Only {join_with_and(state.nodes)} {'is' if len(state.nodes) == 1 else 'are'} responding."
     if state.is_interrupted:
         yield from _describe_interrupted_edit(state)
         return
@@ -31,7 +31,7 @@ def describe_recovery_plan(state: SurvivingState, decision: RecoveryDecision) ->
     if decision.voters and state.silent_nodes:
         yield f"{join_with_and(state.silent_nodes)} will be dropped, and {join_with_and(decision.voters)} will vote alone."
     if state.outdated_nodes:
-        yield f"{join_with_and(state.outdated_nodes)} missed a recovery, and will get the current inventory."
+        yield f"{join_with_and(state.outdated_nodes)} missed a recovery and will get the current inventory."
     yield from state.installed.notices
     if decision.voters and state.installed.text:
         yield f"If {join_with_and(state.nodes)} missed edits, run picluster up afterwards, and then picluster recover again."
@@ -44,10 +44,10 @@ def describe_recovery_plan(state: SurvivingState, decision: RecoveryDecision) ->
         yield f"{join_with_and(sorted(state.left_stopped))} will be started: an unfinished command left it stopped."
     if state.former and any(rescue.source is not DataOrigin.CURRENT for rescue in decision.rescues):
         advice = f"picluster restore SERVICE --from {state.former[0]}"
-        yield f"There are also backups of {join_with_and(state.former)}. If that is another name for one of these: {advice}"
+        yield f"There are also backups of {join_with_and(state.former)}. If one of these services had that name: {advice}"
     for volume, node in state.list_unknown_volumes() if decision.rescues_with_work else ():
-        doubt = "If newer data was moved there, say no, and put the volume into the inventory first"
-        yield f"A disk of {node} also has the volume {volume}, which this inventory lacks. {doubt}."
+        doubt = "If newer data was moved there, answer no and add the volume to the inventory first"
+        yield f"A disk on {node} also holds the volume {volume}, which is not in this inventory. {doubt}."
     yield from describe_data_choices(state, decision)
 
 
@@ -56,8 +56,8 @@ def _warn_of_unrestored_paths(state: SurvivingState, rescue: Rescue) -> Iterator
     offered = state.list_backup_candidates(rescue.service, rescue.node) if rescue.choices else []
     for version in [rescue.version] if rescue.version else offered:
         if paths := list_unrestored_paths(version, rescue.service):
-            advice = "Is this inventory older than the backup? To restore that too, put the volume into it first"
-            yield f"{version.short_id} also has {join_with_and(paths)}, for which {rescue.name} has no volume. {advice}"
+            advice = "Is this inventory older than the backup? To restore that too, add the volume first"
+            yield f"{version.short_id} also contains {join_with_and(paths)}, for which {rescue.name} has no volume. {advice}"
 
 
 def describe_data_choices(state: SurvivingState, decision: RecoveryDecision) -> Iterator[str]:
@@ -81,7 +81,7 @@ def _describe_interrupted_edit(state: SurvivingState) -> Iterator[str]:
         if state.silent_nodes or state.fresh_nodes
         else ""
     )
-    yield f"An edit{stopped and ' of '}{stopped} was interrupted. It will be ended{without}, keeping what was applied."
+    yield f"An edit{stopped and ' of '}{stopped} was interrupted. It will be closed{without}, keeping what was applied."
     yield "The remaining steps are shown after that."
 
 
@@ -91,7 +91,7 @@ def _describe_rescue(state: SurvivingState, rescue: Rescue) -> str:
     volumes = rescue.service.volumes
     match rescue.source:
         case DataOrigin.CURRENT if rescue.service.name in state.running:
-            return "it runs"
+            return "it is running"
         case DataOrigin.CURRENT if rescue.is_certain:
             lag_s = max(volume.copy_s * (state.latest_record(volume).writer not in ("", node)) for volume in volumes)
             is_gone = any(
@@ -101,28 +101,28 @@ def _describe_rescue(state: SurvivingState, rescue: Rescue) -> str:
                 f", except for the last {format_duration(lag_s)} at most" if lag_s and is_gone else ""
             )
         case DataOrigin.CURRENT:
-            return f"it continues with {_describe_copy(state, rescue, node)}. What other Pis have written since is lost."
+            return f"it continues with {_describe_copy(state, rescue, node)}. Later changes on other Pis are lost."
         case DataOrigin.OLDER_COPY:
             return f"it continues with {_describe_copy(state, rescue, node, 'older copy')}. Later changes are lost."
         case DataOrigin.BACKUP if rescue.version:
             unrestored = "".join(
-                f" {volume.path} {'starts empty' if volume in rescue.emptied else 'stays'}." for volume in rescue.kept
+                f" {volume.path} {'starts empty' if volume in rescue.emptied else 'is kept'}." for volume in rescue.kept
             )
             backup = _describe_backup(state, rescue.version)
             return f"it is restored on {node} from {backup}. Later changes are lost.{unrestored}"
         case DataOrigin.BACKUP:
-            return f"it waits until {node} is set up and can list the backups. You are asked again then."
+            return f"it waits until {node} is set up and can list the backups. You will then be asked again."
         case DataOrigin.EMPTY:
             return (
                 f"it starts on {node} with nothing in {join_with_and(volume.path for volume in rescue.emptied or volumes)}"
             )
         case DataOrigin.UNDECIDED:
-            unseen = f"{'; '.join(rescue.unseen)}. Fix that, and run this again"
-            return f"it waits, since {unseen if rescue.unseen else 'only you know which data is right'}"
+            unseen = f"{'; '.join(rescue.unseen)}. Fix that, then run this again"
+            return f"it is waiting because {unseen if rescue.unseen else 'only you know which data is right'}"
         case DataOrigin.NO_NODE:
-            return f"it waits for a new {' or '.join(volumes[0].nodes)}, since no other node can have its data"
+            return f"it is waiting for a new {' or '.join(volumes[0].nodes)} because no other node can hold its data"
         case DataOrigin.NOTHING:
-            return "its data has no copy or backup left"
+            return "no copy or backup of its data is left"
 
 
 def _describe_unused_sources(state: SurvivingState, rescue: Rescue) -> Iterator[str]:
@@ -134,12 +134,12 @@ def _describe_unused_sources(state: SurvivingState, rescue: Rescue) -> Iterator[
     others = [node for node in state.nodes if node != rescue.node and rescue.service.moving_volumes]
     for node in (*[rescue.node] * bool(rescue.version), *others):
         if any(find_copy_stamp(state, volume, node) for volume in replaced):
-            yield f"not {_describe_copy(state, rescue, node)}"
+            yield f"not used: {_describe_copy(state, rescue, node)}"
     for version in state.list_backup_candidates(rescue.service, rescue.node):
         if version != rescue.version:
             is_sounder = rescue.version and rescue.version.marks and not version.marks
             advice = f". If data is missing: picluster restore {rescue.name} --id {version.short_id}" if is_sounder else ""
-            yield f"not {_describe_backup(state, version)}{advice}"
+            yield f"not used: {_describe_backup(state, version)}{advice}"
 
 
 def _describe_choice(state: SurvivingState, rescue: Rescue, choice: str) -> str:
@@ -154,7 +154,7 @@ def _describe_choice(state: SurvivingState, rescue: Rescue, choice: str) -> str:
         if version.short_id in sources
     ]
     nodes = [source for source in sources if source in state.nodes]
-    phrases += [f"what is newer on {node}" if phrases else _describe_copy(state, rescue, node) for node in nodes]
+    phrases += [f"the newer data on {node}" if phrases else _describe_copy(state, rescue, node) for node in nodes]
     return f"with {', and '.join([*phrases, *['nothing to replace what is missing'] * (EMPTY in sources)])}:"
 
 
@@ -164,23 +164,23 @@ def _describe_copy(state: SurvivingState, rescue: Rescue, node: str, noun: str =
     stamps = {volume.name: find_copy_stamp(state, volume, node) for volume in rescue.service.volumes}
     times_s = {name: stamp.time_s for name, stamp in stamps.items() if stamp and stamp.time_s}
     changed_s = max(times_s.values(), default=0.0)
-    date = f" of {_format_time_and_age(state, changed_s)})" if changed_s else ""
+    date = f" from {_format_time_and_age(state, changed_s)})" if changed_s else ""
     older_dates = "".join(
-        f", whose volume {name} is of {_format_time_and_age(state, time_s)})"
+        f", whose volume {name} is from {_format_time_and_age(state, time_s)})"
         for name, time_s in times_s.items()
         if changed_s - time_s > SAME_DATE_S
     )
     noun = noun if any(volume.is_copied for volume in rescue.service.volumes) else "folder"
-    doubt = ", which may be empty, since an earlier recovery did not finish" * state.may_be_failed_restore(
+    doubt = ", which may be empty because an earlier recovery did not finish" * state.may_be_failed_restore(
         rescue.service, node
     )
     return f"the {noun} on {node}{date}{older_dates}{doubt}"
 
 
 def _describe_backup(state: SurvivingState, version: Version) -> str:
-    when = "a wrong date (" if version.wrong_date else f"{_format_time_and_age(state, version.time_s)}, "
-    place = ["at the second place"] * (version.id in state.second_place)
-    return f"the backup of {when}{', '.join([version.short_id, *place, *version.marks])})"
+    when = "with a wrong date (" if version.wrong_date else f"from {_format_time_and_age(state, version.time_s)}, "
+    place = ["at the second location"] * (version.id in state.second_place)
+    return f"the backup {when}{', '.join([version.short_id, *place, *version.marks])})"
 
 
 def _format_time_and_age(state: SurvivingState, time_s: float) -> str:
@@ -201,7 +201,7 @@ def phrase_confirmation(state: SurvivingState) -> str:
 
 def describe_node_replacement(inventory: Inventory, node: str) -> Iterator[str]:
     """Yield the lines that say what `node replace` will do, and what becomes of each app's data."""
-    yield f"{node} hands its addresses over and stops. Its host key is forgotten. A new card is written, and set up."
+    yield f"{node} hands over its addresses and stops. Its host key is forgotten. A new card is written and set up."
     text_by_app: dict[str, str] = {}
     for service in inventory.services:
         volumes = [volume for volume in service.volumes if node in volume.nodes]
@@ -209,11 +209,13 @@ def describe_node_replacement(inventory: Inventory, node: str) -> Iterator[str]:
         is_backed_up = inventory.backup is not None and service.name not in inventory.backup.without
         if any(not volume.disk_on(node) for volume in only_here):
             outlook = (
-                "until picluster recover has restored its backup" if is_backed_up else "for you, since it has no backup"
+                "until picluster recover has restored its backup"
+                if is_backed_up
+                else "for your decision because it has no backup"
             )
-            outlook = f"Unless that is on a disk that you mount again, it waits {outlook}"
+            outlook = f"Unless the data is on a disk that you mount again, it waits {outlook}"
             outlook = "It starts empty there" if service.run is RunMode.EVERYWHERE and not is_backed_up else outlook
-            text_by_app[service.app_name] = f"has data that only {node} has. {outlook}"
+            text_by_app[service.app_name] = f"has data that exists only on {node}. {outlook}"
         elif volumes:
             source = f"the disk of {node}" if only_here else "the other Pis"
             text_by_app.setdefault(service.app_name, f"gets its data from {source}")
@@ -222,7 +224,7 @@ def describe_node_replacement(inventory: Inventory, node: str) -> Iterator[str]:
 
 def advise_on_silent_cluster(names: tuple[str, ...]) -> Iterator[str]:
     """Yield the instructions for the case that no Pi answers: write new cards, and recover again."""
-    yield "No Pi answers. If they are permanently lost, write new cards, switch the Pis on, and recover again:"
+    yield "No Pis are responding. If they are permanently lost, write new cards, turn the Pis on, and recover again:"
     yield from (f"    picluster image flash {name}" for name in names)
     yield "    picluster recover"
     yield "If only their addresses have changed, as with a new router, see: picluster docs lost"

@@ -143,7 +143,7 @@ def _carry_out_decision(actions: RecoveryActions, outcome: RecoveryOutcome) -> N
         try:
             actions.set_up(state, with_services=False)  # for the archive in backups, and replicators that know recoveries
         except PiclusterError as error:
-            outcome.failures.append(f"picluster up has failed: {error}")
+            outcome.failures.append(f"picluster up failed: {error}")
 
 
 def _attempt_rescue(actions: RecoveryActions, outcome: RecoveryOutcome, rescue: Rescue) -> bool:
@@ -162,7 +162,7 @@ def _attempt_rescue(actions: RecoveryActions, outcome: RecoveryOutcome, rescue: 
         if rescue.version:
             actions.restore(outcome.found, rescue)
     except PiclusterError as error:
-        outcome.failures.append(f"{rescue.name} has not got its data: {error}")
+        outcome.failures.append(f"{rescue.name} did not get its data: {error}")
         return False
     return True
 

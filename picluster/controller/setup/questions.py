@@ -169,7 +169,7 @@ QUESTIONS = (
     ),
     SetupQuestion(
         "--node",
-        "The Pis: a number, such as 3, or their names; with an address: pi1=192.168.1.21",
+        "The Pis: a number, such as 3, or their names, optionally as in pi1=192.168.1.21",
         ("nodes",),
         lambda draft: _format_answers(draft.members),
         lambda draft, line: replace_members(draft, _parse_members(line, draft.members)),
@@ -185,7 +185,7 @@ QUESTIONS = (
     ),
     SetupQuestion(
         "--address",
-        "The floating address for names such as https://photos.home, unused in your network",
+        "The floating address, an unused IP address for sites such as https://photos.home",
         ("addresses",),
         lambda draft: _format_answers(draft.addresses),
         lambda draft, line: replace(draft, addresses=_parse_entries(line, draft.addresses, parse_address_answer)),

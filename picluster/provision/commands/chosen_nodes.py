@@ -46,7 +46,7 @@ def select_nodes(inventory: Inventory, limit: Sequence[str]) -> list[Node]:
     for name in limit:
         if inventory.node(name) is None:
             if name in {path.stem for path in list_inventories()}:
-                raise PiclusterError(f"{name} is an inventory, not a node; name it with -i {name}")
+                raise PiclusterError(f"{name} is an inventory, not a node; specify it with -i {name}")
             raise PiclusterError(f"there is no node {name} in the inventory. {suggest_option(name, inventory.node_names)}")
     return [node for node in inventory.nodes if not limit or node.name in limit]
 

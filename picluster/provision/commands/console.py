@@ -50,7 +50,7 @@ class InterruptReporter(QuietWatcher):
 
     def report_interruption(self, unfinished: Sequence[str]) -> None:
         """Tell the user that Ctrl-C has interrupted the work, and how far each unfinished node got."""
-        show_message("\ninterrupted; all connections are closed. Completed steps stay; run it again to continue")
+        show_message("\ninterrupted; all connections are closed. Completed steps are kept; run the command again to resume")
         for line in self.ledger.describe_unfinished(unfinished):
             show_message(line)
 

@@ -31,7 +31,7 @@ def run(options: ForgetHostOptions) -> int:
     [node] = select_nodes(inventory, (options.node,))
     with lock_cluster(path, "forget-host"):
         was_known = remove_known_host_key(path, node.name)
-    print(f"the host key of {node.name} is forgotten" if was_known else f"{node.name} had no known host key")
+    print(f"forgot the host key of {node.name}" if was_known else f"{node.name} had no known host key")
     return 0
 
 

@@ -55,7 +55,7 @@ def run(options: RunOptions) -> int:
     """Run the user's command on the selected nodes, print their output, and return the combined exit code."""
     command = options.command
     if not command:
-        raise PiclusterError("no command is given; run: picluster run -- COMMAND")
+        raise PiclusterError("no command given; run: picluster run -- COMMAND")
     path, inventory = open_inventory(options.inventory)
     nodes = select_nodes(inventory, options.limit)
     watcher: QuietWatcher = OutputCollector(nodes) if options.json else PrefixedOutput(nodes)

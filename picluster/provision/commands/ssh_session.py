@@ -166,12 +166,12 @@ class NodeConnector:
         """Show the user a new node's host key, and return whether they trust it. After the answer `all`, further new keys
         are shown and accepted without a question."""
         question = (
-            f"{node} is new here. Its host key is {fingerprint}\n"
-            f"To be sure, compare it on {node} itself: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub\n"
-            f"Trust this key? Answer all to trust those of other new nodes too. [y/N] "
+            f"{node} is a new host. Its host key is {fingerprint}\n"
+            f"To verify it, run this on {node} itself: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub\n"
+            f"Trust this key? Answer 'all' to trust all other new nodes too. [y/N] "
         )
         if self._trusts_all:
-            show_message(f"{node} is new here. Its host key is {fingerprint}")
+            show_message(f"{node} is a new host. Its host key is {fingerprint}")
             return True
         answer = self.prompts.ask(question, secret=False).strip().lower()
         self._trusts_all = answer in {"a", "all"}

@@ -200,7 +200,7 @@ def _add_upload_progress(blobs: Sequence[Blob], node: str, emit: Emit) -> tuple[
             sent_bytes += len(piece)
             if total_bytes >= MEGABYTE and sent_bytes // MEGABYTE > reported_megabytes:
                 reported_megabytes = sent_bytes // MEGABYTE
-                emit(Progress(node, ProgressKind.WAIT, f"receives {reported_megabytes} of {total_bytes // MEGABYTE} MB"))
+                emit(Progress(node, ProgressKind.WAIT, f"received {reported_megabytes} of {total_bytes // MEGABYTE} MB"))
 
     return tuple(
         replace(blob, read=partial(read_with_progress, blob)) if isinstance(blob, StoredBlob) else blob for blob in blobs
@@ -241,7 +241,7 @@ class _StepListener:
         step."""
         if self.done < len(self._labels):
             raise ProvisionError(
-                f"the node stopped after step {self.done} of {len(self._labels)} without a reason; run this again"
+                f"the node stopped after step {self.done} of {len(self._labels)} for an unknown reason; run this again"
             )
         return StepCounts(self.done, self.changed)
 

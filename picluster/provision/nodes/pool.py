@@ -255,7 +255,7 @@ class _Round(Generic[Value]):
         for name, last_heard_s in list(self._last_heard_s.items()):
             if now_s - last_heard_s > self._silence_s:
                 self._pool.disconnect(name)
-                error = AccessError(f"timed out: no answer for {self._silence_s:.0f} s; check whether it still runs")
+                error = AccessError(f"timed out: no response for {self._silence_s:.0f} s; check that it is still running")
                 self._record_outcome(Outcome(name, now_s - last_heard_s, failure=error))
 
     def _abort(self) -> Interrupted:

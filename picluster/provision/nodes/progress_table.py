@@ -72,5 +72,5 @@ class ProgressTable:
 def _describe_progress(row: ProgressRow) -> str:
     """Return a phrase that says how far a node got before an interruption."""
     if row.of:
-        return f"{row.done} of {row.of} steps are done; the node completes the current one: {row.doing}"
-    return f"ended while {row.doing}" if row.doing else "nothing was done"
+        return f"{row.done} of {row.of} steps are done; the node will finish the current one: {row.doing}"
+    return f"stopped while {row.doing}" if row.doing else "nothing was done"

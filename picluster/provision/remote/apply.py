@@ -82,7 +82,7 @@ def execute_steps(context: StepContext, channel: ControllerChannel, steps: Seque
             raise ControllerGone
         channel.report_start(index)
         if step.get("do") not in STEP_FUNCTIONS:
-            raise Failure(f"unknown step {step.get('do')!r}; the controller sent a program of another version")
+            raise Failure(f"unknown step {step.get('do')!r}; the controller sent a different version of the program")
         channel.report_done(STEP_FUNCTIONS[step["do"]](context, step))
     delete_image_blobs(context, steps)
     reload_systemd_if_needed(context)

@@ -124,7 +124,7 @@ def _detach_image_file(node: Node, file: Path, name: str) -> None:
     deadline_s = time.monotonic() + DETACH_S
     while _list_loop_devices(node, file):
         if time.monotonic() > deadline_s:
-            raise Failure(f"{file.name} is still in use. Reboot this node, and run this again")
+            raise Failure(f"{file.name} is still in use. Reboot this node, then run this again")
         time.sleep(0.1)
 
 

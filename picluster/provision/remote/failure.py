@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import errno
 
-NO_SPACE_ADVICE = "there is no space left; free some (picluster doctor shows how), then run this again"
+NO_SPACE_ADVICE = "there is no space left; free up some (picluster doctor shows how), then run this again"
 ADVICE_BY_ERRNO = {
     errno.ENOSPC: NO_SPACE_ADVICE,
     errno.EDQUOT: NO_SPACE_ADVICE,
-    errno.EROFS: "the file system is read-only: an overlay, or a card that is protected or failing (dmesg says which)",
-    errno.EIO: "input/output error; the card may be failing (dmesg)",
+    errno.EROFS: "the file system is read-only: an overlay, or a card that is write-protected or failing (check dmesg)",
+    errno.EIO: "input/output error; the card may be failing (check dmesg)",
 }
 
 

@@ -83,7 +83,7 @@ def _unprotect_folders(node: Node) -> None:
             note.unlink(missing_ok=True)
         except (Failure, OSError) as error:
             cause = str(error).splitlines()[-1]
-            raise Failure(f"{folder} stays immutable ({cause}). Check dmesg, or delete {note} to continue") from error
+            raise Failure(f"{folder} is still immutable ({cause}). Check dmesg, or delete {note} to continue") from error
 
 
 def _acquire_lock(descriptor: int, who: str) -> None:

@@ -90,7 +90,7 @@ class Manifest:
         if stat.S_ISDIR(status.st_mode):
             return {"type": "directory", **permissions}
         if not stat.S_ISREG(status.st_mode):
-            raise Failure(f"{path} is not a regular file, so it cannot be kept; move it away, then run this again")
+            raise Failure(f"{path} is not a regular file, so it cannot be backed up; move it elsewhere, then run this again")
         return {
             "type": "file",
             **permissions,

@@ -57,8 +57,8 @@ def _plan_undo(context: StepContext) -> list[tuple[str, Callable[[], bool]]]:
     entries = context.manifest.entries
     if unknown := {str(entry["kind"]) for entry in entries} - {*UNDO_FUNCTIONS, "package"}:
         raise Failure(
-            f"a newer picluster has changed this node, and this one cannot undo everything ({', '.join(sorted(unknown))}); "
-            "reset it with the newer one"
+            f"a newer picluster has changed this node, and this version cannot undo everything "
+            f"({', '.join(sorted(unknown))}); reset the node with the newer version"
         )
     if not entries:
         return [("forget", lambda: _delete_state(context))] if context.node.locate(STATE).exists() else []

@@ -74,7 +74,7 @@ def _download_updates(context: StepContext) -> None:
         _remove_old_kernels(context)
     _run_apt_get(context, "--download-only", *UPGRADE)
     if shortage := _describe_space_shortage(context):
-        raise Failure(f"{shortage}. Make room there, and run this again")
+        raise Failure(f"{shortage}. Free up space there, then run this again")
 
 
 def _describe_space_shortage(context: StepContext) -> str:
@@ -162,13 +162,13 @@ def _find_reason_to_reboot(node: Node) -> str:
     """Return why the node needs a reboot, or an empty string: a package asks for one, or processes still run replaced
     code."""
     if node.locate(REBOOT_REQUIRED).exists():
-        return "a package asks for it"
+        return "a package requires it"
     processes = (f"/proc/{folder.name}" for folder in node.locate("/proc").glob("[0-9]*"))
     names = sorted(
         {node.read_text(f"{process}/comm") for process in processes if REPLACED.search(node.read_text(f"{process}/maps"))}
         - {""}
     )
-    return f"old versions still run in {', '.join(names[:3])}{' and others' if names[3:] else ''}" if names else ""
+    return f"outdated code is still running in {', '.join(names[:3])}{' and others' if names[3:] else ''}" if names else ""
 
 
 def _run_apt_get(context: StepContext, *arguments: str) -> list[str]:

@@ -27,7 +27,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
     `open` and `close` are commands for a copied volume whose service is stopped.
     """
     if request.get("slice") and _is_paused(node, request["slice"]):
-        raise Failure("the service is paused here, since its lease is late. Try again when picluster ps shows it running")
+        raise Failure("the service is paused here because its lease is late. Try again when picluster ps shows it running")
     top = node.locate(request["volume"])
     with ExitStack() as stack:
         if request.get("open"):
@@ -45,7 +45,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
                 stack.callback(os.close, folder)
             channel.send("file", content=_read_and_replace(folder, name, request))
         except OSError as error:
-            reason = "its path has a symbolic link" if "symbolic" in str(error) else error.strerror
+            reason = "its path contains a symbolic link" if "symbolic" in str(error) else error.strerror
             raise Failure(f"{request['volume']}/{request['path']}: {reason}") from error
 
 
@@ -73,7 +73,7 @@ def _read_and_replace(folder_descriptor: int, name: str, request: dict[str, Any]
         old_content = file.read()
     if "content" in request:
         if request["expected"] != (None if old_content is None else hashlib.sha256(old_content).hexdigest()):
-            raise Failure(f"{name} was changed on the node meanwhile")
+            raise Failure(f"{name} was changed on the node in the meantime")
         temporary_name = f".picluster-{os.getpid()}"
         try:
             descriptor = os.open(temporary_name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=folder_descriptor)

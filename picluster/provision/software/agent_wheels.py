@@ -187,11 +187,11 @@ class _IndexSource:
                 return wheel_archive.pack(_read_wheel(directory / name))
         if installed_files is None:
             raise ProvisionError(
-                _describe_missing_wheel(library, version, platform, reason or "pip has downloaded another version")
+                _describe_missing_wheel(library, version, platform, reason or "pip downloaded a different version")
             )
         platform_cache = self._cache / str(platform)
         self._emit(
-            f"{platform} gets {library.name} {version} without compiled parts: {reason}. To retry, delete {platform_cache}"
+            f"{platform} gets {library.name} {version} without C extensions: {reason}. To retry, delete {platform_cache}"
         )
         return wheel_archive.pack(wheel_archive.strip_compiled_parts(installed_files))
 
@@ -216,7 +216,7 @@ class _DirectorySource:
         name = choose_best_wheel(self._names, library.name, version, platform.tags)
         if name is not None:
             return wheel_archive.pack(_read_wheel(self._directory / name))
-        self._emit(f"{platform} gets {library.name} {version} without compiled parts: no wheel in {self._directory} fits")
+        self._emit(f"{platform} gets {library.name} {version} without C extensions: no matching wheel in {self._directory}")
         return wheel_archive.pack(
             wheel_archive.strip_compiled_parts(_read_wheel(self._directory / self._find_any_wheel(library, version)))
         )
@@ -335,4 +335,4 @@ def _describe_missing_wheel(library: Library, version: str, platform: Platform, 
     """Return the message that a library is not available, with the commands to download it on another machine."""
     command = f"pip download --no-deps --only-binary=:all: --dest WHEELS {library.name}=={version}"
     problem = f"{library.name} {version} is not available for {platform}: {reason}"
-    return f"{problem}. On a machine with internet, run `{command}`, then use that directory here: --wheels WHEELS"
+    return f"{problem}. On a machine with internet access, run `{command}`, then use --wheels WHEELS here"

@@ -61,5 +61,5 @@ def _explain_pip_failure(error_output: str) -> str:
     if any("Retrying (" in line or "connection" in line.lower() for line in lines):
         return "the package index cannot be reached"
     if any("No matching distribution found" in line for line in lines):
-        return "the package index has no wheel that fits"
-    return f"pip reports: {lines[-1]}" if lines else "pip gives no reason"
+        return "the package index has no matching wheel"
+    return f"pip reports: {lines[-1]}" if lines else "pip gave no reason"

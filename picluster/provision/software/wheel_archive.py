@@ -55,7 +55,7 @@ def unpack(data: bytes) -> dict[str, bytes]:
         with zipfile.ZipFile(io.BytesIO(data)) as archive:
             files = {entry.filename: archive.read(entry) for entry in archive.infolist() if not entry.is_dir()}
     except (zipfile.BadZipFile, EOFError, NotImplementedError) as error:
-        raise ValueError(f"no wheel: {error}") from error
+        raise ValueError(f"not a wheel: {error}") from error
     record = files.pop(f"{_find_metadata_folder(files)}/RECORD", b"").decode()
     recorded_digests = {row[0]: row[1] for row in csv.reader(io.StringIO(record)) if len(row) == 3}
     for path, content in files.items():
@@ -118,10 +118,10 @@ def _find_metadata_folder(files: Mapping[str, bytes]) -> str:
     """
     folders = {path.partition("/")[0] for path in files if path.partition("/")[0].endswith(".dist-info")}
     if len(folders) != 1:
-        raise ValueError(f"no wheel: {len(folders)} folders of metadata")
+        raise ValueError(f"not a wheel: {len(folders)} metadata folders")
     folder = folders.pop()
     if f"{folder}/WHEEL" not in files or f"{folder}/METADATA" not in files:
-        raise ValueError(f"no wheel: {folder} has no WHEEL or no METADATA")
+        raise ValueError(f"not a wheel: {folder} is missing WHEEL or METADATA")
     return folder
 
 

@@ -150,11 +150,11 @@ def describe_python_problem(facts: Facts) -> str:
     """Return the message that the node's Python is missing or too old for picluster, or an empty string if it is new
     enough."""
     if not facts.python:
-        return "it has no python3. Install it there: apt install python3"
+        return "python3 is missing. Install it on the node: apt install python3"
     version = _parse_major_minor(facts.python)
     if version < OLDEST_PYTHON:
         oldest = _format_major_minor(OLDEST_PYTHON)
-        return f"its Python is {facts.python}, but picluster needs {oldest} or newer: Debian 12 (bookworm) has it"
+        return f"its Python is {facts.python}, but picluster needs {oldest} or newer, as in Debian 12 (bookworm)"
     return ""
 
 
@@ -213,7 +213,7 @@ def describe_uncompiled_wheels(names: Iterable[str]) -> tuple[str, ...]:
     wheels = [
         wheel for wheel in map(WheelName.parse, names) if wheel and wheel.library in compiled and not wheel.is_compiled
     ]
-    return tuple(f"{wheel.library} {wheel.version} is installed without compiled parts, which is slower" for wheel in wheels)
+    return tuple(f"{wheel.library} {wheel.version} is installed without C extensions, which is slower" for wheel in wheels)
 
 
 def _is_armv6(facts: Facts) -> bool:

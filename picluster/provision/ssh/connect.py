@@ -145,7 +145,7 @@ class RouteConnector:
             return login_errors.describe_jump_failure(route, carrier.gateway.transport, error, self._timeouts)
         message = login_errors.describe_login_failure(route, transport, error, self._timeouts)
         proxy_error = carrier.said()
-        return f"{message}; the ProxyCommand says: {proxy_error}" if proxy_error else message
+        return f"{message}; the ProxyCommand reported: {proxy_error}" if proxy_error else message
 
     def _open_carrier(self, cleanup: ExitStack, route: Route, depth: int) -> _Carrier:
         """Open what carries the SSH connection: a login on a jump host, a ProxyCommand or a TCP socket. It is added to
@@ -183,6 +183,6 @@ class RouteConnector:
         try:
             gateway, gateway_cleanup = self._log_in(hop, key_check, self._credentials.jump_host_credentials, depth + 1)
         except UnreachableError as error:
-            raise UnreachableError(f"no login on the jump host: {error}") from error
+            raise UnreachableError(f"cannot log in to the jump host: {error}") from error
         cleanup.push(gateway_cleanup)
         return gateway

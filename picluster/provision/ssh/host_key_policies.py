@@ -61,15 +61,13 @@ class UserPolicy(paramiko.MissingHostKeyPolicy):
                 return
             case KeyMatch.CHANGED:
                 problem = f"presents a different host key than the one in {self._files}; nothing was sent to it"
-                raise TrustError(
-                    f"the jump host {self._jump_host} {problem}. ssh {self._jump_host} explains what that may mean"
-                )
+                raise TrustError(f"the jump host {self._jump_host} {problem}. For details, run: ssh {self._jump_host}")
             case KeyMatch.REVOKED:
                 problem = f"presents a host key that is marked as revoked in {self._files}; nothing was sent to it"
                 raise TrustError(f"the jump host {self._jump_host} {problem}. Ask its administrator for the new key")
         raise TrustError(
             f"the jump host {self._known_hosts_name} is not in {self._files} (it presents {offered.fingerprint}); "
-            f"log in to it once with ssh, and confirm its key there"
+            f"log in to it once with ssh and confirm its key"
         )
 
 

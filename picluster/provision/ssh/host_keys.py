@@ -120,7 +120,7 @@ class HostKeyVerifier:
                     self.questions += 1
                     if not self._confirm(node, fingerprint):
                         claim = f"{fingerprint} is the host key of {node}"
-                        raise RefusedError(f"no user confirmed that {claim}; nothing was sent to it")
+                        raise RefusedError(f"you have not confirmed that {claim}; nothing was sent to it")
                     self._add_key_locked(node, offered)
 
     def _read_known_hosts(self) -> KnownHosts:

@@ -101,7 +101,7 @@ class Credentials:
                 return untried_password
             self._before_prompt()
             self.questions += 1
-            answer = self._ask(f"{'That was refused. ' if refused else ''}Password of {account}: ")
+            answer = self._ask(f"{'Permission denied. ' if refused else ''}Password for {account}: ")
             if not answer:
                 raise AccessError(f"no password was given for {account}")
             password = Password(answer)
@@ -137,7 +137,7 @@ class Credentials:
         except (TypeError, paramiko.PasswordRequiredException):  # errors of cryptography and paramiko for the same case
             self.questions += 1
             with suppress(AccessError, *KEY_FILE_ERRORS):
-                passphrase = self._ask(f"Passphrase of {path} (empty: skip this key): ")
+                passphrase = self._ask(f"Passphrase for {path} (Enter skips this key): ")
                 return paramiko.PKey.from_path(path, passphrase.encode()) if passphrase else None
         except KEY_FILE_ERRORS:
             pass
@@ -284,6 +284,6 @@ class LoginByPassword(_Login):
         """Return the message that the server accepts neither our keys nor passwords, with the key to install there."""
         user = self._route.user
         file = self._credentials.key_file
-        public_key = f"{file}.pub" if file else "a public key of yours"
-        fix = f"put {public_key} into ~{user}/.ssh/authorized_keys"
+        public_key = f"{file}.pub" if file else "one of your public keys"
+        fix = f"add {public_key} to ~{user}/.ssh/authorized_keys"
         return f"{user} cannot log in with any of the keys, and passwords are not accepted; {fix}"

@@ -27,10 +27,10 @@ PROHIBITED = 1
 LONGEST_QUOTE = 100
 
 HANG_ADVICE = (
-    "its SSH server or the whole machine hangs. If it still does in a minute, switch its power off and on, "
-    "since it cannot be rebooted remotely"
+    "its SSH server or the whole machine has hung. If it has not recovered in a minute, power-cycle it, "
+    "because it cannot be rebooted remotely"
 )
-JOURNAL_ADVICE = "see journalctl -u ssh there"
+JOURNAL_ADVICE = "see journalctl -u ssh on that machine"
 LOCAL_NETWORK = "allow your terminal program in System Settings, Privacy & Security, Local Network"
 
 
@@ -38,15 +38,15 @@ def describe_connect_failure(route: Route, error: OSError, timeouts: SshTimeouts
     endpoint = _format_endpoint(route)
     if isinstance(error, TimeoutError):
         return (
-            f"no answer from {endpoint} within {timeouts.connect_s:g} s; check that it is switched on, and on this network"
+            f"no response from {endpoint} within {timeouts.connect_s:g} s; check that it is powered on and on this network"
         )
     if isinstance(error, ConnectionRefusedError):
-        return f"{endpoint} refused the connection: the machine runs, but no SSH server; enable SSH on it"
+        return f"{endpoint} refused the connection: the machine is up but has no SSH server running; enable SSH on it"
     if isinstance(error, socket.gaierror):
-        return f"found no address for {route.host} ({error.strerror}); check that it is switched on, and on this network"
-    hint = f". If it is switched on, {LOCAL_NETWORK}" if system == "macOS" and error.errno == errno.EHOSTUNREACH else ""
+        return f"cannot resolve {route.host} ({error.strerror}); check that it is powered on and on this network"
+    hint = f". If it is powered on, {LOCAL_NETWORK}" if system == "macOS" and error.errno == errno.EHOSTUNREACH else ""
     cause = "" if error.errno == errno.EHOSTUNREACH else f": {error.strerror or error}"
-    return f"no route to {endpoint}{cause}; check that it is switched on, and on this network{hint}"
+    return f"no route to {endpoint}{cause}; check that it is powered on and on this network{hint}"
 
 
 def describe_jump_failure(route: Route, gateway: WatchedTransport, error: Exception, timeouts: SshTimeouts) -> str:
@@ -56,10 +56,10 @@ def describe_jump_failure(route: Route, gateway: WatchedTransport, error: Except
     if isinstance(error, paramiko.ChannelException):
         if error.code == PROHIBITED:
             return f"{jump} does not forward to {endpoint}: see AllowTcpForwarding and PermitOpen in its sshd_config"
-        return f"{jump} finds no SSH server at {endpoint}; check that it is switched on, and on that network"
+        return f"{jump} found no SSH server at {endpoint}; check that it is powered on and on that network"
     if gateway.has_ended():
-        return f"{jump} closed the connection while it connected to {endpoint}{_quote_server_reason(gateway)}"
-    return f"{jump} gets no answer from {endpoint} within {timeouts.silence_s:g} s; check that it is switched on"
+        return f"{jump} closed the connection while connecting to {endpoint}{_quote_server_reason(gateway)}"
+    return f"{jump} got no response from {endpoint} within {timeouts.silence_s:g} s; check that it is powered on"
 
 
 def describe_login_failure(route: Route, transport: WatchedTransport, error: Exception, timeouts: SshTimeouts) -> str:
@@ -76,12 +76,16 @@ def describe_login_failure(route: Route, transport: WatchedTransport, error: Exc
 def describe_session_failure(route: Route, transport: WatchedTransport, error: Exception, timeouts: SshTimeouts) -> str:
     """Return the message for a login that was lost, or on which no command can be started."""
     if transport.has_ended() or not isinstance(error, paramiko.SSHException):
-        return f"the connection to {route.host} broke: {_describe_disconnect(transport)}"
+        return f"the connection to {route.host} was lost: {_describe_disconnect(transport)}"
     if isinstance(error, paramiko.ChannelException):
-        return f"{route.host} opens no session for {route.user}; check MaxSessions in its sshd_config, and its memory"
+        return (
+            f"{route.host} refused to open a session for {route.user}; check MaxSessions in its sshd_config, and its memory"
+        )
     if "time" in str(error).lower():  # paramiko has no class for timeouts
-        return f"{route.host} opened no session within {timeouts.silence_s:g} s; it may be busy: try again in a minute"
-    return f"{route.host} runs no command for {route.user}; check ForceCommand in its sshd_config"
+        return (
+            f"{route.host} did not open a session within {timeouts.silence_s:g} s; it may be busy, so try again in a minute"
+        )
+    return f"{route.host} refused to run a command for {route.user}; check ForceCommand in its sshd_config"
 
 
 def _describe_missing_greeting(route: Route, transport: WatchedTransport, timeouts: SshTimeouts) -> str:
@@ -91,16 +95,20 @@ def _describe_missing_greeting(route: Route, transport: WatchedTransport, timeou
     has_timed_out = isinstance(transport.ending, TimeoutError)
     if first_line in TEMPORARY_REFUSALS:
         return (
-            f"{endpoint} has too many connections, or blocks this machine for a while ({first_line}); try again in a minute"
+            f"{endpoint} has too many connections, or has temporarily blocked this machine ({first_line}); "
+            "try again in a minute"
         )
     if first_line:
-        return f'{endpoint} answers "{first_line}", which is not an SSH server; check the port'
+        return f'{endpoint} responded with "{first_line}", so it is not an SSH server; check the port'
     if route.command:
         when = f"within {timeouts.handshake_s:g} s" if has_timed_out else "before it ended"
-        return f"no SSH server answered through the ProxyCommand of ~/.ssh/config {when}"
+        return f"no SSH server responded through the ProxyCommand in ~/.ssh/config {when}"
     if has_timed_out:
-        return f"{endpoint} accepts the connection, but sends nothing for {timeouts.handshake_s:g} s: {HANG_ADVICE}"
-    return f"{endpoint} accepts the connection and closes it; if it is booting, try again in a minute; else {JOURNAL_ADVICE}"
+        return f"{endpoint} accepted the connection but sent nothing for {timeouts.handshake_s:g} s: {HANG_ADVICE}"
+    return (
+        f"{endpoint} accepted the connection, then closed it; "
+        f"if it is booting, try again in a minute; otherwise {JOURNAL_ADVICE}"
+    )
 
 
 def _describe_key_exchange_failure(
@@ -108,11 +116,11 @@ def _describe_key_exchange_failure(
 ) -> str:
     """Return the message for a key exchange that timed out, was cut off, or violated the protocol."""
     if isinstance(transport.ending, TimeoutError):
-        return f"{endpoint} exchanged no keys within {timeouts.handshake_s:g} s: {HANG_ADVICE}"
+        return f"{endpoint} did not complete the key exchange within {timeouts.handshake_s:g} s: {HANG_ADVICE}"
     has_disconnected = isinstance(transport.ending, EOFError | OSError) or transport.farewell is not None
     if has_disconnected or not isinstance(error, paramiko.SSHException):
-        return f"{endpoint} closes the connection during the key exchange{_quote_server_reason(transport)}; {JOURNAL_ADVICE}"
-    return f"{endpoint} violates the SSH protocol ({error}); check for a device in between that changes the data"
+        return f"{endpoint} closed the connection during the key exchange{_quote_server_reason(transport)}; {JOURNAL_ADVICE}"
+    return f"{endpoint} violated the SSH protocol ({error}); check for a network device that alters the traffic"
 
 
 def _describe_authentication_failure(
@@ -122,11 +130,12 @@ def _describe_authentication_failure(
     endpoint = _format_endpoint(route)
     user = route.user
     if isinstance(error, paramiko.AuthenticationException) and transport.is_active():
-        likely_cause = "it may be busy, or wait for another server"
+        likely_cause = "it may be busy or waiting for another server"
         return (
-            f"{endpoint} did not answer the login of {user} within {timeouts.login_s:g} s; {likely_cause}: {JOURNAL_ADVICE}"
+            f"{endpoint} did not respond to the login as {user} within {timeouts.login_s:g} s; "
+            f"{likely_cause}: {JOURNAL_ADVICE}"
         )
-    return f"{endpoint} closes the connection during the login of {user}{_quote_server_reason(transport)}; {JOURNAL_ADVICE}"
+    return f"{endpoint} closed the connection during the login as {user}{_quote_server_reason(transport)}; {JOURNAL_ADVICE}"
 
 
 def _describe_disconnect(transport: WatchedTransport) -> str:

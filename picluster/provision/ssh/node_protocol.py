@@ -82,7 +82,7 @@ class NodeProgram:
                 yield answer
         code = self._command.wait_for_exit_code()
         error_output = self._command.error_tail
-        raise AccessError(f"the program there ended too early (exit code {code}): {error_output or 'no message'}")
+        raise AccessError(f"the program on the node exited early (exit code {code}): {error_output or 'no message'}")
 
     def close(self) -> None:
         """Close the program's SSH channel, which makes it end."""

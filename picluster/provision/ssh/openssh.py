@@ -20,7 +20,7 @@ def build_openssh_command(
     to known_hosts if needed. Raises AccessError if the client is not installed.
     """
     if shutil.which("ssh") is None:
-        raise AccessError(f"OpenSSH's client is not installed here; {INSTALL}")
+        raise AccessError(f"the OpenSSH client is not installed here; {INSTALL}")
     route = configuration.find_routes(target)[0]
     trust.prepare_for_openssh(target.node)
     options = {

@@ -187,7 +187,7 @@ class SshShell:
         The command is started as by `run`, and stays running for the next call. Returns 0 after the answer, or the command's
         exit code if it ends first. One process is kept for each pair of `command` and `root`.
         """
-        timeout_message = f"no answer within {timeout_s} s"
+        timeout_message = f"no response within {timeout_s} s"
         by_sudo = root and self._route.user != ROOT
         process = self._idle_commands.pop((command, root), None)
         early_output = (b"", b"")

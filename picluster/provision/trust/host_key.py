@@ -27,11 +27,11 @@ class HostKey:
         """Parse a public key from `KIND BASE64 [COMMENT]`. Raises ValueError if the line is not one."""
         fields = line.split(None, 2)
         if len(fields) < 2:
-            raise ValueError("expected a public key: its kind, then its base64")
+            raise ValueError("expected a public key: a key type followed by base64 data")
         blob = base64.b64decode(fields[1], validate=True)
         kind = fields[0].encode()
         if blob[:PREFIX_BYTES] != len(kind).to_bytes(PREFIX_BYTES, "big") or not blob.startswith(kind, PREFIX_BYTES):
-            raise ValueError(f"the bytes are not those of {fields[0]}")
+            raise ValueError(f"the key data does not match the type {fields[0]}")
         return cls(fields[0], blob)
 
     @property

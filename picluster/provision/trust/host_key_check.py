@@ -85,12 +85,12 @@ def explain_refused_key(node: str, judgement: ChangedKey | SharedKey) -> str:
 def _explain_changed_key(node: str, changed: ChangedKey) -> str:
     """Return the message for a node that offers another host key than its known one."""
     return (
-        f"the host key is not the known one of {node}, so the login was not tried\n"
+        f"the host key of {node} has changed, so no login was attempted\n"
         f"  known    {changed.old}\n"
         f"  offered  {changed.new}\n"
-        f"Either {node} was reflashed, or it has new host keys. Then let picluster forget the old one:\n"
+        f"If {node} was reflashed or has new host keys, make picluster forget the old key:\n"
         f"  picluster forget-host {node}\n"
-        f"Or another machine answers in its place, and could read what you send. To be sure, see the key on {node} itself,\n"
+        f"Otherwise another machine may be posing as it and could read what you send. Verify the key on {node} itself,\n"
         f"with a screen and a keyboard: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub"
     )
 
@@ -99,8 +99,8 @@ def _explain_shared_key(node: str, shared: SharedKey) -> str:
     """Return the message for a node that offers the host key of other nodes."""
     others = " and ".join(shared.others)
     return (
-        f"this is the host key of {others} ({shared.fingerprint}), so the login was not tried\n"
-        f"Either the address of {node} leads to {others}: compare the addresses in the inventory with the router's list.\n"
-        f"Or one card is a copy of the other. Then log in to the copy at its own screen, and give it its own keys:\n"
+        f"this is the host key of {others} ({shared.fingerprint}), so no login was attempted\n"
+        f"The address of {node} may point to {others}: compare the addresses in the inventory with the router's list.\n"
+        f"If one card is a clone of the other, log in at the clone's console and generate new keys:\n"
         f"  sudo sh -c 'rm /etc/ssh/ssh_host_* /etc/machine-id; ssh-keygen -A; systemd-machine-id-setup; reboot'"
     )

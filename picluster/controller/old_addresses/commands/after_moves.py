@@ -32,8 +32,8 @@ def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Repo
         try:
             last = Handover(session, up_run).take_from_node(node, {*report.moved, *(row.app for row in report.tried)})
         except PiclusterError as error:
-            way_out = f"To do without, delete new_address in [nodes.{node.name}]"
-            report = replace(report, troubles=(*report.troubles, f"{node.address} does not float: {error}\n{way_out}"))
+            way_out = f"To skip this, delete new_address in [nodes.{node.name}]"
+            report = replace(report, troubles=(*report.troubles, f"{node.address} is not floating: {error}\n{way_out}"))
             continue
         report = replace(
             report,
@@ -46,7 +46,7 @@ def float_old_addresses(session: Session, up_run: UpRun, report: Report) -> Repo
             floated=(*report.floated, *last.updates),
             tasks=(
                 *report.tasks,
-                f"Make sure that your router gives neither {node.address} nor {node.new_address} to other devices",
+                f"Make sure that your router does not assign {node.address} or {node.new_address} to other devices",
             ),
             warnings=last.warnings,
             troubles=tuple(dict.fromkeys((*report.troubles, *last.troubles))),
@@ -61,7 +61,9 @@ def finish_returns(session: Session, up_run: UpRun, plan: Plan, report: Report) 
         try:
             report = replace(report, updates=(*report.updates, *Handover(session, up_run).finish_return(node)))
         except PiclusterError as error:
-            report = replace(report, troubles=(*report.troubles, f"{node.address} is not yet its main address: {error}"))
+            report = replace(
+                report, troubles=(*report.troubles, f"{node.address} is not yet the node's primary address: {error}")
+            )
     return report
 
 

@@ -59,7 +59,7 @@ class Handover:
 
     def require_applied_inventory(self) -> None:
         if self._up_run.has_unapplied_edits():
-            raise PiclusterError(f"the Pis lack an edit of {self._session.path}. Apply that first: picluster up")
+            raise PiclusterError(f"{self._session.path} has unapplied changes. Apply them first: picluster up")
 
     def check(self, node: Node) -> tuple[str, ...]:
         """Return warnings about the change to the node's `new_address`. Raises PiclusterError if it cannot work."""
@@ -82,12 +82,12 @@ class Handover:
         )
         self._push([other for other in inventory.nodes if other.name != node.name])
         report = self._apply(new_apps)
-        success = f"✓ {old} floats, so devices can keep using it. {node.name} has {node.new_address} now"
+        success = f"✓ {old} now floats, so devices can keep using it. {node.name} is now at {node.new_address}"
         return self._conclude(replace(report, warnings=(*report.warnings, *warnings)), old, ports, success)
 
     def take_from_absent_machine(self, address: str) -> Report:
         if probe_host_by_tcp(IPv4Address(address), DISCARD_PORT, KNOCK_S):
-            raise PiclusterError(f"a machine still answers at {address}. Switch it off, or give it another address")
+            raise PiclusterError(f"a machine still responds at {address}. Turn it off or give it another address")
         has_sites = self._has_free_web_ports(address, None)
         inventory = self._edit(
             lambda text, inventory: add_floating(text, inventory, address, None, leads_to_sites=has_sites)
@@ -97,7 +97,7 @@ class Handover:
             for ports in list_passed_ports(inventory)
             if (ports.old_address, ports.protocol) == (address, "tcp") and _is_listening(ports.new_address, ports.numbers[0])
         ]
-        return self._conclude(self._apply(), address, ports, f"✓ {address} floats, so devices can keep using it")
+        return self._conclude(self._apply(), address, ports, f"✓ {address} now floats, so devices can keep using it")
 
     def finish(self, floating: FloatingAddress) -> Report:
         """Finish an interrupted handover, and give ports 80 and 443 to the sites if the old Pi has freed them since."""
@@ -111,7 +111,7 @@ class Handover:
         node = self._session.inventory.node(floating.was)
         if node is None:
             self._edit(lambda text, inventory: remove_floating(text, inventory, floating))
-            return self._conclude(self._apply(), old, (), f"✓ the Pis no longer answer at {old}")
+            return self._conclude(self._apply(), old, (), f"✓ the Pis no longer respond at {old}")
         ports = self._list_answering_ports(old, node)
         lines = self._return(node, floating)
         return self._conclude(self._apply(), old, ports, *lines)
@@ -129,7 +129,7 @@ class Handover:
         success = f"✓ {node.name} has {old} again"
         if notes:
             return [success, *(f"  {node.name}: {note}" for note in notes)]
-        return [f"{success}. If it got that by DHCP, the router has to offer it at the next boot"]
+        return [f"{success}. If the address came from DHCP, the router must assign it again at the next boot"]
 
     def find_node_at(self, address: str) -> Node | None:
         """Ask the nodes who has the address. Raises PiclusterError if one that might have it does not answer."""
@@ -147,7 +147,7 @@ class Handover:
         others = self._push([other for other in inventory.nodes if other.name != node.name])
         failures = self._up_run.apply_network_part([node.name, *others])
         if node.name in failures:
-            raise PiclusterError(f"{node.name} does not have {floating.address} back: {failures[node.name]}")
+            raise PiclusterError(f"{node.name} did not get {floating.address} back: {failures[node.name]}")
         return self.finish_return(replace(node, address=floating.address))
 
     def _share(self, node: Node, floating: FloatingAddress) -> Inventory:
@@ -197,7 +197,7 @@ class Handover:
                     return
         raise PiclusterError(
             f"this machine cannot log in to {node.name} at {node.address}, so that Pi reverts the change. "
-            f"Look for a firewall, or for a ListenAddress of its SSH server"
+            f"Check for a firewall, or for ListenAddress in its sshd_config"
         )
 
     def _has_free_web_ports(self, address: str, node: Node | None) -> bool:
@@ -238,7 +238,7 @@ class Handover:
         for _ in Wait(RETURN_S, time.sleep):
             if not (silent := [port for port in silent if not _is_listening(address, port)]):
                 break
-        troubles = (*report.troubles, *(f"port {port} of {address} does not answer this machine" for port in silent))
+        troubles = (*report.troubles, *(f"port {port} of {address} is not reachable from this machine" for port in silent))
         closed = describe_closed_ports(read_inventory(self._session.path), address)
         return replace(report, troubles=troubles, updates=(*report.updates, *(() if troubles else success), *closed))
 

@@ -145,7 +145,7 @@ def compare_before_recovery(
     if not (subjects := copy.list_undone_subjects(newest)):
         return []
     return [
-        f"! {newest.describe_origin()}. This copy lacks the changes to {', '.join(subjects)}.",
+        f"! {newest.describe_origin()}. This copy is missing the changes to {', '.join(subjects)}.",
         "  The recovery may undo them. If you still have that copy, bring this one and its secrets up to date first.",
     ]
 

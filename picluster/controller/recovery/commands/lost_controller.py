@@ -59,7 +59,7 @@ def restore_controller_files(place: str, folder: Path) -> Path:
     try:
         path = unpack_controller_files(archive, folder)
         if (folder / "outside").is_dir():
-            show_message("! files from outside the inventory's folder are in outside/. Put them where it expects them")
+            show_message("! files from outside the inventory's folder are in outside/. Move them to their original paths")
         if len(node_archives := fetch_archives_from_nodes(path)) == 1:
             unpack_controller_files(_decrypt_archive(node_archives.pop(), password), folder, archive)
         record_that_cluster_had_data(path)
@@ -87,7 +87,7 @@ def asked_line() -> str:
     normalized = re.sub("[\u2010-\u2015\u2212]", "-", entered).lower()
     words = (normalized if all(map(GENERATED_WORD.fullmatch, normalized.split())) else entered).split()
     if len(words) != 2:
-        raise BackupError(f"the password has two words with a space between them, and this has {len(words)}. Try again")
+        raise BackupError(f"the password is two words separated by a space, but you entered {len(words)}. Try again")
     return " ".join(words)
 
 
@@ -98,7 +98,7 @@ def parse_backup_host(place: str) -> tuple[str, int] | None:
         return None
     if match := HOST.fullmatch(place):
         return match["name"] or match["bracketed"] or match["bare"], int(match["port"] or DEFAULT_SSH_PORT)
-    fix = "Give the Pi's address, an existing folder, or a restic repository such as sftp:me@nas:/backup"
+    fix = "Specify the Pi's address, an existing folder, or a restic repository such as sftp:me@nas:/backup"
     raise BackupError(f"--from {place} is not a backup location. {fix}")
 
 

@@ -62,7 +62,9 @@ from picluster.services.orders.control import change_service_state
 from picluster.volumes.node_requests import GiveUpNewerData
 
 RETRY_ADVICE = "Then run picluster recover again"
-MISSING_IMAGE_ADVICE = "If a registry lacks an image, run picluster services update or set another, then: picluster up"
+MISSING_IMAGE_ADVICE = (
+    "If an image is no longer in its registry, run picluster services update or set another image, then: picluster up"
+)
 NOT_SERVING = (
     ConditionKind.NO_MAJORITY,
     ConditionKind.ADDRESS_VACANT,
@@ -166,7 +168,7 @@ class Recovery:
             time.sleep(LONGEST_LEASE_MS / 1_000)  # a survivor may have a lease by the votes of the dead
             files = PushedFiles(*self._installed.merge_into(*read_for_nodes(path)), self._session.secrets.read_cluster_key())
             dispatch = ConfigPusher(self._session.pool, identify_controller())
-            outcomes = dispatch.push_files(files, self._select_nodes(state.nodes), "taking the new inventory")
+            outcomes = dispatch.push_files(files, self._select_nodes(state.nodes), "applying the new inventory")
             if failures := {name: str(outcome.failure) for name, outcome in outcomes.items() if not outcome.ok}:
                 raise ProvisionError("\n".join((*describe_failures_by_reason(failures), RETRY_ADVICE)))
 
@@ -258,7 +260,7 @@ class Recovery:
         )
         self._session.watcher.clear_display()
         waiting = {rescue.name: None for rescue in outcome.decision.rescues if rescue.waits and rescue.node}
-        troubles = [*outcome.failures, *(f"{name} waits for its data" for name in waiting)]
+        troubles = [*outcome.failures, *(f"{name} is waiting for its data" for name in waiting)]
         for service, why in self._unable.items():
             has_image = any(other.name == service and other.container for other in state.inventory.services)
             troubles.append(f"{service} cannot run: {why}" + (f"\n  {MISSING_IMAGE_ADVICE}" if has_image else ""))
@@ -268,7 +270,7 @@ class Recovery:
             if not condition.explained and condition.subject not in waiting
         ]
         adverb = " alone" if state.silent_nodes else " again"
-        success_line = f"✓ {join_with_and(state.nodes)} serve{'s' if len(state.nodes) == 1 else ''}{adverb}."
+        success_line = f"✓ {join_with_and(state.nodes)} {'is' if len(state.nodes) == 1 else 'are'} serving{adverb}."
         warnings = list_conditions_of_kind(snapshot, ConditionKind.SERVICE_STOPPED, ConditionKind.OUTDATED)
         show_lines(
             *([f"✗ {text}" for text in troubles] or [success_line]),

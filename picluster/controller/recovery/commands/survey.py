@@ -84,14 +84,14 @@ def _query_nodes(
         if hearing := [
             name for name, snapshot in snapshots.items() if node.name in build_agent_report(name, snapshot).hears
         ]:
-            fix = "Fix that, or switch it off, and run this again"
+            fix = "Fix the login or turn the node off, then run this again"
             raise PiclusterError(
-                f"{node.name} is still up: {join_with_and(hearing)} gets its heartbeats. Login failed: {failure}\n{fix}"
+                f"{node.name} is still up: {join_with_and(hearing)} can hear its heartbeats. Login failed: {failure}\n{fix}"
             )
         is_reachable = node.address is not None and probe_host_by_tcp(node.address, node.access.port, PROBE_S)
         if is_reachable or isinstance(failure, TrustError) or not isinstance(failure, AccessError):
-            fix = "Fix that, or switch it off. If another device has its address now, change that in the inventory"
-            raise PiclusterError(f"{node.name} may be alive: {failure}\n{fix}")
+            fix = "Fix the problem or turn the node off. If another device now has its address, update the inventory"
+            raise PiclusterError(f"{node.name} may still be running: {failure}\n{fix}")
     for name, holdings in holdings_by_node.items():
         if holdings.inventory and holdings.inventory.cluster != inventory.cluster:
             raise PiclusterError(f"{name} belongs to the cluster {holdings.inventory.cluster}. Check its address")

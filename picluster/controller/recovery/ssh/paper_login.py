@@ -31,7 +31,7 @@ def archive_on_node(host: str, port: int, private_key: str) -> bytes:
             names = sorted(name for name in sftp.listdir(folder) if name.startswith(prefix))
             return b"".join(sftp.open(f"{folder}/{name}").read() for name in names)
     except paramiko.AuthenticationException as error:
-        fix = "Check the line, and that this is the Pi set in [backup]"
-        raise BackupError(f"{host} rejects this password, or had picluster 0.3.0 or earlier. {fix}") from error
+        fix = "Check the password, and that this is the Pi set in [backup]"
+        raise BackupError(f"{host} rejected this password, or was set up with picluster 0.3.0 or earlier. {fix}") from error
     except (OSError, EOFError, paramiko.SSHException) as error:
-        raise BackupError(f"{host} does not answer ({error}). To find the Pis: picluster discover") from error
+        raise BackupError(f"{host} is not responding ({error}). To find the Pis: picluster discover") from error

@@ -77,7 +77,7 @@ def unpack_controller_files(archive: bytes, folder: Path, earlier_archive: bytes
     for name, (content, _) in files.items():
         if (folder / name).exists() and (folder / name).read_bytes() not in (content, replaceable.get(name, (None,))[0]):
             raise BackupError(
-                f"{folder / name} differs from the one in the backup, and is kept. Run this in an empty folder"
+                f"{folder / name} differs from the one in the backup and was not overwritten. Run this in an empty folder"
             )
     secrets = next(name.parts[0] for name in files if name.parts[0].endswith(SUFFIX))
     inventory = next(name for name in files if name.with_suffix(SUFFIX) == PurePosixPath(secrets) and name.suffix != ".json")
@@ -110,7 +110,7 @@ def _read_archive(archive: bytes) -> dict[PurePosixPath, tuple[bytes, int]]:
             name = PurePosixPath(entry.name)
             content = tar.extractfile(entry)
             if content is None or name.is_absolute() or ".." in name.parts:
-                raise BackupError(f"the archive has {entry.name}, which picluster never puts there")
+                raise BackupError(f"the archive contains {entry.name}, which picluster never puts there")
             if name.name != "known_hosts.old":  # in archives of 0.3.0; the first login here writes another
                 files[name] = content.read(), entry.mode & 0o777
     return files

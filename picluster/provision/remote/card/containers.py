@@ -46,7 +46,7 @@ def find_first_process(node: Node, container: StoredContainer) -> int | None:
         state = json.loads(node.commands.ask(*CRUN, "state", container.id) or "")
         return None if state["status"] == "stopped" else int(state["pid"])
     if node.locate(f"/run/crun/{container.id}/status").exists():
-        raise Failure(f"crun does not report whether {container.name} runs. Try again, or reboot this node")
+        raise Failure(f"crun did not report whether {container.name} is running. Try again, or reboot this node")
     return None
 
 

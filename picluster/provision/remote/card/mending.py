@@ -39,7 +39,7 @@ def discard_damage(context: StepContext, step: dict[str, Any]) -> bool:
         staying_links = [link for link in all_links if link.readlink().name in staying_ids]
         for link in staying_links:
             if link.name in step["services"]:
-                context.emit(f"the image of {link.name} stays damaged: it is shared with one that is not available")
+                context.emit(f"the image of {link.name} cannot be repaired: it shares data with an unavailable image")
         image_ids = layers_by_image.keys() - staying_ids
         links = [link for link in all_links if link.readlink().name in image_ids]
         for link in links:
@@ -56,7 +56,7 @@ def discard_damage(context: StepContext, step: dict[str, Any]) -> bool:
             # Podman reports an error for a damaged image, although it removes it.
             node.commands.ask("podman", "image", "rm", "--force", "--no-prune", image_id, most_s=600.0)
         if image_ids & read_image_records(node).keys() or read_image_layers(node).keys() & (damaged_layers - staying_layers):
-            raise Failure("Podman keeps a damaged image. Give this node a new card: picluster docs card-problems")
+            raise Failure("Podman did not remove a damaged image. Replace this node's card: picluster docs card-problems")
         forget_files(node, paths)
         if staying_links:
             report = {"paths": sorted(f"{LINKS}/{link.name}" for link in staying_links), "layers": sorted(staying_layers)}

@@ -86,7 +86,7 @@ def serve(channel: ControllerChannel, node: Node, request: dict[str, Any]) -> No
             else:
                 matches = [pair for pair in pieces.items() if pair[1]["place"] == request["place"]]
                 if not matches:
-                    raise Failure(f"{request['place']} is not there any more")
+                    raise Failure(f"{request['place']} no longer exists")
                 if request["step"] == "delete":
                     _delete_piece(node, *matches[0])
                 else:
@@ -207,7 +207,7 @@ def _delete_piece(node: Node, path: Path, piece: Piece) -> None:
     """Delete a piece of kept data, be it a file, a subvolume or a folder. Raises Failure if a running update may need
     it."""
     if piece["kind"] in (*KINDS.values(), kept_layers.KIND) and any(node.state_path("updates").glob("*/open.json")):
-        raise Failure("an update is under way there, which may need it. Run picluster up first")
+        raise Failure("an update is in progress and may need this data. Run picluster up first")
     if path.is_file():
         path.unlink()
         if path.suffix == ".btrfs":
@@ -252,13 +252,13 @@ def _check_room(node: Node, source: Path, folder: Path) -> None:
     needed_bytes = int(node.commands.run("du", "-sk", str(source))[-1].split()[0]) * 1024
     free_bytes = shutil.disk_usage(folder).free
     if needed_bytes > ROOM_SHARE * free_bytes:
-        amounts = f"{needed_bytes // 1_000_000} MB, and {free_bytes // 1_000_000} MB are free"
-        raise Failure(f"a copy would fill the disk: it has {amounts}. See what uses the space: picluster doctor")
+        amounts = f"{needed_bytes // 1_000_000} MB, but only {free_bytes // 1_000_000} MB are free"
+        raise Failure(f"a copy would fill the disk: it needs {amounts}. See what uses the space: picluster doctor")
 
 
 def _require_open_volume(node: Node, request: dict[str, Any]) -> Path:
     """Return the path of the request's volume. Raises Failure if a copied volume is not mounted, since data would then be
     written to the card below it."""
     if request["is_copied"] and not classify_mounts(node).get(os.path.realpath(request["path"])):
-        raise Failure(f"the volume at {request['path']} is not open")
+        raise Failure(f"the volume at {request['path']} is not mounted")
     return node.locate(request["path"])

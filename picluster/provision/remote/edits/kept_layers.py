@@ -62,7 +62,7 @@ def stage_files(node: Node, piece: Mapping[str, Any], top: Path, incoming: Path,
             continue
         target = _find_target(name, destinations)
         if (folder := destinations.get(target)) is None:
-            raise Failure(f"it has files in {target}, which is not in the volume. Name another directory with --into")
+            raise Failure(f"it has files in {target}, which is not in the volume. Choose another directory with --into")
         place = folder + name[len(target.rstrip("/")) :]
         for number, outer in enumerate(folders):
             if _is_within(place, outer):

@@ -33,7 +33,7 @@ def read_json_note(node: Node, path: str) -> dict[str, Any]:
         return {}
     except (OSError, TypeError, ValueError) as error:
         raise Failure(
-            f"{path} cannot be read ({error}). Check the card: dmesg. If it has lost the file, delete that"
+            f"{path} cannot be read ({error}). Check the card: dmesg. If the file is damaged, delete it"
         ) from error
 
 
@@ -53,7 +53,7 @@ def locate_in_volume(top: Path, folder: str) -> Path:
     make."""
     path = top / folder.lstrip("/")
     if path.resolve() != top.resolve() / folder.lstrip("/"):
-        raise Failure(f"{folder} in its volume is a link, or below one")
+        raise Failure(f"{folder} in its volume is a symbolic link or is inside one")
     return path
 
 

@@ -106,7 +106,7 @@ def remove_packages(context: StepContext, entries: Sequence[Entry]) -> bool:
     if failure is not None and (not remaining_names or any(name not in packages.installed for name in remaining_names)):
         raise failure
     for name in remaining_names:
-        context.emit(f"the package {name} stays: others need it")
+        context.emit(f"keeping the package {name}: other packages need it")
     return len(remaining_names) < len(present_names)
 
 
@@ -132,12 +132,12 @@ def wait_for_lock(context: StepContext) -> None:
             return
         if time.monotonic() > deadline:
             raise Failure(
-                f"{holder} has held dpkg's lock for {LOCK_TIMEOUT_S:.0f} s; check what it does, then run this again"
+                f"{holder} has held dpkg's lock for {LOCK_TIMEOUT_S:.0f} s; check what it is doing, then run this again"
             )
         if context.gone():
             raise Failure("the connection ended while waiting for dpkg's lock")
         if holder != reported_holder:
-            context.wait(f"{holder} has dpkg's lock")
+            context.wait(f"{holder} holds dpkg's lock")
             reported_holder = holder
         time.sleep(LOCK_POLL_S)
 

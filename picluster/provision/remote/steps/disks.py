@@ -59,18 +59,18 @@ def format_disk(context: StepContext, step: dict[str, Any]) -> bool:
         return False
     name = f"the disk {serial} ({disk['about']})"
     if disk["refusal"]:
-        raise Failure(f"{name} is not formatted: {disk['refusal']}")
+        raise Failure(f"{name} was not formatted: {disk['refusal']}")
     if disk["content"] != step["content"]:
         present_content = disk["content"] or "nothing"
         agreed_content = step["content"] or "nothing"
         raise Failure(
-            f"{name} is not formatted: it has {present_content}, and had {agreed_content} when you were asked. "
+            f"{name} was not formatted: it contains {present_content}, but contained {agreed_content} when you confirmed. "
             "Run this again"
         )
     try:
         os.close(os.open(context.node.locate(disk["path"]), os.O_RDWR | os.O_EXCL))
     except OSError as error:
-        raise Failure(f"{name} is not formatted: it is in use, or cannot be written ({error.strerror})") from error
+        raise Failure(f"{name} was not formatted: it is in use or cannot be written ({error.strerror})") from error
     # Partitions first. Otherwise the kernel keeps them, and a line in /etc/fstab could mount one inside the new data.
     commands.run("wipefs", "--quiet", "--all", "--force", *reversed(disk["devices"]))
     if len(disk["devices"]) > 1:

@@ -90,7 +90,7 @@ def _build_environment(
             wheel.unpack(site, build_directory / "bin", python)
             script = wheel.read_console_scripts().get(program, script)
     if not script:
-        raise Failure(f"no wheel has the program {program}")
+        raise Failure(f"no wheel provides the program {program}")
     _write_script(build_directory / "bin" / program, script, python)
     compileall.compile_dir(site, quiet=2, rx=re.compile(re.escape(str(site)) + FOR_CONTROLLERS))
     problem = _test_program(context, build_directory, program)

@@ -39,7 +39,7 @@ def write_content(context: StepContext, path: str, content: bytes, mode: int, ow
     try:
         status = _read_status(real_path)
         if status is not None and stat.S_ISDIR(status.st_mode):
-            raise Failure(f"{path} is a directory, expected a file; move it away, then run this again")
+            raise Failure(f"{path} is a directory, expected a file; move it elsewhere, then run this again")
         if status is not None and stat.S_ISREG(status.st_mode) and real_path.read_bytes() == content:
             return _correct_permissions(context, path, real_path, mode, owner_ids)
         make_parents(context, path)
@@ -89,7 +89,7 @@ def ensure_directory(context: StepContext, step: dict[str, Any]) -> bool:
         status = _read_status(real_path)
         if status is not None:
             if not stat.S_ISDIR(status.st_mode):
-                raise Failure(f"{path} exists, but is not a directory; move it away, then run this again")
+                raise Failure(f"{path} exists but is not a directory; move it elsewhere, then run this again")
             return not step.get("as_it_is") and _correct_permissions(context, path, real_path, mode, owner_ids)
         make_parents(context, path)
         _make_directory(context, path, mode)
@@ -110,7 +110,7 @@ def ensure_link(context: StepContext, step: dict[str, Any]) -> bool:
         if status is not None and stat.S_ISLNK(status.st_mode) and os.fspath(real_path.readlink()) == target:
             return False
         if status is not None and stat.S_ISDIR(status.st_mode):
-            raise Failure(f"{path} is a directory, expected a link; move it away, then run this again")
+            raise Failure(f"{path} is a directory, expected a link; move it elsewhere, then run this again")
         make_parents(context, path)
         context.manifest.record_original(path)
         put_link(real_path, target)

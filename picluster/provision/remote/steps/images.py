@@ -49,7 +49,7 @@ def load_image(context: StepContext, step: dict[str, Any]) -> bool:
             links += _remove_links_to(context, image_id)
             note = {"image": image_id, "layers": list(read_image_layers(node))}
             put_file(node.locate(LOADING), json.dumps(note).encode(), 0o600)
-            context.wait("unpacks the image")
+            context.wait("unpacking the image")
             _pull_image(context, base64.b64decode(step["manifest"]), blobs)
         node.commands.run("podman", "tag", image_id, str(step["reference"]).partition("@")[0])
         [store] = node.commands.run("podman", "info", "--format", STORE)
@@ -78,7 +78,7 @@ def discard_unfinished_load(context: StepContext) -> None:
     node = context.node
     if not (note := read_loading_note(node)):
         return
-    context.wait("removes an unfinished image")
+    context.wait("removing an incomplete image")
     node.commands.run("podman", "image", "rm", "--ignore", "--no-prune", note["image"])
     layers = read_image_layers(node)
     parent_ids = {layer.get("parent") for layer in layers.values()}
@@ -148,7 +148,7 @@ def remove_image(context: StepContext, entry: Entry) -> bool:
         for _ in range(2):  # for one that was killed, the first attempt only corrects its state
             context.node.commands.ask("podman", "rm", "--force", "--ignore", "--time=0", container)
     if (containers := context.node.commands.ask(*list_command)) is None or containers.strip():
-        context.emit(f"the image {image_id[:12]} stays: a container uses it")
+        context.emit(f"keeping the image {image_id[:12]}: a container uses it")
         return False
     for verb in ("untag", "rm"):
         context.node.commands.run("podman", "image", verb, image_id)
@@ -174,7 +174,7 @@ def _find_received_blobs(context: StepContext, digests: Iterable[str]) -> list[P
         if blob.exists():
             blobs.append(blob)
         elif digest not in stored_digests:
-            raise Failure(f"a part of the image is not on the node ({digest[:12]}); run this again")
+            raise Failure(f"part of the image is missing from the node ({digest[:12]}); run this again")
     return blobs
 
 

@@ -25,7 +25,7 @@ def write_sysctl(node: Node, name: str, value: str) -> None:
     try:
         _locate_sysctl(node, name).write_text(f"{value}\n", encoding="utf-8")
     except OSError as error:
-        raise Failure(f"the kernel refuses {value!r} for {name}: {error.strerror}") from error
+        raise Failure(f"the kernel rejected {value!r} for {name}: {error.strerror}") from error
 
 
 def lacks_module(node: Node, name: str) -> bool:

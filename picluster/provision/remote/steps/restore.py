@@ -83,7 +83,7 @@ def _remove_created_path(context: StepContext, real_path: Path, path: str) -> bo
     elif path in WHOLLY_OURS:
         shutil.rmtree(real_path)
     elif any(True for _ in real_path.iterdir()):
-        context.emit(f"{path} stays: it contains files that are not picluster's")
+        context.emit(f"keeping {path}: it contains files that picluster did not create")
         return False
     else:
         real_path.rmdir()

@@ -195,7 +195,5 @@ def _run_systemctl(context: StepContext, *arguments: str) -> None:
         )
         lines = "; ".join((journal or "").splitlines())
         if arguments[-1].startswith("container-"):
-            lines += (
-                f" See its own lines: picluster logs {arguments[-1].removeprefix('container-').removesuffix('.service')}"
-            )
-        raise Failure(f"{failure}{f' Its journal ends: {lines}' if lines else ''}") from failure
+            lines += f" See its log: picluster logs {arguments[-1].removeprefix('container-').removesuffix('.service')}"
+        raise Failure(f"{failure}{f' Last journal lines: {lines}' if lines else ''}") from failure

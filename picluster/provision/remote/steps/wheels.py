@@ -42,7 +42,7 @@ class Wheel:
             raise Failure(f"{name} is not on the node ({error.strerror}); run this again") from error
         if hashlib.sha256(content).hexdigest() != digest:
             blob.unlink()
-            raise Failure(f"{name} was damaged on the node's disk, and was deleted; run this again")
+            raise Failure(f"{name} was damaged on the node's disk and has been deleted; run this again")
         try:
             self._archive = zipfile.ZipFile(io.BytesIO(content))
         except zipfile.BadZipFile as error:
@@ -107,7 +107,7 @@ class Wheel:
         path = PurePosixPath(member.filename)
         is_link = stat.S_ISLNK(member.external_attr >> 16)
         if path.is_absolute() or ".." in path.parts or "\\" in member.filename or is_link:
-            raise Failure(f"{self.name}: {member.filename} would leave the environment")
+            raise Failure(f"{self.name}: {member.filename} points outside the environment")
         if not path.parts[0].endswith(".data"):
             return site / path, False
         scheme = path.parts[1] if len(path.parts) > 2 else ""
