@@ -40,7 +40,7 @@ def describe_plan(plan: Plan, *, diff: bool = False, verbose: bool = False) -> l
     if changes := [change for node in plan.nodes for change in node.changes]:
         changed_nodes = sum(bool(node.changes) for node in plan.nodes)
         totals = f"{_format_count(len(changes), 'change')} on {changed_nodes} of {_format_count(len(plan.nodes), 'node')}"
-        lines.append(totals if verbose else f"{totals}: {', '.join(_list_subjects(changes))}; --diff shows the details")
+        lines.append(totals if verbose else f"{totals}: {', '.join(_list_subjects(changes))}; --diff shows more")
     if effects := _describe_consequences(plan):
         lines += ["You will notice:", *(f"  {effect}" for effect in effects)]
     return lines + [line for refusal in plan.refusals for line in (f"✗ {refusal.reason}", f"    {refusal.way}")]

@@ -30,12 +30,12 @@ def test_the_help_of_a_command_shows_its_own_options(command, capsys):
 @pytest.mark.parametrize(
     ("line", "error"),
     [
-        ("node", "which command? Choose from add, remove, replace"),
+        ("node", "a command is required; choose from add, remove, replace"),
         ("vpn ad phone", "there is no command 'ad'; choose from add, remove"),
         ("stop", "which service? Name one: picluster services stop NAME"),
         ("services rollback photos wiki", "unrecognized arguments: wiki"),
         ("services kept --restore a --delete b", "not allowed with argument --restore"),
-        ("up --wait soon", "argument --wait: cannot use the time 'soon'"),
+        ("up --wait soon", "argument --wait: invalid duration 'soon'"),
     ],
 )
 def test_a_wrong_line_is_explained(line, error, tmp_path, capsys):

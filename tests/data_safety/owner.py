@@ -82,7 +82,7 @@ class Owner:
                 self.oracle.give_up(app_of(service.name))
             if re.search(rf"\b{app_of(service.name)}x*\b.*(no|without a) trial", line):
                 self.oracle.tried[app_of(service.name)].add(tag_of(service))
-            if line.startswith(f"Take {service.name} (image) back") or f"starts as {service.name}. Its new image" in line:
+            if line.startswith(f"Take {service.name} (image) back") or f"restarted as {service.name}. Its new image" in line:
                 self.oracle.taken_back[app_of(service.name)].add(tag_of(service))
 
     # ── edits ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -225,7 +225,7 @@ class Owner:
             self.verbs.accept_version(service)
             home.live()
             if not home.runs_on(service.name) and not any(
-                re.match(rf"\s*{service.name}: it waits for a new", line) for line in said
+                re.match(rf"\s*{service.name}: it is waiting for a new", line) for line in said
             ):
                 raise Fault("no way on", f"{service.name} stays down")
 
@@ -238,7 +238,7 @@ class Owner:
                 self.oracle.agree_to_loss(app, self.oracle.last[app], "more lost than promised")
             if self._chosen and (found := re.match(r"\s*(\w+): it continues .*, which may be empty", line)):
                 self.oracle.give_up(app_of(found[1]))
-            if found := re.match(r"A disk of \w+ also has the volume (\w+?)v*\b", line):
+            if found := re.match(r"A disk on \w+ also holds the volume (\w+?)v*\b", line):
                 self.oracle.agree_to_loss(app_of(found[1]))
             if line.startswith("There are also backups of"):
                 for name in re.split(r", | and ", line.split(" of ")[1].partition(".")[0]):

@@ -36,4 +36,4 @@ def test_an_address_is_called_free_only_where_the_router_can_be_seen():
 def test_a_login_without_a_route_names_the_permission():
     failure = Route("pi1", "192.0.2.1", 22, "pi"), OSError(errno.EHOSTUNREACH, "No route to host"), SshTimeouts()
     assert describe_connect_failure(*failure, "macOS").endswith("Privacy & Security, Local Network")
-    assert describe_connect_failure(*failure, "Linux").endswith("port 22; check that it is switched on, and on this network")
+    assert describe_connect_failure(*failure, "Linux").endswith("port 22; check that it is powered on and on this network")

@@ -83,7 +83,7 @@ def test_updates_are_listed_counted_and_installed_and_no_package_is_removed(pi):
     }
     assert (waiting.held_back, waiting.reboot, waiting.stale_lists, pi.count.read_text()) == (("greedy",), "", "", "1\n")
     assert pi.ask("download").packages == waiting.packages
-    assert pi.ask("install") == PendingUpdates(held_back=("greedy",), reboot="a package asks for it")
+    assert pi.ask("install") == PendingUpdates(held_back=("greedy",), reboot="a package requires it")
     assert pi.count.read_text() == "0\n"
     assert not (pi.root / "var/lib/picluster/incoming").exists(), "`reset` would remove the new kernel"
 
@@ -171,7 +171,7 @@ def test_a_program_that_runs_with_a_replaced_library_needs_a_reboot(pi):
         (pi.root / "proc" / number).mkdir(parents=True)
         (pi.root / "proc" / number / "comm").write_text(name)
         (pi.root / "proc" / number / "maps").write_text(maps)
-    assert pi.ask("list").reboot == "old versions still run in systemd"
+    assert pi.ask("list").reboot == "outdated code is still running in systemd"
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ def test_nodes_that_are_alike_are_told_once() -> None:
         "pi4: nothing to do",
         "pi5: cannot be changed: its disk is too full",
         "pi1, pi2, pi3: note: apt is busy there",
-        "6 changes on 3 of 5 nodes: system; --diff shows each",
+        "6 changes on 3 of 5 nodes: system; --diff shows more",
         "You will notice:",
         "  pi1, pi2, pi3: a reboot is needed",
     ]
@@ -60,7 +60,7 @@ def test_what_all_nodes_get_is_named_once_and_what_people_will_notice_comes_last
     ssh = Change("ssh", "/etc/ssh/x.conf", "missing", (STEP,), meaning="log in with `picluster ssh NODE`")
     disk = Change("volumes", "disk A1", "is not ours", (STEP,), meaning="everything on it is erased")
     assert describe_plan(Plan((NodePlan("pi1", (NAME, ssh)), NodePlan("pi2", (disk, NAME, ssh))))) == [
-        "5 changes on 2 of 2 nodes: host name, ssh, disk A1; --diff shows each",
+        "5 changes on 2 of 2 nodes: host name, ssh, disk A1; --diff shows more",
         "You will notice:",
         "  log in with `picluster ssh pi1`",
         "  pi2: everything on it is erased (disk A1)",
@@ -75,7 +75,7 @@ def test_ten_apps_share_their_notices_and_details_are_shown_on_request() -> None
     notices = (*map(EMPTY_VOLUME_NOTICE.format, apps), "notes stops, and is removed")
     plan = Plan((NodePlan("pi1", changes, notes=(Detail("volumes reserve 3 GB"),)),), notices)
     assert describe_plan(plan) == [
-        "10 changes on 1 of 1 node: services; --diff shows each",
+        "10 changes on 1 of 1 node: services; --diff shows more",
         "You will notice:",
         f"  the new volumes {join_with_and(apps)} start empty",
         "  notes stops, and is removed",

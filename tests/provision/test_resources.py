@@ -137,7 +137,11 @@ def test_directories_links_and_what_should_not_be() -> None:
     assert reason(folder, Facts(files={folder.path: FileFact("", 0o755, "pi:pi")})) == "has mode 0755, not 0700"
     assert reason(folder, Facts(files={folder.path: FileFact("", 0o700, "pi:pi")})) == ""
     link = Link("agent", "/a", "/b")
-    assert [reason(link, Facts(links=links)) for links in ({}, {"/a": "/c"}, {"/a": "/b"})] == ["missing", "leads to /c", ""]
+    assert [reason(link, Facts(links=links)) for links in ({}, {"/a": "/c"}, {"/a": "/b"})] == [
+        "missing",
+        "points to /c",
+        "",
+    ]
     gone = AbsentFile("agent", "/etc/old")
     assert reason(gone, Facts()) == ""
     assert only(gone, with_file("/etc/old", "x\n")).steps[0].do == "remove"
@@ -254,7 +258,7 @@ def test_software_counts_once_it_is_whole_and_linked() -> None:
     new, old = (Software("agent", f"/opt/p-{digit}", "/opt/p", "p", MATERIAL.wheels) for digit in "21")
     assert reason(new, Facts()) == "missing"
     there = Facts(links={"/opt/p": "/opt/p-1"}, files={"/opt/p/bin/p": a_file("#!")})
-    assert reason(new, there) == "is another version"
+    assert reason(new, there) == "is a different version"
     assert reason(old, there) == ""
     assert reason(old, replace(there, files={})) == "is incomplete"
     change = only(new, there)
@@ -273,7 +277,7 @@ def installed(before: str, now: str) -> Change:
     ("before", "now", "told", "downgrade"),
     [
         ("0.1.0+src0a1b", "0.2.0+src2c3d", "0.1.0 → 0.2.0", False),
-        ("0.2.0+src0a1b", "0.2.0+src2c3d", "is another build of 0.2.0", False),
+        ("0.2.0+src0a1b", "0.2.0+src2c3d", "is a different build of 0.2.0", False),
         ("0.2.0+src0a1b", "0.1.0+src2c3d", "0.2.0 → 0.1.0: OLDER", True),
         ("0.10.0", "0.9.0", "0.10.0 → 0.9.0: OLDER", True),
         ("0.2", "0.2.0", "0.2 → 0.2.0", False),

@@ -102,7 +102,7 @@ def test_what_it_lived_by_at_last_counts_even_where_no_file_changes_now() -> Non
     wider = replace(SERVICE, restart_for=(UNIT_FILE, more))
     there = replace(settled, files={**settled.files, "/etc/more": a_file("more\n")})
     (change,) = changes(there, [UNIT_FILE, more, SETTINGS, wider])
-    assert (change.what, change.reason) == ("x", "runs with the old files")
+    assert (change.what, change.reason) == ("x", "is still using the old files")
 
 
 def test_a_change_that_is_taken_back_by_hand_is_not_believed() -> None:

@@ -91,7 +91,7 @@ def test_missing_ones_say_how_to_make_them(inventory: Path) -> None:
         open_secrets(inventory)
     made(inventory)
     open_secrets(inventory).controller_key_path.unlink()
-    with pytest.raises(PiclusterError, match="creates what is missing"):
+    with pytest.raises(PiclusterError, match="creates any missing secrets"):
         open_secrets(inventory)
 
 

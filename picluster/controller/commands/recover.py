@@ -96,7 +96,7 @@ def _find_inventory(named_path: Path | None) -> Path:
         if list_inventories():
             raise
         advice = "On a new computer, run: picluster recover --from PLACE-OF-THE-BACKUPS"
-        raise PiclusterError(f"there is no inventory here. {advice}") from error
+        raise PiclusterError(f"no inventory was found here. {advice}") from error
 
 
 def recover_cluster(inventory_path: Path, settings: RecoverySettings) -> int:

@@ -27,7 +27,7 @@ def judge_services(situation: EditSituation, successors: Mapping[Service, Servic
             )
             has_untried_image = has_untried_image and not (old.app and old.app == new.app)  # the app's next version is tried
             image_warning = (
-                ". Its new image is not tested first and must not be an earlier version" if has_untried_image else ""
+                ". Its new image gets no trial run and must not be an earlier version" if has_untried_image else ""
             )
             yield Notice(f"{old.name} will be stopped and restarted as {new.name}{image_warning}")
             if old.volumes and situation.asked.backup:

@@ -91,7 +91,7 @@ def judge_edit(situation: EditSituation) -> EditVerdict:
     stops = tuple(dict.fromkeys(finding.service for finding in findings if isinstance(finding, RequiredStop)))
     notices = [finding.text for finding in findings if isinstance(finding, Notice)]
     if running := [service.name for service in situation.installed_services if service.name in stops]:
-        notices.insert(0, f"{describe_stopped_services(running)} until all nodes have this edit, which is not tested first")
+        notices.insert(0, f"{describe_stopped_services(running)} until all nodes have this edit, which gets no trial run")
     nodes = {node for need in needs for node in need.nodes}
     nodes |= {
         node for service in situation.asked.services if service.name in stops for node in runners(situation.asked, service)

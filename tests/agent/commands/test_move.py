@@ -18,12 +18,12 @@ def typed(agent, to, *, no_wait=False):
 @pytest.mark.parametrize("no_wait", [False, True])
 def test_a_move_to_the_holder_has_nothing_to_do(served, capsys, no_wait):
     typed(served, "pi1", no_wait=no_wait)
-    assert (capsys.readouterr().out, served.bench.keeper.held) == ("web is on pi1 already\n", {"web"})
+    assert (capsys.readouterr().out, served.bench.keeper.held) == ("web is already on pi1\n", {"web"})
 
 
 def test_an_address_that_is_leaving_is_not_said_to_be_there(served, capsys):
     typed(served, "pi2", no_wait=True)
-    with pytest.raises(PiclusterError, match="web is leaving pi1"):
+    with pytest.raises(PiclusterError, match="web is currently moving off pi1"):
         typed(served, "pi1")
     assert capsys.readouterr().out == "web is moving to pi2\n"
 

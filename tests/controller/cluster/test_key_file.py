@@ -43,7 +43,7 @@ def test_a_step_out_of_turn_is_refused(step: str, keys: tuple[str, ...], mend: s
 
 
 def test_two_keys_without_a_remark_are_nobody_s_guess() -> None:
-    with pytest.raises(ProvisionError, match="no comment that shows which is new") as caught:
+    with pytest.raises(ProvisionError, match="no comment says which is new") as caught:
         read_rotation_stage(f"{OLD}\n{NEW}\n", "cluster.key")
     assert all(remark in str(caught.value) for remark in COMMENT_BY_STEP.values())
     assert OLD not in str(caught.value)

@@ -61,7 +61,7 @@ def test_all_three_steps_reach_everybody_before_the_next() -> None:
     assert prompts.keys() == {(bytes.fromhex(NEW),)}
     assert prompts.told == [
         "all nodes accept the new key",
-        "all nodes send with the new key",
+        "all nodes use the new key",
         "no node accepts the old key any more",
     ]
     assert all(one.files[KEY_FILE] == prompts.key for one in prompts.agents.machines.values())
@@ -93,7 +93,7 @@ def test_a_change_that_was_cut_goes_on_where_it_was(at: str, cut_before: str) ->
 def test_an_agent_that_does_not_take_the_key_stops_the_others_from_using_it() -> None:
     prompts = Prompts()
     prompts.agents.machines["pi3"].deaf = True
-    with pytest.raises(ProvisionError, match="pi3: its agent runs with different files"):
+    with pytest.raises(ProvisionError, match="pi3: its agent is running with different files"):
         prompts.run()
     assert prompts.keys() == {(bytes.fromhex(OLD),), (bytes.fromhex(OLD), bytes.fromhex(NEW))}
     assert read_rotation_stage(prompts.key.decode()) is RotationStage.ADDED
@@ -102,5 +102,5 @@ def test_an_agent_that_does_not_take_the_key_stops_the_others_from_using_it() ->
 def test_a_node_that_was_never_set_up_would_be_left_out() -> None:
     prompts = Prompts()
     prompts.agents.fresh("pi1")
-    with pytest.raises(ProvisionError, match="pi1: no agent was set up there"):
+    with pytest.raises(ProvisionError, match="pi1: no agent is installed"):
         prompts.run()

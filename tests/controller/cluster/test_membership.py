@@ -313,7 +313,7 @@ def test_an_agent_that_is_ahead_is_never_brought_an_older_file() -> None:
     prompts.agents.set_up("pi2", ahead)
     members = prompts.run()
     members.finish_interrupted_step()
-    assert "this copy is older" in members.missed["pi2"]
+    assert "this copy is out of date" in members.missed["pi2"]
     assert prompts.agents.epochs()["pi2"] == 7
 
 
@@ -323,7 +323,7 @@ def test_an_agent_that_does_not_take_it_is_said_to_and_why() -> None:
     members = prompts.run()
     members.finish_interrupted_step()
     members.add_node("pi4", {})
-    assert "runs with different files" in members.missed["pi3"]
+    assert "is running with different files" in members.missed["pi3"]
     by_hand = written("pi1", "pi2", "pi3", head='[quorum]\nvoters = ["pi1"]')
     prompts.text = by_hand
     other = prompts.run()

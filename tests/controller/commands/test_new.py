@@ -60,7 +60,7 @@ def test_what_is_said_needs_no_question(tmp_path: Path) -> None:
     path.with_suffix(".secrets").joinpath("hosts", "pi2").unlink()
     again = new(tmp_path, "home", "--nodes", "5", "--yes")
     assert again.returncode == 0, again.stderr
-    assert "home.toml exists, and was not changed" in again.stderr
+    assert "home.toml already exists and was not changed" in again.stderr
     assert (path.read_bytes(), secrets.read_cluster_key()) == (before, key)
     assert secrets.host_key_path("pi2").exists()
 
@@ -77,7 +77,7 @@ def test_a_dry_run_writes_nothing(tmp_path: Path) -> None:
     [
         (["home", "--nodes", "3"], "--yes"),
         (["home", "--node", "pi one", "--yes"], "pi one"),
-        (["../home", "--yes"], "cannot be a cluster's name"),
+        (["../home", "--yes"], "is not a valid cluster name"),
         (["home", "--voters", "pi9", "--yes"], "pi9"),
         (["home", "--time-zone", "Europe/Munich", "--yes"], 'Use "Europe/Berlin"'),
     ],
@@ -206,8 +206,8 @@ def test_what_is_found_on_the_network_is_proposed() -> None:
     ]
     assert (str(inventory.subnet), str(inventory.gateway)) == ("10.77.0.0/24", ROUTER)
     assert [str(floating.address) for floating in inventory.configuration.addresses] == ["10.77.0.252"]
-    assert f"left out: {PLACES[BOX]}, node pi1 of cluster office" in done.stderr
-    assert "10.77.0.252 is free (asked by ARP)" in done.stderr
+    assert f"skipped: {PLACES[BOX]}, node pi1 of cluster office" in done.stderr
+    assert "10.77.0.252 is free (checked by ARP)" in done.stderr
 
 
 def drain(terminal: int, shown: list[bytes]) -> None:

@@ -143,7 +143,7 @@ def test_files_that_are_none_are_named(house: NodeFiles, content: str) -> None:
     path.write_text(content)
     code, out, err = house.tune("--from", str(path))
     assert (code, out) == (2, "")
-    assert f"{path} is not a measurement of this version" in err
+    assert f"{path} was not written by this version" in err
 
 
 def test_measurements_of_another_cluster_and_of_nobody_are_refused(house: NodeFiles) -> None:

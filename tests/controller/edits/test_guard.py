@@ -10,8 +10,8 @@ from tests.controller.edits.house import App, House
 @pytest.mark.parametrize(
     ("step", "outcome"),
     [
-        ("hold", "The edit was not applied, and the data is where it was"),
-        ("copy", "The edit was not applied, and the data is where it was"),
+        ("hold", "The edit was not applied, and the data has not moved"),
+        ("copy", "The edit was not applied, and the data has not moved"),
         ("switch", "until picluster up has succeeded"),
         ("release", "until picluster up has succeeded"),
     ],

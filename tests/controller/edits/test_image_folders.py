@@ -37,7 +37,7 @@ def verdict_of(old, new, having=(), running="", off=""):
         "where it runs": (COMPOSE, {"having": ["pi1", "pi2"], "running": "pi2"}, "pi2"),
         "the only one": (COMPOSE, {"having": ["pi2"]}, "pi2"),
         "it is stopped": (COMPOSE, {"having": ["pi1", "pi2"]}, "picluster services start wiki"),
-        "a Pi is off": (COMPOSE, {"having": ["pi1"], "off": "pi2"}, "when they all answer"),
+        "a Pi is off": (COMPOSE, {"having": ["pi1"], "off": "pi2"}, "when all nodes are reachable"),
         "a new volume begins elsewhere": (
             "services: {web: {image: 'example/web:1', read_only: true}}",
             {"having": ["pi2"]},
@@ -58,4 +58,4 @@ def test_a_later_mount_of_that_path_is_no_renamed_folder(tmp_path):
     verdict = verdict_of(
         old, installed(tmp_path, COMPOSE.replace("./library:/data", "./library:/data, ./site:/www"), "/www")
     )
-    assert (verdict.refusals, verdict.notices) == ((), ("wiki-web takes its files in /www along",))
+    assert (verdict.refusals, verdict.notices) == ((), ("the files in /www move with wiki-web",))

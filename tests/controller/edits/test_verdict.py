@@ -181,7 +181,7 @@ def test_a_container_does_not_get_an_empty_folder_for_its_data(house_with):
 def test_a_removed_volume_stays_and_comes_back(house_with, app, place):
     house = house_with(app)
     notices = applied(house, is_removed=True)
-    assert "app stops, and is removed" in notices
+    assert "app will be stopped and removed" in notices
     assert f"Its data stays in {place}" in notices
     refused(house, RefusalCode.DATA_ELSEWHERE, is_removed=False, nodes=("pi3",))
     applied(house, is_removed=False, path="/srv/elsewhere", keep="every write", nodes=("pi1", "pi3"))
@@ -203,14 +203,14 @@ def test_changes_of_backups_are_announced(house_with):
     assert "fewer months" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1')
     assert "backups of journal end" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1\nwithout = ["journal"]')
     applied(house, more='[backup]\nto = "pi2"\nalso = "/mnt/usb"')
-    assert "/mnt/usb gets no more backups" in applied(house, more='[backup]\nto = "pi2"')
-    assert "backups end" in applied(house, more="")
+    assert "/mnt/usb no longer receives backups" in applied(house, more='[backup]\nto = "pi2"')
+    assert "backups stop" in applied(house, more="")
 
 
 def test_a_failed_copy_is_undone(house_with):
     house = house_with()
     house.cut = ("pi2", "copy")
-    with pytest.raises(ProvisionError, match="the data is where it was"):
+    with pytest.raises(ProvisionError, match="the data has not moved"):
         house.edit(volume="files")
     assert (house.runs_on, holdings.has_files(house.pis["pi1"].at("/srv/files"))) == ("pi1", False)
 
@@ -245,7 +245,7 @@ def test_a_refusal_changes_no_file_and_is_shown_with_its_way(house_with, tmp_pat
     before = everything(tmp_path)
     plan = house.edit(nodes=("pi2",))
     assert everything(tmp_path) == before
-    assert describe_plan(plan)[-2] == "✗ the data of data is in /srv/data on pi1, and would stay behind"
+    assert describe_plan(plan)[-2] == "✗ the data of data is in /srv/data on pi1 and would be left behind"
     [refusal] = json.loads(json.dumps(plan.as_json()))["refusals"]
     assert (refusal["code"], refusal["subject"], f"    {refusal['way']}") == (
         "data-elsewhere",
@@ -267,7 +267,7 @@ def test_commands_that_only_send_the_inventory_leave_such_edits_to_up():
     with agents.pool() as pool:
         files = PushedFiles(parsed(edited), edited.encode(), KEY)
         outcomes = ConfigPusher(pool, "me", agents.pause, patience_s=0.0).push_files(files, files.inventory.nodes, "")
-    assert all("Apply that first: picluster up" in str(outcome.failure) for outcome in outcomes.values())
+    assert all("Apply them first: picluster up" in str(outcome.failure) for outcome in outcomes.values())
     assert not find_service_needing_up(parsed(App().text), parsed(App(nodes=("pi1", "pi2", "pi3"), size_mb=500).text))
 
 
@@ -284,7 +284,7 @@ def test_a_command_that_has_failed_on_all_its_nodes_is_not_proposed_as_it_is():
 def test_a_size_that_an_earlier_version_could_not_apply_is_explained(house_with):
     house = house_with()
     os.truncate(house.pis["pi1"].at(f"{PLACE}/data.btrfs"), 500_000_000)
-    assert "cannot shrink. Write size_mb = 500" in applied(house)
+    assert "cannot shrink. Set size_mb = 500" in applied(house)
     assert applied(house, size_mb=500) == ""
     assert "is copied to the new volume" in applied(house, size_mb=300)
 

@@ -73,7 +73,7 @@ def world(tmp_path, monkeypatch):
 def test_whoever_is_to_answer_is_ready_before_the_other_lets_go(world):
     report = world.begin().take_from_node(world.inventory.node("pi1"))
     assert world.steps == ["check", "try", "keep", "inventory to pi2 pi3", "up"]
-    assert report.updates[0].startswith(f"✓ {OLD} floats")
+    assert report.updates[0].startswith(f"✓ {OLD} now floats")
     world.steps.clear()
     world.login_address = OLD
     world.begin().give_back(world.inventory.configuration.find_address("house"))
@@ -108,4 +108,4 @@ def test_reset_and_export_give_no_address_back_from_an_outdated_copy(world):
 def test_a_port_that_has_fallen_silent_is_no_success(world):
     world.answers_after = False
     report = world.begin().take_from_node(world.inventory.node("pi1"))
-    assert (report.updates, report.troubles) == ((), (f"port 22 of {OLD} does not answer this machine",))
+    assert (report.updates, report.troubles) == ((), (f"port 22 of {OLD} is not reachable from this machine",))

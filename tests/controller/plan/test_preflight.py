@@ -20,12 +20,12 @@ SERIAL = replace(CLUSTER, nodes=tuple(replace(one, serial="10000000abcdef01") fo
         ({"system": "fedora"}, "it runs fedora. Install Raspberry Pi OS, Debian or Ubuntu"),
         ({"system": ""}, "an unknown system"),
         ({"python": "3.9.2"}, "its Python is 3.9.2, but picluster needs 3.11 or newer"),
-        ({"python": ""}, "it has no python3"),
+        ({"python": ""}, "python3 is missing"),
         ({"read_only": True}, "its root file system is read-only. Check dmesg"),
         ({"free_bytes": 3_000_000}, "its disk is too full: 3 MB are free, but up to 72 MB are needed"),
         ({"agent": AgentFact("1", "pi1", "office", 3, "")}, "it belongs to the cluster office"),
         ({"agent": AgentFact("1", "pi2", "home", 3, "")}, "it runs as pi2, not as pi1"),
-        ({"agent": AgentFact("1", "pi1", "home", 4, "")}, "it runs with epoch 4 of the inventory, but this one has epoch 3"),
+        ({"agent": AgentFact("1", "pi1", "home", 4, "")}, "its inventory is at epoch 4, but this one is at epoch 3"),
     ],
 )
 def test_an_obstacle_says_what_to_do(different: dict[str, Any], told: str) -> None:
@@ -69,7 +69,7 @@ def test_what_can_be_mended_or_waited_for_is_no_obstacle() -> None:
     [
         ({"clock_s": NOW_S + 7_200}, "but this machine's clock is 2 hours behind: set it"),
         ({"cloud_init": "running"}, "cloud-init is still running"),
-        ({"cloud_init": "error"}, "cloud-init failed there"),
+        ({"cloud_init": "error"}, "cloud-init failed and will not retry"),
         ({"reboot_required": True}, "needs a reboot"),
     ],
 )

@@ -90,12 +90,12 @@ def test_where_it_does_not_come_back_the_others_keep_the_old_file(stage):
     report = stage.change("broken")
     assert stage.texts() == ["first", "broken", "first"]
     assert [one.text for one in report.nodes] == [
-        "left as it was: pi2 did not recover",
+        "left unchanged: pi2 did not recover",
         "names is not healthy after its restart: unhealthy on pi2: no answer. See picluster services logs names",
-        "left as it was: pi2 did not recover",
+        "left unchanged: pi2 did not recover",
     ]
     again = stage.change("broken")
     assert stage.texts() == ["first", "broken", "first"], "another run breaks no more"
-    assert again.nodes[0].text.startswith("left as it was: names with its new files: unhealthy on pi2: no answer")
+    assert again.nodes[0].text.startswith("left unchanged: names with its new files: unhealthy on pi2: no answer")
     assert states(stage.change("third")) == [State.CHANGED] * 3
     assert stage.texts() == ["third"] * 3

@@ -100,8 +100,8 @@ def test_with_the_first_that_is_not_well_it_ends_and_the_others_keep_what_they_h
     report = stage.upgrade()
     assert states(report) == [State.FAILED] * 3
     assert stage.new() == ["pi2"], "not even the files"
-    assert "does not reach a majority" in report.nodes[1].text
-    assert report.nodes[2].text == "left as it was: pi2 did not recover"
+    assert "cannot reach a majority" in report.nodes[1].text
+    assert report.nodes[2].text == "left unchanged: pi2 did not recover"
 
 
 def test_the_next_run_does_not_go_past_it(stage: Upgraded) -> None:
@@ -109,7 +109,7 @@ def test_the_next_run_does_not_go_past_it(stage: Upgraded) -> None:
     stage.upgrade()
     again = stage.upgrade()
     assert stage.new() == ["pi2"]
-    assert again.nodes[0].text == "left as it was: pi2 has the new software and is unhealthy; see picluster logs pi2"
+    assert again.nodes[0].text == "left unchanged: pi2 has the new software and is unhealthy; see picluster logs pi2"
 
 
 def test_and_when_it_is_well_the_next_run_goes_on(stage: Upgraded) -> None:

@@ -83,7 +83,7 @@ def said(left):
 def test_a_minority_with_a_current_copy_goes_on_alone():
     left = found(pi2=COPY)
     assert outcome(left) == (DataOrigin.CURRENT, "pi2", 0, ("pi2",))
-    assert re.search(r"diary: it continues with the copy on pi2 of 2027-\S+ \S+ \(2 h ago\)", said(left))
+    assert re.search(r"diary: it continues with the copy on pi2 from 2027-\S+ \S+ \(2 h ago\)", said(left))
     assert "at most" not in said(left), "it may have been off while the others ran"
     steps = "\n".join(describe_steps_after_recovery(left, ("pi2",)))
     assert "picluster node add pi1 --voter" in steps
@@ -106,7 +106,7 @@ def test_one_dead_pi_of_three_needs_no_recovery():
 def test_the_newer_of_older_copy_and_backup_is_taken(backup_age_s, source):
     left = found(record=ONLY_PI1, backups=[backup(backup_age_s)] if backup_age_s else [], pi2=COPY, pi3=None)
     assert outcome(left)[:3] == (source, "pi2", 1)
-    assert "copy on pi2 of 2027" in said(left)
+    assert "copy on pi2 from 2027" in said(left)
     assert said(left).count(" ago") == (2 if backup_age_s else 1)
 
 

@@ -93,7 +93,7 @@ def test_a_dry_run_looks_at_the_nodes_and_leaves_no_file(path, tmp_path_factory,
         monkeypatch.setattr(lost_controller, "asked_line", lambda: line_of(path))
         monkeypatch.chdir(desk)
         for dry_run in (True, False):
-            with pytest.raises(PiclusterError, match="pi3 may be alive"):
+            with pytest.raises(PiclusterError, match="pi3 may still be running"):
                 recover.run(recover.RecoverOptions(source=str(disk), dry_run=dry_run))
             assert (files_in(desk) == {}) is dry_run
 

@@ -97,9 +97,9 @@ OLD, ASKED = backup(9_000, "3-1", "a"), DataOrigin.UNDECIDED
     "backups, source, key, told",
     {
         "a later position, by a clock that is behind": ([backup(61, "3-9")], BACKUP, "1", "not the copy on pi2 of"),
-        "the same position": ([backup(1, "3-8")], OLDER_COPY, None, "not the backup of"),
+        "the same position": ([backup(1, "3-8")], OLDER_COPY, None, "not used: the backup from"),
         "of 0.4.0, a second newer": ([backup(59)], BACKUP, "1", "(59 s ago, 11111111)"),
-        "of 0.4.0, as old": ([backup(60)], OLDER_COPY, None, "not the backup of"),
+        "of 0.4.0, as old": ([backup(60)], OLDER_COPY, None, "not used: the backup from"),
         "of 0.4.0, by a wrong date": ([backup(1, wrong_date=True)], ASKED, None, "--use diary=pi2"),
         "much smaller": ([backup(5, "3-9", smaller=True), OLD], BACKUP, "1", "picluster restore diary --id aaaaaaaa"),
         "incomplete": ([backup(5, "3-9", incomplete=True), OLD], ASKED, None, "--use diary=aaaaaaaa"),
@@ -111,8 +111,8 @@ OLD, ASKED = backup(9_000, "3-1", "a"), DataOrigin.UNDECIDED
             None,
             "after an empty start",
         ),
-        "of other data, long ago": ([backup(9_000, "9-1", identity="other")], OLDER_COPY, None, "not the backup of"),
-        "not seen": ("the NAS is off", ASKED, None, "it waits, since the NAS is off"),
+        "of other data, long ago": ([backup(9_000, "9-1", identity="other")], OLDER_COPY, None, "not used: the backup from"),
+        "not seen": ("the NAS is off", ASKED, None, "it is waiting because the NAS is off"),
     },
 )
 def test_backups_against_an_older_copy_of_a_minute_ago(backups, source, key, told):
@@ -126,7 +126,7 @@ def test_backups_against_an_older_copy_of_a_minute_ago(backups, source, key, tol
 
 def test_a_choice_that_is_none_is_refused():
     left = found(record=ONLY_PI1, backups="the NAS is off", pi2=RECENT, pi3=None)
-    with pytest.raises(PiclusterError, match=r"pi3 is not a choice for diary\. There are: pi2"):
+    with pytest.raises(PiclusterError, match=r"pi3 is not a valid choice for diary\. Choose from: pi2"):
         decide_recovery(replace(left, choices={"diary": "pi3"}))
 
 
@@ -246,7 +246,7 @@ def test_several_services_or_places(text, copies, rescues):
             [
                 "Only pi3 answers.",
                 "pi1 and pi2 will be dropped, and pi3 will vote alone.",
-                "  diary: it waits for a new pi1 or pi2, since no other node can have its data",
+                "  diary: it is waiting for a new pi1 or pi2 because no other node can hold its data",
                 "Are pi1 and pi2 permanently off?",
             ],
         ),
@@ -255,7 +255,7 @@ def test_several_services_or_places(text, copies, rescues):
             {"pi1": NEW_CARD, "pi2": NEW_CARD, "pi3": None},
             [
                 "New cards are in pi1 and pi2, which will be set up.",
-                "  diary: it waits until pi1 is set up and can list the backups. You are asked again then.",
+                "  diary: it waits until pi1 is set up and can list the backups. You will then be asked again.",
                 "Continue?",
             ],
         ),

@@ -121,11 +121,11 @@ def move_in(stage, device):
     device.watch_dns_server(read_keys(stage)["apps"]["dns"]["address"])
     with device.living_through("the move", added_s=HANDOVER_S):
         report = type_command(stage, "up")
-    assert f"✓ {OLD_ADDRESS} floats" in report
+    assert f"✓ {OLD_ADDRESS} now floats" in report
     assert "Or replace it" not in report
     assert [
         text
-        for text in ("pi1: password login ends", "raspberrypi.local stops")
+        for text in ("pi1: password login will be disabled", "raspberrypi.local will no longer")
         if text not in report.rpartition("migrated")[2]
     ] == []
     assert f"{OLD_ADDRESS}/24" not in list_own_addresses(stage)

@@ -109,11 +109,11 @@ def test_a_service_waits_for_its_folder_until_the_owner_gives_that_up(stage):
         stage.world.plug("pi1")
         stage.world.wait_for_ssh("pi1")
         said = owner.asks("up --yes", 1)
-        assert "diary waits on pi1, since /srv/diary lacks its data" in said
+        assert "diary waits on pi1 because its data is missing from /srv/diary" in said
         assert "its data is not in its folder" in owner.asks("services", 1)
         starts = stage.pi("pi1").run("journalctl", "--unit=diary", "--grep=does not start", "--quiet").splitlines()
         assert 0 < len(starts) < 20, "a refusal is not tried again at once"
-        assert "its data has no copy or backup left" in owner.types("recover", 1)
+        assert "no copy or backup of its data is left" in owner.types("recover", 1)
         owner.types("recover --use diary=empty")
         stage.pi("pi1").run("sh", "-c", "echo anew >/srv/diary/note")
         owner.until_served(diary="anew")

@@ -120,7 +120,7 @@ def test_the_manual_takes_postgresql_to_its_next_major_version_and_back(stage):
         type_line(stage, stop)
         type_line(stage, dump)
         compose.write_text(PAPERS.replace("postgres:15", "postgres:17").replace("db15", "db17"))
-        assert 'To start empty, write { "db17" = "" }' in " ".join(owner.asks("up --yes", 2).split())
+        assert 'To start empty, use { "db17" = "" }' in " ".join(owner.asks("up --yes", 2).split())
         inventory.write_text(f'{before}folders = {{ db17 = "" }}\n')
         assert "papers-db starts with an empty" in " ".join(type_line(stage, f"{update} --yes").split())
         type_line(stage, load)

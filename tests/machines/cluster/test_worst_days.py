@@ -147,15 +147,15 @@ def two_pis_die(owner):
     owner.writes("diary", "february", "pi1", "pi3")
     world.cut("pi1")
     owner.stage.pi("pi2").run("systemctl", "stop", "ssh.socket", "ssh", check=False)
-    assert "pi2 is still up: pi3 gets its heartbeats" in owner.asks("recover --yes", 2)
+    assert "pi2 is still up: pi3 can hear its heartbeats" in owner.asks("recover --yes", 2)
     world.cut("pi2")
     owner.until_status_names("recover")
     before = inventory.read_text()
     said = owner.asks("recover --dry-run", 0)
-    assert "diary: it continues with the copy on pi3 of" in said
+    assert "diary: it continues with the copy on pi3 from" in said
     assert "album: it is restored on pi3 from the backup of" in said
     assert inventory.read_text() == before
-    assert "✓ pi3 serves alone" in owner.types("recover")
+    assert "✓ pi3 is serving alone" in owner.types("recover")
     assert (owner.note("diary"), owner.note("album")) == ("february", "photos")
     owner.writes("diary", "march")
     assert "There is nothing to recover" in owner.types("recover")
@@ -203,12 +203,14 @@ def the_newest_copy_dies(owner):
     world.wait_for_ssh("pi1")
     owner.until_status_names("recover")
     said = owner.types("recover")
-    assert re.search(r"diary: it continues with the older copy on pi1 of .* ago.*\s+not the backup of .* ago", said)
+    assert re.search(
+        r"diary: it continues with the older copy on pi1 from .* ago.*\s+not used: the backup from .* ago", said
+    )
     owner.until_served(diary="april", album="photos")
 
     assert "picluster node replace pi3" in owner.read
     with owner.stage.begun("node", "replace", "pi3", "--yes", "--wait", "5m") as replacing:
-        assert owner.stage.says(replacing, "Put the new card into pi3")
+        assert owner.stage.says(replacing, "Insert the new card into pi3")
         world.flash("pi3", card_of(owner.stage, "pi3"))
         world.plug("pi3")
         said = replacing.communicate(timeout=LONG_S)[0]
@@ -236,7 +238,7 @@ def everything_is_lost(owner, sheet, images):
     shutil.rmtree(f"{owner.stage.environment['XDG_CACHE_HOME']}/picluster/containers")
     images.blobs.clear()
     images.add("1", "second")
-    assert "No Pi answers" in from_paper(owner, sheet, f"sftp:pi@{owner.world.address(NAS)}:/home/pi/backup", 1)
+    assert "No Pis are responding" in from_paper(owner, sheet, f"sftp:pi@{owner.world.address(NAS)}:/home/pi/backup", 1)
     for name in PIS:
         owner.flashes(name)
     assert "album cannot run: its image is not available" in owner.types("recover", 1)

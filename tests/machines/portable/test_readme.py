@@ -99,9 +99,9 @@ def check_looking(stage, app, server):
     text = inventory.read_text()
     inventory.write_text(text.replace("sudo_password = false", "sudo_password = true") + '[backup]\nto = "pi3"\n')
     assert "sudo asks pi for a password again" in type_line(stage, "up", "--yes", answers=[(PROMPT, PASSWORD)])
-    assert type_line(stage, "backup", answers=[(PROMPT, PASSWORD)]).count("Password of") == 1
+    assert type_line(stage, "backup", answers=[(PROMPT, PASSWORD)]).count("Password for") == 1
     said = type_line(stage, "notify", "add", f"--server={server}", "--yes", answers=[(PROMPT, PASSWORD)])
-    assert (said.count("Password of"), "has accepted the test" in said) == (1, True), "it logs in twice"
+    assert (said.count("Password for"), "has accepted the test" in said) == (1, True), "it logs in twice"
     for line in ("sudo -n true", f"sudo -n {INSPECT} edit", f"sudo -n {INSPECT} backup --here --json"):
         assert "│ refused" in type_line(stage, "run", "--limit", "pi1", "--", f"{line} || echo refused")
     type_line(stage, "doctor", "--report", answers=[(YES, "y")], codes=(0, 1, 2))

@@ -105,7 +105,7 @@ def pc(wine, tmp_path):
 def test_every_verb_has_a_help(pc):
     check_helps(pc)
     assert "run it in WSL" in pc.picluster("demo", code=2)
-    assert "this option is for a node" in pc.picluster("status", "--run-dir", "run", code=2)
+    assert "this option works only on a node" in pc.picluster("status", "--run-dir", "run", code=2)
 
 
 def test_the_manual_and_the_recipes_are_found_without_links(pc):

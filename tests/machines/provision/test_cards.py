@@ -117,7 +117,7 @@ def test_cards_are_taken_in_as_they_appear_and_a_strange_one_is_not(stage: Flash
     stage.flashed.insert("pi2", strange)
     stage.begin("pi2")
     said = stage.picluster("up", "--yes", "--wheels", str(wheels), code=1).text
-    assert "the host key is not the known one of pi2" in said
+    assert "the host key of pi2 has changed" in said
 
 
 @flashed(1, emulated=True)

@@ -48,7 +48,7 @@ def test_whoever_has_the_copy_is_controller_too_and_is_told_of_the_other_one_at_
             assert stage.says(first, "pi1: .*unattended-upgr"), "it waits for dpkg's lock, and has the node to itself"
             with stage.elsewhere(second, BEN):
                 said = stage.picluster("up", "--yes", "--limit", "pi1", code=2).text
-        assert re.search(rf"pi1 .*{ANNA}@\S+ has been running here since \d\d:\d\d:\d\d; wait until it ends", said), said
+        assert re.search(rf"pi1 .*{ANNA}@\S+ has been running here since \d\d:\d\d:\d\d; wait for it to finish", said), said
         assert stage.ended(first) == 0
     with stage.elsewhere(second, BEN):
         assert stage.picluster("up", "--yes").text.count("nothing to do") >= 3
@@ -62,9 +62,9 @@ def test_a_copy_that_has_become_old_changes_nothing(stage: FreshStage) -> None:
     files = {name: stage.pi(name).run("cat", "/etc/picluster/cluster.toml") for name in ("pi1", "pi2")}
     with stage.elsewhere(second, BEN):
         said = stage.picluster("up", "--yes", "--limit", "pi1,pi2", code=2).text
-        assert said.count("failed: it runs with epoch 2 of the inventory, but this one has epoch 1") == 2
+        assert said.count("failed: its inventory is at epoch 2, but this one is at epoch 1") == 2
         said = stage.picluster("node", "remove", "pi2", "--yes", code=2).text
-        assert "this copy is older; use the newest one" in said
+        assert "this copy is out of date; use the newest one" in said
     assert files == {name: stage.pi(name).run("cat", "/etc/picluster/cluster.toml") for name in ("pi1", "pi2")}
 
 
@@ -107,7 +107,7 @@ def test_another_login_key_takes_the_place_of_one_that_others_may_have(stage: Fr
     old, old_public = stage.desk / "old", (secrets / "controller.pub").read_text().split()[1]
     (secrets / "controller").rename(old)
     (secrets / "controller.pub").unlink()
-    assert "home.secrets/  2 new files with keys" in stage.picluster("new", "home").text
+    assert "home.secrets/  2 new key files" in stage.picluster("new", "home").text
     with agent_with(stage, old):
         stage.picluster("up", "home", "--yes")
         stage.picluster("run", "-i", "home", "--", rf"sed -i '\|{old_public}|d' ~/.ssh/authorized_keys")

@@ -69,7 +69,7 @@ class Owner:
         for _ in range(4):
             self.pi.let_pass(5)
             said = self.type("up", "--yes", code=None)
-            if not re.search(r"(nothing was received for|sends nothing for|within) \d+ s", said):
+            if not re.search(r"(nothing was received for|sent nothing for|within) \d+ s", said):
                 break
         assert "the address web is held by pi1" in said
         assert "✗" not in said

@@ -74,7 +74,7 @@ def epochs(stage: FreshStage, *names: str) -> list[str]:
 def test_a_fourth_node_comes_and_a_third_goes_and_all_have_another_key(stage: FreshStage) -> None:
     words = ("node", "add", "pi4", "--address", stage.world.address("pi4"), "--voter", "--yes")
     said = stage.picluster(*words, answers=[(YES, "y"), (PROMPT, PASSWORD)]).text
-    assert said.count("Password of") == 1, "whatever is done there"
+    assert said.count("Password for") == 1, "whatever is done there"
     assert epochs(stage, *stage.names) == ["2"] * 4
     before = Keyring.parse(stage.pi("pi1").run("cat", KEY))
     meanwhile(stage, "key", "rotate", "--yes")
@@ -136,8 +136,8 @@ def test_any_box_joins_two_pis_as_their_witness_and_its_vote_counts(stage: Fresh
     """With a login and a password of its own; so far the gateway broke the tie."""
     assert "two_node" in (stage.desk / "home.toml").read_text()
     words = ("node", "add", "nas", "--witness", "--user", "admin", "--address", stage.world.address("pi3"), "--yes")
-    said = stage.picluster(*words, answers=[(YES, "y"), (r"Password of admin\b.*: $", OTHER)]).text
-    assert said.count("Password of") == 1
+    said = stage.picluster(*words, answers=[(YES, "y"), (r"Password for admin\b.*: $", OTHER)]).text
+    assert said.count("Password for") == 1
     inventory = load((stage.desk / "home.toml").read_text(), "home.toml")
     nas = inventory.node("nas")
     assert nas is not None
@@ -146,7 +146,7 @@ def test_any_box_joins_two_pis_as_their_witness_and_its_vote_counts(stage: Fresh
     # The tie breaker goes in a step of its own, before the third voter comes.
     assert epochs(stage, *stage.names) == ["3"] * 3
     assert stage.pi("pi3").run("hostname") == "debian", "somebody else's box keeps its name"
-    assert "nothing to do" in stage.picluster("up", "--yes", answers=[(r"Password of admin\b.*: $", OTHER)]).text
+    assert "nothing to do" in stage.picluster("up", "--yes", answers=[(r"Password for admin\b.*: $", OTHER)]).text
     before = holding(stage)
     stage.world.cut(before)
     stage.until(lambda: holder(stage) not in {"", before}, "the other one takes over, with the vote of the witness")
@@ -168,7 +168,7 @@ def test_standby_active_and_move_reach_a_node_from_the_controller(stage: FreshSt
     stage.until(lambda: holder(stage) == second, "what moved away stays where it is")
     assert f"web released for {first}" in stage.picluster("move", "web", "--to", first, "-i", "home").text
     stage.until(lambda: holder(stage) == first, "it has it again")
-    assert f"web is on {first} already" in stage.picluster("move", "web", "--to", first, "-i", "home").text
+    assert f"web is already on {first}" in stage.picluster("move", "web", "--to", first, "-i", "home").text
     assert "there is no node pi9" in stage.picluster("standby", "pi9", code=2).text
     assert "pi9" in stage.picluster("move", "web", "--to", "pi9", "-i", "home", code=2).text
     assert "there is no floating address www" in stage.picluster("move", "www", "--to", second, "-i", "home", code=2).text
@@ -183,7 +183,7 @@ def versions(stage: FreshStage) -> dict[str, str]:
 def test_an_upgrade_ends_with_the_first_node_that_does_not_stand_it_and_goes_on_when_it_is_mended(stage: FreshStage) -> None:
     first = versions(stage)
     newer(stage, "broken", broken=True)
-    assert "left as it was" in meanwhile(stage, "upgrade", "--yes", code=2)
+    assert "left unchanged" in meanwhile(stage, "upgrade", "--yes", code=2)
     kept = [name for name, version in versions(stage).items() if version == first[name]]
     assert len(kept) == 2, "one node alone has the bad version"
     newer(stage, "mended")

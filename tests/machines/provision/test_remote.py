@@ -146,7 +146,7 @@ def test_whoever_has_dpkgs_lock_is_named_and_waited_for(stage: FreshStage) -> No
             waits = said.answer()
             assert waits["kind"] == "wait"
             assert waits["text"].startswith("unattended-upgr (process ")
-            assert facts(stage)["package_lock"] == waits["text"].replace(" has dpkg's lock", "")
+            assert facts(stage)["package_lock"] == waits["text"].replace(" holds dpkg's lock", "")
         told = said.answers()
     assert told[-1] == {"kind": "done", "step": 0, "changed": True}
 

@@ -55,7 +55,7 @@ def test_from_fresh_cards_to_an_address_that_answers_and_back(stage: FreshStage)
     said = stage.picluster(
         "new", "home", answers=[*[(r"\]: $", "")] * 3, (r"\]: $", f"web={WEB}"), *[(r"\]: $", "")] * 2]
     ).text
-    assert "The Pis: a number, such as 3, or their names; with an address: pi1=192.168.1.21 [pi1 pi2 pi3]" in said
+    assert "The Pis: a number, such as 3, or their names, optionally as in pi1=192.168.1.21 [pi1 pi2 pi3]" in said
     assert (stage.desk / "home.toml").read_text().count("\nmac = ") == 3
     assert "Your router, such as 192.168.1.1 [10.77.0.1]" in said
     before = stage.snapshots()
@@ -129,7 +129,7 @@ def test_a_card_that_was_flashed_again_is_refused_until_it_is_said_that_it_was(s
     stage.world.flash("pi2", Card(lets_in=card_of(stage, "pi2").lets_in, sudo_asks=False))
     stage.world.boot_all()
     said = stage.picluster("up", "--yes", code=1).text
-    assert "the host key is not the known one of pi2" in said
+    assert "the host key of pi2 has changed" in said
     assert "nothing to do" in said, "the others are done"
     [command] = re.findall(r"^\s*picluster (forget-host pi2)\s*$", said, re.MULTILINE)[:1]
     stage.picluster(*command.split())

@@ -112,7 +112,7 @@ def test_packages_whose_lock_is_taken_and_packages_that_were_left_half_way(stage
     broken.run("rm", "/run/lab-fragile-fails")
     with stage.begun("up", "--yes") as process:
         with stage.package_lock("pi1"):
-            assert stage.says(process, r"pi1: .*has dpkg's lock"), "it does not say what it waits for"
+            assert stage.says(process, r"pi1: .*holds dpkg's lock"), "it does not say what it waits for"
         assert stage.ended(process) == 0
     assert all(stage.pi(name).run("cat", "/usr/share/lab-hello") == "hello" for name in stage.names)
     assert broken.run("dpkg", "--audit") == ""
@@ -142,7 +142,7 @@ def test_apt_is_cut_half_way_and_mended_by_the_next_run(stage: FreshStage) -> No
 def test_passwords_that_are_wrong_or_that_nobody_is_there_to_type(stage: FreshStage) -> None:
     new(stage)
     said = stage.picluster("up", "--yes", answers=[(YES, "n")], code=2).text
-    assert "no user confirmed" in said
+    assert "you have not confirmed" in said
     said = stage.picluster("up", "--yes", answers=[(YES, "y"), *[(PROMPT, "wrong")] * 5], code=2).text
     assert "Traceback" not in said
     assert stage.pi("pi1").run("hostname") == "raspberrypi"
@@ -184,7 +184,7 @@ def test_two_controllers_at_once(stage: FreshStage) -> None:
     prepared(stage)
     wish(stage, "lab-hello")
     with stage.package_lock("pi1"), stage.begun("up", "--yes") as first:
-        assert stage.says(first, r"pi1: .*has dpkg's lock")
+        assert stage.says(first, r"pi1: .*holds dpkg's lock")
         said = stage.picluster("up", "--yes", code=2).text
         assert re.search(r"somebody@\S+ \(picluster up\) has been running here since \d\d:\d\d", said), said
         # Another machine knows nothing of this one's lock: the node itself refuses.

@@ -27,10 +27,10 @@ def test_each_pi_is_set_up_as_it_appears(stage: FreshStage) -> None:
     stage.world.cut("pi3")
     with stage.begun("up", "--wait", "2m", "--yes") as up:
         assert stage.says(up, "^pi2: waiting for it: cloud-init is still running there")
-        assert stage.says(up, "^pi3: waiting for it: found no address for pi3.local")
-        assert stage.says(up, "^pi1: waiting until its agent has joined")
+        assert stage.says(up, "^pi3: waiting for it: cannot resolve pi3.local")
+        assert stage.says(up, "^pi1: waiting for its agent to join")
         stage.pi("pi2").run("sh", "-c", FIRST_BOOT_ENDS)
-        assert stage.says(up, "^pi2: waiting until its agent has joined")
+        assert stage.says(up, "^pi2: waiting for its agent to join")
         stage.world.plug("pi3")
         assert up.stdout is not None
         said = up.stdout.read()

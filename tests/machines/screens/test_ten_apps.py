@@ -111,7 +111,7 @@ def live_without_a_pi(owner, registry):
     owner.chapter = "pulled-cable"
     for verb in ("ps", "status", "doctor"):
         assert "--balance" not in " ".join(owner.types(verb, code=None, shows=["pi1", "power"]))
-    owner.types("up", code=1, shows=["✗ pi1", "switched on"])
+    owner.types("up", code=1, shows=["✗ pi1", "powered on"])
     owner.chapter = "restore-with-a-pi-off"
     owner.types(f"restore {moved[0]}", shows=[f"✓ {moved[0]}"])
     owner.chapter = "update-with-a-pi-off"

@@ -141,5 +141,5 @@ def test_a_phone_outside_opens_a_site_whichever_pi_dies(stage):
             stage.until(lambda: ca.issued > issued and opens() and seen[-1][1] != serial, "it is renewed", LIFETIME_S)
             assert {f"{visit[0]}/32" for visit in seen if visit} == {read_wireguard_setting(configuration, "Address")}
 
-            assert "still lets phone in" in finished(stage, "vpn", "remove", "phone", "--yes", code=1)
+            assert "phone can still connect to any Pi" in finished(stage, "vpn", "remove", "phone", "--yes", code=1)
             assert not opens()

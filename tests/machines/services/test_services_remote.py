@@ -83,7 +83,7 @@ def test_a_broken_file_of_a_service_that_runs_everywhere_is_undone_on_the_first_
     report = json.loads(stage.picluster("up", "--yes", "--only", "services", "--json", code=1).text)["report"]
     [trouble] = report["troubles"]
     assert trouble.startswith("pages was rolled back on ")
-    assert [one["text"] for one in report["nodes"]] == ["left as it was"] * 3
+    assert [one["text"] for one in report["nodes"]] == ["left unchanged"] * 3
     confs = [stage.pi(name).run("cat", "/etc/pages.conf").strip() for name in stage.names]
     assert sorted(confs) == ["first"] * 3
     conf.write_text("second\n")

@@ -55,7 +55,7 @@ from tests.scenarios.stage import Setting, reported
 from tests.support.package_copy import copy_picluster
 
 WEB = "10.77.0.100"
-PROMPT = r"Password of pi\b.*: $"
+PROMPT = r"Password for pi\b.*: $"
 YES = r"\[y/N\] $"
 WHOLE_S = 120.0
 PATIENCE_S = 20.0

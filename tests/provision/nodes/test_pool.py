@@ -108,7 +108,7 @@ def test_who_hangs_is_given_up_and_the_others_go_on(heard: Heard) -> None:
         outcomes = pool.run_on_each(nodes_of("pi1", "pi2"), say_hello, LONG_S)
     assert outcomes["pi2"].ok
     assert isinstance(outcomes["pi1"].failure, AccessError)
-    assert "no answer for 30 s" in str(outcomes["pi1"].failure)
+    assert "no response for 30 s" in str(outcomes["pi1"].failure)
     assert hanging.hung_up.is_set(), "its connection is cut"
 
 

@@ -48,7 +48,7 @@ def test_a_full_disk_leaves_the_old_file_whole_and_the_next_run_goes_on() -> Non
         failed = session.apply(node.root, [step])[-1]
     assert failed["kind"] == "failed"
     assert failed["step"] == 0
-    assert "there is no space left; free some" in failed["error"]
+    assert "there is no space left; free up some" in failed["error"]
     assert files(node) == before
     (node.root / "var" / "rubbish").unlink()
     with Session({"PATH": str(node.programs)}) as session:

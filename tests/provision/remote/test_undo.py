@@ -228,7 +228,7 @@ def test_what_people_have_put_into_our_directory_stays(node: Pretended) -> None:
     reset(node)
     assert theirs.exists()
     assert not node.at("/etc/app.d/ours.conf").exists()
-    assert node.said == ["/etc/app.d stays: it contains files that are not picluster's"]
+    assert node.said == ["keeping /etc/app.d: it contains files that picluster did not create"]
 
 
 def test_what_people_have_removed_meanwhile_is_no_trouble(node: Pretended) -> None:

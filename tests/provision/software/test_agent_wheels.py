@@ -256,7 +256,7 @@ def test_what_has_no_wheel_goes_in_plain_python_and_that_is_said_once(environmen
     files = wheel_archive.unpack(of("zeroconf", found["zero"]).data)
     assert "zeroconf/_dns.py" in files
     assert not [path for path in files if path.endswith(".so")]
-    assert "without compiled parts: the package index has no wheel that fits" in told[1]
+    assert "without C extensions: the package index has no matching wheel" in told[1]
     place = cache_directory(environment) / "armv6l-python3.13-glibc2.41"
     assert f"delete {place}" in told[1]
     assert of("zeroconf", collect_agent_wheels({"zero": ZERO_TRIXIE}, None, told, environment)["zero"]).digest == digest(
@@ -378,7 +378,7 @@ def test_a_directory_serves_every_platform_in_its_newest_version(tmp_path: Path,
     assert of("zeroconf", found["pi5"]).name == "zeroconf-999.1-py3-none-any.whl"
     assert of("ifaddr", found["pi5"]).name == f"ifaddr-{VERSIONS['ifaddr']}-py3-none-any.whl"
     assert len(told) == 1
-    assert "aarch64-python3.13-glibc2.41 gets zeroconf 999.1 without compiled parts" in told[0]
+    assert "aarch64-python3.13-glibc2.41 gets zeroconf 999.1 without C extensions" in told[0]
 
 
 def test_what_a_directory_lacks_or_has_too_old_comes_from_this_installation(

@@ -72,14 +72,14 @@ def rewritten(change: str, content: bytes | None) -> bytes:
 @pytest.mark.parametrize(
     ("data", "complaint"),
     [
-        (b"", "no wheel"),
-        (b"PK\x03\x04 and then something else", "no wheel"),
-        (wheel_archive.pack(FILES).data[:-200], "no wheel"),
+        (b"", "not a wheel"),
+        (b"PK\x03\x04 and then something else", "not a wheel"),
+        (wheel_archive.pack(FILES).data[:-200], "not a wheel"),
         (rewritten("lamp/__init__.py", b"import os\n"), "lamp/__init__.py does not match its RECORD"),
         (rewritten("lamp/more.py", b""), "lamp/more.py does not match its RECORD"),
         (rewritten(f"{FOLDER}/RECORD", None), "RECORD"),
-        (rewritten(f"{FOLDER}/WHEEL", None), "has no WHEEL"),
-        (rewritten("other-1.dist-info/METADATA", b""), "2 folders"),
+        (rewritten(f"{FOLDER}/WHEEL", None), "is missing WHEEL"),
+        (rewritten("other-1.dist-info/METADATA", b""), "2 metadata folders"),
     ],
 )
 def test_what_is_damaged_or_changed_is_refused(data: bytes, complaint: str) -> None:

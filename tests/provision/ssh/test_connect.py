@@ -24,11 +24,11 @@ pytestmark = pytest.mark.slow
 
 NEEDS_SSHD = pytest.mark.skipif(bool(reason_to_skip()), reason=reason_to_skip())
 
-SERVER_HANGS = r"its SSH server or the whole machine hangs\. .* switch its power off and on"
-HUNG_UP = "closes the connection during the key exchange"
+SERVER_HANGS = r"its SSH server or the whole machine has hung\. .* power-cycle it"
+HUNG_UP = "closed the connection during the key exchange"
 TIMED = pytest.mark.timed
 """For a server that has to speak within the short timeout, which then ends the wait."""
-NO_RULES = "violates the SSH protocol .* check for a device in between that changes the data"
+NO_RULES = "violated the SSH protocol .* check for a network device that alters the traffic"
 
 HTTP = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n"
 FULL = b"Exceeded MaxStartups\r\n"
@@ -44,20 +44,25 @@ def controller(tmp_path: Path) -> Controller:
 @pytest.mark.parametrize(
     ("manner", "told"),
     [
-        pytest.param(saying(b""), f"accepts the connection, but sends nothing for 1 s: {SERVER_HANGS}", id="silent"),
-        pytest.param(saying(b"", hangs_up=True), "connection and closes it; if it is booting, try again", id="hangs up"),
-        pytest.param(saying(HTTP, hangs_up=True), '"HTTP/1.1 400 Bad Request", which is not an SSH server', id="HTTP"),
+        pytest.param(saying(b""), f"accepted the connection but sent nothing for 1 s: {SERVER_HANGS}", id="silent"),
+        pytest.param(saying(b"", hangs_up=True), "connection, then closed it; if it is booting, try again", id="hangs up"),
+        pytest.param(saying(HTTP, hangs_up=True), '"HTTP/1.1 400 Bad Request", so it is not an SSH server', id="HTTP"),
         pytest.param(saying(b"220 mail\r\n"), '"220 mail", .*; check the port', id="mail, and waits", marks=TIMED),
         pytest.param(saying(b"\xff\x1b[2J\n"), '"\ufffd \\[2J", which', id="no text, and no control characters"),
-        pytest.param(trickling, '"x{20,}", which is not an SSH server', id="never ends a line", marks=TIMED),
-        pytest.param(saying(b"x\n" * 9_000), '"x", which is not an SSH server', id="never ends its greeting"),
+        pytest.param(trickling, '"x{20,}", so it is not an SSH server', id="never ends a line", marks=TIMED),
+        pytest.param(saying(b"x\n" * 9_000), '"x", so it is not an SSH server', id="never ends its greeting"),
         pytest.param(saying(FULL, hangs_up=True), r"too many connections.*\(Exceeded MaxStartups\); try again", id="full"),
-        pytest.param(saying(GREETING[:12]), f"sends nothing for 1 s: {SERVER_HANGS}", id="half a name"),
+        pytest.param(saying(GREETING[:12]), f"sent nothing for 1 s: {SERVER_HANGS}", id="half a name"),
         pytest.param(saying(b"SSH-1.5-old\r\n"), r"no secure SSH algorithms .*\(1\.5 instead of 2\.0\)", id="SSH 1"),
         pytest.param(saying(b"SSH-2.0\r\n"), NO_RULES, id="no name"),
-        pytest.param(saying(GREETING), f"exchanged no keys within 1 s: {SERVER_HANGS}", id="a name", marks=TIMED),
         pytest.param(
-            saying(GREETING + KEYS), f"exchanged no keys within 1 s: {SERVER_HANGS}", id="a name, and no end", marks=TIMED
+            saying(GREETING), f"did not complete the key exchange within 1 s: {SERVER_HANGS}", id="a name", marks=TIMED
+        ),
+        pytest.param(
+            saying(GREETING + KEYS),
+            f"did not complete the key exchange within 1 s: {SERVER_HANGS}",
+            id="a name, and no end",
+            marks=TIMED,
         ),
         pytest.param(saying(GREETING, hangs_up=True), HUNG_UP, id="a name, and hangs up"),
         pytest.param(saying(GREETING + KEYS, hangs_up=True), HUNG_UP, id="half of the keys"),
@@ -82,7 +87,7 @@ def test_a_port_where_nobody_listens(controller: Controller) -> None:
 
 
 def test_a_name_that_nobody_knows(controller: Controller) -> None:
-    with pytest.raises(AccessError, match=r"found no address for pi1\.invalid"):
+    with pytest.raises(AccessError, match=r"cannot resolve pi1\.invalid"):
         within(PATIENCE_S, lambda: controller.connect(22, hosts=["pi1.invalid"], patience=HASTE))
 
 
@@ -112,13 +117,15 @@ def test_a_server_that_has_too_many_callers(controller: Controller) -> None:
 def test_a_server_that_hangs_up_in_the_middle_of_a_login(controller: Controller) -> None:
     with running(more="MaxAuthTries 1\n") as sshd:
         said = controller.why_not(sshd.port)
-    assert re.search(rf"during the login of {PI} \(Too many authentication failures\); see journalctl -u ssh there", said)
+    assert re.search(
+        rf"during the login as {PI} \(Too many authentication failures\); see journalctl -u ssh on that machine", said
+    )
 
 
 def test_a_server_that_never_judges_a_key(controller: Controller) -> None:
     over = threading.Event()
     with Server(["publickey"], ponders=lambda: over.wait(20)) as server:
-        with pytest.raises(AccessError, match=f"did not answer the login of {PI} within 0.5 s; it may be busy"):
+        with pytest.raises(AccessError, match=f"did not respond to the login as {PI} within 0.5 s; it may be busy"):
             within(PATIENCE_S, lambda: controller.connect(server.port, patience=replace(HASTE, login_s=0.5)))
         over.set()
 

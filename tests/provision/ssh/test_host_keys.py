@@ -60,7 +60,7 @@ def test_a_person_may_take_longer_than_the_server_waits(sshd: Sshd, controller: 
 
 def test_a_new_key_that_is_not_confirmed_ends_it(sshd: Sshd, controller: Controller) -> None:
     controller.confirms = False
-    with pytest.raises(TrustError, match="no user confirmed that SHA256:"):
+    with pytest.raises(TrustError, match="you have not confirmed that SHA256:"):
         controller.connect(sshd.port, hosts=["127.0.0.1", "localhost"])
     assert len(controller.shown) == 1, "no other address is tried after a person has said no"
     assert not controller.known_hosts.exists()
@@ -97,7 +97,7 @@ def test_a_server_is_asked_for_the_kind_of_key_that_is_known(sshd: Sshd, control
 
 def test_a_server_without_the_known_kind_of_key_has_changed(sshd: Sshd, controller: Controller) -> None:
     controller.known_hosts.write_text(KnownHosts().add("pi1", other_key()).text)
-    with pytest.raises(TrustError, match="not the known one of pi1"):
+    with pytest.raises(TrustError, match="the host key of pi1 has changed"):
         controller.connect(sshd.port)
 
 
@@ -137,7 +137,7 @@ def test_two_cloned_cards_at_once_are_noticed_at_the_second(sshd: Sshd, controll
 def test_another_address_may_be_the_node_where_the_first_is_not(sshd: Sshd, controller: Controller) -> None:
     """A stale address, at which nobody is any more."""
     closed = free_port()
-    with pytest.raises(AccessError, match=r"no SSH server; enable SSH on it"):
+    with pytest.raises(AccessError, match=r"no SSH server running; enable SSH on it"):
         controller.connect(closed)
     shell = controller.connect(sshd.port, hosts=["127.0.0.2", "127.0.0.1"])
     shell.close()

@@ -77,7 +77,7 @@ def test_a_jump_host_of_the_users(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -
 
 def test_a_jump_host_that_finds_nobody(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -> None:
     controller, port = through(tmp_path, sshd, jump_host, known_as_door(jump_host)), free_port()
-    told = rf"the jump host door finds no SSH server at 127\.0\.0\.1 port {port}; check that it is switched on"
+    told = rf"the jump host door found no SSH server at 127\.0\.0\.1 port {port}; check that it is powered on"
     assert re.search(told, controller.why_not(port))
 
 
@@ -90,7 +90,7 @@ def test_a_jump_host_that_gets_no_answer(tmp_path: Path, sshd: Sshd, jump_host: 
             caller.setblocking(False)
             caller.connect_ex(full.getsockname())
         said = controller.why_not(full.getsockname()[1], replace(HASTE, silence_s=3.0))
-    assert re.search(r"the jump host door gets no answer from 127\.0\.0\.1 port \d+ within 3 s", said)
+    assert re.search(r"the jump host door got no response from 127\.0\.0\.1 port \d+ within 3 s", said)
 
 
 def test_a_jump_host_that_may_not_lead_on(tmp_path: Path, sshd: Sshd) -> None:
@@ -104,7 +104,7 @@ def test_a_jump_host_that_is_not_there(tmp_path: Path, sshd: Sshd) -> None:
     with running() as jump_host:
         controller = through(tmp_path, sshd, jump_host, known_as_door(jump_host))
     said = controller.why_not(sshd.port)
-    assert re.search("no login on the jump host: .* refused the connection: the machine runs", said)
+    assert re.search("cannot log in to the jump host: .* refused the connection: the machine is up", said)
 
 
 def test_two_jump_hosts_are_passed_in_their_order(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -> None:
@@ -187,10 +187,10 @@ def test_a_proxy_command_of_the_users(tmp_path: Path, sshd: Sshd) -> None:
 def test_a_proxy_command_that_fails_says_why(tmp_path: Path, earlier_output: str) -> None:
     text = f"Host *\n  ProxyCommand sh -c '{earlier_output}echo the tunnel is shut >&2; exit 1'\n{ALONE}"
     said = Controller(tmp_path, configuration=UserSshConfig(text)).why_not(22)
-    assert re.search("through the ProxyCommand of .* before it ended; the ProxyCommand says: the tunnel is shut", said)
+    assert re.search("through the ProxyCommand in .* before it ended; the ProxyCommand reported: the tunnel is shut", said)
 
 
 def test_a_proxy_command_that_leads_to_nobody(tmp_path: Path) -> None:
     text = f"Host *\n  ProxyCommand cat >/dev/null\n{ALONE}"
     said = Controller(tmp_path, configuration=UserSshConfig(text)).why_not(22, IMPATIENCE)
-    assert said == "no SSH server answered through the ProxyCommand of ~/.ssh/config within 1 s"
+    assert said == "no SSH server responded through the ProxyCommand in ~/.ssh/config within 1 s"

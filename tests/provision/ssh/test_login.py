@@ -60,7 +60,7 @@ def test_a_password_is_asked_for_once_for_all_nodes(tmp_path: Path) -> None:
         assert [said(shell) for shell in shells] == [["hello"]] * 3
     assert [server.tries for server in servers] == [[["publickey"], ["none", "password"]]] * 3
     assert len(controller.questions) == 1
-    assert controller.questions[0].startswith("Password of pi on pi")
+    assert controller.questions[0].startswith("Password for pi on pi")
 
 
 def test_no_password_is_asked_for_while_keys_are_still_to_be_looked_at(tmp_path: Path) -> None:
@@ -107,7 +107,7 @@ def test_a_refused_password_is_asked_for_again(tmp_path: Path) -> None:
     controller = Controller(tmp_path, passwords=["wrong", "raspberry"])
     with Server(KEYS_OR_PASSWORD, "raspberry") as server:
         assert said(controller.connect(server.port, user="pi")) == ["hello"]
-    assert controller.questions == ["Password of pi on pi1: ", "That was refused. Password of pi on pi1: "]
+    assert controller.questions == ["Password for pi on pi1: ", "Permission denied. Password for pi on pi1: "]
 
 
 def test_a_password_that_stays_wrong_is_an_error_that_does_not_repeat_it(tmp_path: Path) -> None:
@@ -174,7 +174,7 @@ def test_an_encrypted_key_is_opened_once_with_its_passphrase(tmp_path: Path) -> 
     with Server(["publickey"], keys=[HostKey(key.get_name(), key.asbytes())]) as server:
         assert said(controller.connect(server.port)) == ["hello"]
         assert said(controller.connect(server.port)) == ["hello"]
-    assert controller.questions == [f"Passphrase of {tmp_path}/mine (empty: skip this key): "]
+    assert controller.questions == [f"Passphrase for {tmp_path}/mine (Enter skips this key): "]
 
 
 def test_an_encrypted_key_may_be_left_alone(tmp_path: Path) -> None:

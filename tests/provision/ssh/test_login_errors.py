@@ -47,7 +47,7 @@ def test_a_connection_that_ends_in_the_middle_of_a_talk(
     answers = shell.talk({"do": "hang", "file": str(tmp_path / "never")})
     assert next(answers)["kind"] == "begin"
     sshd.send(end)
-    with pytest.raises(AccessError, match=rf"the connection to 127\.0\.0\.1 broke: {told}"):
+    with pytest.raises(AccessError, match=rf"the connection to 127\.0\.0\.1 was lost: {told}"):
         within(PATIENCE_S, lambda: list(answers))
     with pytest.raises(AccessError, match=told):
         within(PATIENCE_S, lambda: list(shell.talk({"do": "facts"})))
@@ -55,7 +55,7 @@ def test_a_connection_that_ends_in_the_middle_of_a_talk(
 
 @ENDS
 def test_a_connection_that_ends_in_the_middle_of_a_command(sshd: Sshd, shell: SshShell, end: Signals, told: str) -> None:
-    with pytest.raises(AccessError, match=f"broke: {told}"):
+    with pytest.raises(AccessError, match=f"was lost: {told}"):
         within(PATIENCE_S, lambda: shell.run("echo; sleep 600", lambda _: sshd.send(end)))
 
 
@@ -85,7 +85,7 @@ def test_whoever_waits_is_told_when_the_shell_is_closed(shell: SshShell) -> None
         shell.close()
 
     threading.Thread(target=hang_up, daemon=True).start()
-    with pytest.raises(AccessError, match="broke: it was closed from this side"):
+    with pytest.raises(AccessError, match="was lost: it was closed from this side"):
         within(PATIENCE_S, lambda: shell.run("echo; while sleep 1; do printf .; done", lambda _: began.set()))
 
 
@@ -94,7 +94,7 @@ def test_a_server_that_says_goodbye_is_quoted(tmp_path: Path) -> None:
     with Server(["publickey"], keys=[HostKey.parse(controller.public)]) as server:
         shell = controller.connect(server.port, patience=HASTE)
         server.say_goodbye("the power\x1b[2J goes")
-        with pytest.raises(AccessError, match=r"broke: the server closed it \(the power \[2J goes\)"):
+        with pytest.raises(AccessError, match=r"was lost: the server closed it \(the power \[2J goes\)"):
             within(PATIENCE_S, lambda: shell.run("true", print))
         shell.close()
 
@@ -103,7 +103,7 @@ def test_a_server_that_opens_no_session(tmp_path: Path) -> None:
     controller = Controller(tmp_path)
     with running(controller.public, more="MaxSessions 0\n") as sshd:
         shell = controller.connect(sshd.port, patience=HASTE)
-        with pytest.raises(AccessError, match=rf"127\.0\.0\.1 opens no session for {PI}; check MaxSessions"):
+        with pytest.raises(AccessError, match=rf"127\.0\.0\.1 refused to open a session for {PI}; check MaxSessions"):
             within(PATIENCE_S, lambda: shell.run("true", print))
         shell.close()
 
@@ -112,7 +112,7 @@ def test_a_server_that_runs_no_command(tmp_path: Path) -> None:
     controller = Controller(tmp_path)
     with Server(["publickey"], keys=[HostKey.parse(controller.public)], runs=False) as server:
         shell = controller.connect(server.port, patience=HASTE)
-        with pytest.raises(AccessError, match=f"runs no command for {PI}; check ForceCommand"):
+        with pytest.raises(AccessError, match=f"refused to run a command for {PI}; check ForceCommand"):
             within(PATIENCE_S, lambda: shell.run("true", print))
         shell.close()
 

@@ -164,7 +164,7 @@ def test_what_is_no_answer_is_passed_over_and_long_answers_come_whole(shell: Ssh
 
 
 def test_a_program_that_dies_tells_why(shell: SshShell) -> None:
-    with pytest.raises(AccessError, match=r"ended too early \(exit code 1\): Killed: out of memory"):
+    with pytest.raises(AccessError, match=r"exited early \(exit code 1\): Killed: out of memory"):
         within(PATIENCE_S, lambda: list(shell.talk({"do": "die"})))
 
 
@@ -185,7 +185,7 @@ def test_sudo_with_a_password_asks_once_for_all(sshd: Sshd, tmp_path: Path, cont
     assert next(first.talk({"do": "facts"}))["facts"]["sudo"] == "someone"
     assert next(second.talk({"do": "facts"}))["facts"]["sudo"] == "someone"
     assert lines(second, "echo $SUDO_USER; exit 3", root=True) == (["someone"], 3)
-    assert other.questions == [f"Password of {PI} on pi1, for sudo: "]
+    assert other.questions == [f"Password for {PI} on pi1, for sudo: "]
     first.close()
     second.close()
 
@@ -216,8 +216,8 @@ def test_a_wrong_sudo_password_is_asked_for_again(sshd: Sshd, tmp_path: Path, co
     shell = other.connect(sshd.port)
     assert lines(shell, "echo done", root=True) == (["done"], 0)
     first, second = other.questions
-    assert first.startswith(f"Password of {PI}")
-    assert second.startswith("That was refused")
+    assert first.startswith(f"Password for {PI}")
+    assert second.startswith("Permission denied")
     assert lines(shell, "echo again", root=True) == (["again"], 0), "the right one is tried first now"
     assert len(other.questions) == 2
     shell.close()
@@ -303,6 +303,6 @@ def test_a_command_stays_for_the_next_exchange_until_it_ends(shell: SshShell, ro
 
 def test_a_late_answer_is_not_taken_for_that_of_the_next_exchange(shell: SshShell) -> None:
     command, said = """while read seconds; do sleep $seconds; echo '{"slept": '$seconds'}'; done""", list[str]()
-    with pytest.raises(AccessError, match="no answer within"):
+    with pytest.raises(AccessError, match="no response within"):
         shell.exchange(command, "60", said.append, timeout_s=0.2)
     assert (within(PATIENCE_S, lambda: shell.exchange(command, "0", said.append)), said) == (0, ['{"slept": 0}'])

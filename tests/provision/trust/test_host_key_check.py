@@ -78,11 +78,11 @@ def test_a_changed_key_is_explained_with_both_cases_and_the_command() -> None:
     assert "SHA256:new" in told
     assert "reflashed" in told
     assert "\n  picluster forget-host pi3\n" in told
-    assert "another machine answers in its place" in told
+    assert "another machine may be posing as it" in told
 
 
 def test_a_shared_key_is_explained_with_whose_it_is() -> None:
     told = explain_refused_key("pi4", SharedKey("SHA256:same", ("pi3",)))
     assert "host key of pi3 (SHA256:same)" in told
     assert "ssh-keygen -A" in told
-    assert "address of pi4 leads to pi3" in told
+    assert "address of pi4 may point to pi3" in told

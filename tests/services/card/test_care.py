@@ -131,7 +131,7 @@ def test_kept_data_is_not_brought_back_if_it_would_fill_the_card(node):
     put(node, "/srv/wiki/page")
     put(node, "/srv/wiki.before-edit/page", 200 * MB)
     volume = {"name": "wiki", "path": "/srv/wiki", "is_copied": False, "folders": []}
-    with pytest.raises(Failure, match="would fill the disk: it has 200 MB"):
+    with pytest.raises(Failure, match="would fill the disk: it needs 200 MB"):
         kept.serve(None, node, {**volume, "step": "stage", "volumes": [volume], "place": "/srv/wiki.before-edit"})
     assert [file.name for file in node.locate("/srv/wiki").iterdir()] == ["page"]
 

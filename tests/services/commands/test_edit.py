@@ -75,7 +75,7 @@ def test_a_change_by_the_service_is_not_overwritten_and_the_owner_keeps_theirs(n
     file = node.put("/srv/app/a.yaml", "old")
     both = f"import sys; open(sys.argv[1], 'w').write('mine'); open('{file}', 'w').write('theirs')"
     monkeypatch.setenv("VISUAL", f'{PYTHON_WORD} -c "{both}"')
-    with pytest.raises(PiclusterError, match=r"changed on the node meanwhile\. Your version is in ") as refusal:
+    with pytest.raises(PiclusterError, match=r"changed on the node in the meantime\. Your version is in ") as refusal:
         edit_volume_file(files, locate_volume_file(APP, "a.yaml"), None)
     kept = Path(str(refusal.value).split()[-1])
     assert (file.read_text(), kept.read_text()) == ("theirs", "mine")

@@ -82,7 +82,7 @@ def test_a_cut_archive_a_closed_volume_and_a_link_change_nothing(old, volume, tm
     assert on_node(volume, unpack_command(volume, 0), whole[:20_000]) != 0
     assert subprocess.run(["sh", "-c", unpack_command(volume, 1)], input=whole, check=False).returncode != 0
     (volume / "link").symlink_to(tmp_path / "old app")
-    with pytest.raises(Failure, match="is a link"):
+    with pytest.raises(Failure, match="is a symbolic link"):
         swap(volume, "link/my data")
     assert on_node(volume, DiscardIncoming(copied_volume(volume)).command()) == 0
     assert sorted(path.name for path in volume.iterdir()) == ["a", "link"]

@@ -190,7 +190,7 @@ def test_a_flag_that_cannot_be_cleared_is_named(pi, last):
     pi.use_and_close()
     subprocess.run(["mount", "-o", "bind,ro", pi.folder.parent, pi.folder.parent], check=True)
     last.callback(subprocess.run, ["umount", "--lazy", pi.folder.parent], check=True)
-    with pytest.raises(Failure, match=r"/srv/diary stays immutable .*Read-only"), lock_node(pi.node, {}):
+    with pytest.raises(Failure, match=r"/srv/diary is still immutable .*Read-only"), lock_node(pi.node, {}):
         pass
     pi.guard.end()
     assert "/srv/diary cannot be made writable" in pi.logged[0]

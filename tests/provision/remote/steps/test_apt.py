@@ -129,7 +129,7 @@ def test_whoever_has_the_lock_is_named_and_waited_for(node: Pretended) -> None:
 
         work = StepContext(node.node(), node.said.append, released, lambda: False)
         assert install_packages(work, {"names": ["zsh"]})
-        assert node.waited == [f"unattended-upgr (process {process.pid}) has dpkg's lock"]
+        assert node.waited == [f"unattended-upgr (process {process.pid}) holds dpkg's lock"]
 
 
 def test_nobody_waits_for_a_lock_in_vain_when_the_controller_is_gone(node: Pretended) -> None:
@@ -152,6 +152,6 @@ def test_what_others_need_by_now_stays(node: Pretended) -> None:
     (node.home / "needed").write_text("libnftables1")
     entries = [entry for entry in node.work().manifest.entries if entry["kind"] == "package"]
     assert remove_packages(node.work(), entries)
-    assert "the package libnftables1 stays: others need it" in node.said
+    assert "keeping the package libnftables1: other packages need it" in node.said
     assert "nftables" not in DpkgRecords(node.node()).installed
     assert not remove_packages(node.work(), [entry for entry in entries if entry["name"] == "nftables"])

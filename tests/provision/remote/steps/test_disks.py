@@ -111,7 +111,7 @@ def test_only_the_content_that_the_user_saw_is_erased(node, disk):
     subprocess.run(["mkfs.ext4", "-q", "-L", "photos", disk], check=True)
     before = look(node).content
     assert before.startswith("ext4 “photos”, 307 MB, ")
-    with pytest.raises(Failure, match="and had nothing when you were asked"):
+    with pytest.raises(Failure, match="but contained nothing when you confirmed"):
         do(node, "")
     with pytest.raises(Failure, match="no disks have the serial number OTHER"):
         do(node, before, "OTHER")

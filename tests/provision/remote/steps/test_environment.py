@@ -107,15 +107,15 @@ def test_a_wheel_that_does_not_fit_is_told_in_pythons_words(node: Pretended) -> 
 
 def test_what_is_no_wheel_is_refused(node: Pretended) -> None:
     assert "not a wheel: File is not a zip file" in refused(node, Blob(b"hello", "hello.whl"))
-    assert "no wheel has the program Other" in refused(node, make_wheel("app", APP), program="Other")
+    assert "no wheel provides the program Other" in refused(node, make_wheel("app", APP), program="Other")
 
 
 @pytest.mark.parametrize(
     ("files", "complaint"),
     [
-        ({"../outside.py": ""}, "would leave the environment"),
-        ({"/etc/passwd": ""}, "would leave the environment"),
-        ({"app-1.0.data/purelib/../../../x": ""}, "would leave the environment"),
+        ({"../outside.py": ""}, "points outside the environment"),
+        ({"/etc/passwd": ""}, "points outside the environment"),
+        ({"app-1.0.data/purelib/../../../x": ""}, "points outside the environment"),
         ({"app-1.0.data/data/etc/app": ""}, "unknown kind of file"),
         ({"app-1.0.data/stray": ""}, "unknown kind of file"),
     ],

@@ -163,7 +163,7 @@ def test_why_a_unit_does_not_start_is_told_by_its_journal(node: Pretended) -> No
     node.unit("app.service")
     (node.home / "refuses").touch()
     node.play("journalctl", "print('line 7: no such key')")
-    with pytest.raises(Failure, match=r"Job for app\.service failed.*Its journal ends: line 7: no such key"):
+    with pytest.raises(Failure, match=r"Job for app\.service failed.*Last journal lines: line 7: no such key"):
         node.do(ChangeUnit("app.service", state="started"))
 
 
