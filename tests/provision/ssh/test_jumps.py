@@ -70,7 +70,7 @@ def test_a_jump_host_of_the_users(tmp_path: Path, sshd: Sshd, jump_host: Sshd) -
     assert said == ["inside"]
     assert shell.host_key == sshd.host_keys["ssh-ed25519"]
     jump_host.send(SIGKILL)
-    with pytest.raises(AccessError, match="broke"):
+    with pytest.raises(AccessError, match="was lost"):
         within(PATIENCE_S, lambda: shell.run("true", said.append))
     shell.close()
 

@@ -64,7 +64,7 @@ def test_a_connection_that_ends_while_blobs_are_sent(sshd: Sshd, shell: SshShell
     """Into a node that no longer reads: what is on its way fills every buffer."""
     assert next(shell.talk({"do": "facts"}))["kind"] == "facts"
     sshd.send(SIGSTOP)
-    with pytest.raises(AccessError, match="broke"):
+    with pytest.raises(AccessError, match="was lost"):
         within(PATIENCE_S, lambda: list(shell.talk({"do": "apply"}, [Blob(bytes(32 << 20))])))
 
 

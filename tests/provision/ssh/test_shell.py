@@ -264,7 +264,7 @@ def test_a_shell_that_was_closed_says_so(sshd: Sshd, controller: Controller) -> 
     shell = controller.connect(sshd.port)
     shell.close()
     shell.close()
-    with pytest.raises(AccessError, match="broke"):
+    with pytest.raises(AccessError, match="was lost"):
         shell.run("true", print)
 
 
