@@ -135,7 +135,7 @@ def test_a_later_format_is_named_with_who_can_read_it_and_nothing_else(tmp_path,
     path = tmp_path / name
     path.write_text(text)
     with pytest.raises(
-        PiclusterError, match=rf"{name}.*: it has format {NEXT}, and picluster .* reads formats up to {FORMAT}"
+        PiclusterError, match=rf"{name}.*: it uses format {NEXT}, but picluster .* only reads formats up to {FORMAT}"
     ) as said:
         opened(path)
     assert "upgrade" in str(said.value) or "newer one" in str(said.value)

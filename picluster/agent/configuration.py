@@ -180,7 +180,7 @@ def read_keyring(path: Path) -> Keyring:
     except OSError as error:
         raise build_unreadable_error(path, error, "Copy the cluster's key file there, with mode 600") from error
     if open_to_others:
-        fix = f"Run: {suggest_make_private_command(path)}; and if others use this machine, make a new key"
+        fix = f"Run: {suggest_make_private_command(path)}. If others use this machine, also create a new key"
         raise InventoryError([Mistake(str(path), None, "", "users other than its owner can read the cluster key", fix)])
     return Keyring.parse(decode(content, str(path), lenient=True).text, str(path))
 
@@ -252,7 +252,7 @@ def _read_loopback_ports(root: Table, section: Table, mode: Mode, inventory: Inv
         if name not in ports:
             section.add("ports", f"floating address {name} has no port", f"Add one, such as ports = {{ {name} = 18080 }}")
     if len(set(ports.values())) < len(ports):
-        section.add("ports", "two floating addresses share a port", "Give each its own")
+        section.add("ports", "two floating addresses share a port", "Give each its own port")
     return ports
 
 
@@ -260,7 +260,7 @@ def _read_path(root: Table, key: str, default: str, path: Path) -> Path:
     """Return the path under `key`, or else the default, relative to the directory of the configuration file at `path`."""
     configured_path = root.read_string(key, quote_value(default))
     if configured_path is not None and "\0" in configured_path:
-        root.add(key, f"{quote_value(configured_path)} is not a path", f"Write {key} = {quote_value(default)}")
+        root.add(key, f"{quote_value(configured_path)} is not a path", f"Set {key} = {quote_value(default)}")
         configured_path = None
     return path.parent / (configured_path or default)
 

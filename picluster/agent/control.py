@@ -146,7 +146,9 @@ class ControlServer:
         try:
             self._agent.ports.boot.remember_standby(self._agent.member.standby and lasting)
         except OSError as error:
-            raise ValueError(f"done, but lost when the agent restarts, since it cannot be recorded: {error}") from error
+            raise ValueError(
+                f"done, but the change could not be saved and will be lost when the agent restarts: {error}"
+            ) from error
 
     def _broadcast(self, callers: set[int], message: Answer) -> None:
         """Queue a message for these callers, and remove those that have gone from the set.
@@ -162,8 +164,8 @@ def _convert_to_event(request: Request) -> Event:
     """Return the event for another program's report. Raises ValueError for a request that is no such report."""
     match request:
         case requests.DataKept(volume, place, reason):
-            whereabouts = f"the data of this node is in {place} for a week"
-            text = f"{volume} continued on another node without the last changes from this one; {whereabouts}"
+            whereabouts = f"this node's data is kept in {place} for a week"
+            text = f"{volume} continued on another node without the latest changes from this one; {whereabouts}"
             return Event(EventKind.DATA_KEPT, Severity.WARNING, text, reason=reason)
         case requests.UpdateEnded(undone=True):
             return Event(EventKind.UPDATE_UNDONE, Severity.WARNING, request.text, service=request.service)
@@ -175,7 +177,7 @@ def _convert_to_event(request: Request) -> Event:
             return Event(EventKind.OUT_OF_MEMORY, Severity.WARNING, text, reason=reason, service=service)
         case requests.DataDamaged(text) | requests.StorageFailed(text):
             return Event(EventKind(request.do), Severity.BAD, text)
-    raise ValueError(f"cannot do {request.do!r}")
+    raise ValueError(f"unsupported request {request.do!r}")
 
 
 def _serialize_event(logged: LoggedEvent) -> Answer:

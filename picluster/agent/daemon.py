@@ -318,7 +318,7 @@ class Agent:
         """Begin the shutdown by handing over all addresses. The caller keeps calling `turn` until the agent has
         `finished`."""
         self._is_stopping = True
-        self.latency_meter.abort_measurement("the agent stops")
+        self.latency_meter.abort_measurement("the agent is stopping")
         self._carry_out(self.member.stop(self.ports.clock.now_ns()))
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
@@ -353,7 +353,7 @@ class Agent:
     def handle_fencing_result(self, node: str, problem: str) -> None:
         """Tell the failover rules that the companion has switched the node off, as an event had asked it to."""
         if problem:
-            text = f"{node} could not be switched off: {problem}"
+            text = f"{node} could not be powered off: {problem}"
             self.emit(Event(EventKind.FENCED, Severity.BAD, text, node=node, reason="failed"))
             return
         now_ns = self.ports.clock.now_ns()
@@ -375,7 +375,7 @@ class Agent:
         """Have this board's LEDs blink for so many seconds; 0 ends it. Raises ValueError if the time is out of range."""
         self.local_status.identify(self.ports.clock.now_ns(), seconds)
         node = self.messenger.identity.node
-        text = f"{node} shows itself for {seconds:g} s" if seconds else f"{node} no longer blinks"
+        text = f"{node} is blinking for {seconds:g} s" if seconds else f"{node} has stopped blinking"
         self.emit(Event(EventKind.IDENTIFYING, Severity.INFO, text, node=node))
         self._heartbeats.hurry(self.ports.clock.now_ns())
 
@@ -385,7 +385,7 @@ class Agent:
         The call returns at once, and the measurement lasts for `seconds`.
         """
         if self._is_stopping:
-            raise ValueError("the agent stops")
+            raise ValueError("the agent is stopping")
         self.latency_meter.start_measurement(self.inventory, seconds, listener)
 
     def reconfigure(self, settings: AgentConfiguration) -> None:
@@ -415,7 +415,7 @@ class Agent:
             self.member.handle_term_remembered(term_us, address)
         # Effects concern what was in force before: they are carried out by the old inventory.
         self._carry_out(self.member.reconfigure(self.ports.clock.now_ns(), inventory.configuration))
-        self.latency_meter.abort_measurement("the inventory was read again")
+        self.latency_meter.abort_measurement("the inventory was reloaded")
         self._unguard_removed_addresses(self.placement.floating_addresses, inventory.configuration.addresses)
         self._use_settings(now_ns, settings)
         self._carry_out(self.placement.review_interfaces(self.ports.clock.now_ns(), self.member))

@@ -52,7 +52,7 @@ def run_agent(path: Path, *, urgent: bool = False) -> None:
     settings = read_configuration(path)
     check_board(settings)
     if settings.mode is Mode.KERNEL and not LINUX:
-        raise PiclusterError(f"an agent needs Linux, and this is {NAME}; `picluster up` installs it on the Pis")
+        raise PiclusterError(f"the agent needs Linux, but this is {NAME}; `picluster up` installs it on the Pis")
     with ExitStack() as cleanup:
         # The lock on the run directory comes first: a second agent must not touch the addresses of the first one.
         callers = ControlSocket(settings.run_dir)
@@ -196,8 +196,8 @@ def check_board(settings: AgentConfiguration, serial_file: Path = SERIAL_FILE) -
     serial = _read_board_property(serial_file)
     if serial.lstrip("0").lower() != expected.lstrip("0").lower():
         raise PiclusterError(
-            f"this board's serial number is {serial}, and the inventory expects {expected} for {settings.node.name}: the "
-            "card was copied, or put into another Pi. If this board is the right one, correct `serial` in the inventory"
+            f"this board's serial number is {serial}, but the inventory expects {expected} for {settings.node.name}: the "
+            "card was copied or moved to another Pi. If this board is the right one, correct `serial` in the inventory"
         )
 
 
@@ -212,5 +212,5 @@ def report_refused_reload(agent: Agent, refusal: str) -> None:
     `refusal` is the reason. It is empty if the reload was accepted, and then nothing happens.
     """
     if refusal:
-        text = f"the new configuration was refused, and the old one stays in use: {refusal}"
+        text = f"the new configuration was rejected, so the old one stays in use: {refusal}"
         agent.emit(Event(EventKind.RECONFIGURED, Severity.BAD, text))

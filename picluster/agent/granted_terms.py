@@ -65,9 +65,7 @@ class GrantedTerms:
         except OSError as error:
             if term_us > self._unwritten_us:
                 self._unwritten_us = term_us
-                text = (
-                    f"this voter refuses leases of {term_us // 1_000} ms, since it cannot record them for a restart: {error}"
-                )
+                text = f"this voter refuses leases of {term_us // 1_000} ms because it cannot save them: {error}"
                 self._emit(Event(EventKind.NOT_COVERED, Severity.BAD, text, reason=str(error)))
         terms_us = self._boot.terms_us()
         return max(terms_us.get(address, 0), terms_us.get("", 0))

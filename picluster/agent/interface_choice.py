@@ -78,9 +78,9 @@ def choose_interface(
         best = min(in_subnet, key=lambda name: (not by_name[name].up, name != configured))
         return InterfaceChoice(best, "" if by_name[best].up else f"{best} has no link")
     if configured in by_name:
-        missing = f"no IPv{address.version} address of this machine's own" if not own_addresses[configured] else "no link"
+        missing = f"no IPv{address.version} address of its own" if not own_addresses[configured] else "no link"
         return InterfaceChoice(configured, f"{configured} has {missing}")
-    return InterfaceChoice(configured, f"no interface of this machine has an address of its own in the subnet of {address}")
+    return InterfaceChoice(configured, f"no interface on this machine has its own address in the subnet of {address}")
 
 
 def find_address_outside_subnet(
@@ -254,7 +254,7 @@ class AddressInterfaces:
                     continue
             self._floating_by_name[name] = replace(floating, interface=choice.interface)
             if name in held:
-                text = f"{name} goes from {floating.interface} to {choice.interface}"
+                text = f"{name} moves from {floating.interface} to {choice.interface}"
                 effects += [
                     *member.handle_interface_change(now_ns, name),
                     Emit(Event(EventKind.FITNESS, Severity.INFO, text)),

@@ -23,7 +23,7 @@ class LateRenewals:
         `due_ns` is when the turn should have begun. The standstill replaces the last known fault of this node.
         """
         if now_ns - due_ns >= STANDSTILL_NS:
-            self._own_fault = f"the agent stood still for {(now_ns - due_ns) / NS_PER_S:.1f} s"
+            self._own_fault = f"the agent stalled for {(now_ns - due_ns) / NS_PER_S:.1f} s"
             self._own_fault_ns = now_ns
 
     def describe_cause(self, now_ns: int, unfit_note: str) -> str:
@@ -31,4 +31,4 @@ class LateRenewals:
         voters."""
         if now_ns < self._own_fault_ns + RECENT_NS:
             return self._own_fault
-        return unfit_note or "no majority of the voters answers. Is the network down?"
+        return unfit_note or "a majority of the voters is not responding. Is the network down?"

@@ -178,7 +178,7 @@ class LatencyProbe:
 
     def __init__(self, task: MeasurementPlan, seconds: float, now_ns: int, listener: Listener) -> None:
         if not SHORTEST_S <= seconds <= LONGEST_S:
-            raise ValueError(f"measure for {SHORTEST_S} to {LONGEST_S} seconds, not {seconds:g}")
+            raise ValueError(f"the duration must be {SHORTEST_S} to {LONGEST_S} seconds, not {seconds:g}")
         self.task = task
         self.finished = False
         self._listener = listener

@@ -63,7 +63,7 @@ class LocalStatus:
         The `seconds` count from now, and replace any earlier request.
         """
         if not 0 <= seconds <= LONGEST_IDENTIFYING_S:
-            raise ValueError(f"identify a board for 0 to {LONGEST_IDENTIFYING_S} seconds, not {seconds:g}")
+            raise ValueError(f"the duration must be 0 to {LONGEST_IDENTIFYING_S} seconds, not {seconds:g}")
         self._identifying_end_ns = now_ns + int(seconds * 1e9)
 
     def is_identifying(self, now_ns: int) -> bool:

@@ -25,7 +25,7 @@ class QuorumWatch:
         if has_quorum == self._has_quorum or (arriving and not has_quorum):
             return None
         self._has_quorum = has_quorum  # the first time either is news
-        count = f"{len(voters)} of {len(configuration.voters)} voters respond, {configuration.majority} are needed"
+        count = f"{len(voters)} of {len(configuration.voters)} voters responding, {configuration.majority} needed"
         if has_quorum:
             return Event(EventKind.QUORUM_REGAINED, Severity.INFO, f"quorum: {count}")
         return Event(EventKind.QUORUM_LOST, Severity.BAD, f"no quorum: {count}")

@@ -81,7 +81,7 @@ class Reachability:
                 "",
             )
             self._problem = (
-                f"broadcasts do not reach this node, so new clients do not find {unfindable_address}"
+                f"broadcasts do not reach this node, so new clients cannot find {unfindable_address}"
                 if unfindable_address
                 else ""
             )

@@ -83,8 +83,8 @@ def find_absence(app: str, mark: AppMark | None, *, is_held: bool) -> AppMark | 
 def describe_absence(mark: AppMark) -> str:
     """Return the words that follow the name of an app that the Pis may not start."""
     if mark.place is AppPlace.AWAITED:
-        return "waits for its data from Docker"
-    return f"{'is being' if mark.place.is_in_export else 'was'} given away to {mark.host}"
+        return "is waiting for its data from Docker"
+    return f"{'is being' if mark.place.is_in_export else 'was'} exported to {mark.host}"
 
 
 def advise_on_absence(mark: AppMark) -> tuple[str, str]:
@@ -93,7 +93,7 @@ def advise_on_absence(mark: AppMark) -> tuple[str, str]:
         return "To migrate it", "picluster up"
     if mark.place.is_in_export:
         return "If that was interrupted", f"picluster services export {mark.app} --to {mark.host}"
-    return f'To migrate it again, write from = "{mark.host}" in [apps.{mark.app}], and run', "picluster up"
+    return f'To migrate it again, set from = "{mark.host}" in [apps.{mark.app}] and run', "picluster up"
 
 
 def advise_on_lost_host(app: str) -> str:

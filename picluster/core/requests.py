@@ -80,7 +80,7 @@ def read_request(texts: Mapping[str, str], kinds: Iterable[type[Request]]) -> Re
     """
     kinds_by_action = {kind.do: kind for kind in kinds}
     if (kind := kinds_by_action.get(texts.get("do", ""))) is None:
-        raise ValueError(f"cannot do {texts.get('do')!r}; there are: {', '.join(kinds_by_action)}")
+        raise ValueError(f"unsupported request {texts.get('do')!r}; available: {', '.join(kinds_by_action)}")
     if missing_fields := [field.name for field in fields(kind) if field.default is MISSING and field.name not in texts]:
         raise ValueError(f"{kind.do} needs {' and '.join(missing_fields)}")
     return kind(

@@ -48,6 +48,6 @@ def parse_secret_variables(content: bytes, source: str, example: str) -> dict[st
     variables = {}
     for number, line in list_significant_lines(decode(content, source).text):
         if not (match := VARIABLE.fullmatch(line)):
-            raise PiclusterError(f"line {number} of {source} is not NAME=value. Write it like {example}")
+            raise PiclusterError(f"line {number} of {source} is not NAME=value. Example: {example}")
         variables[match[1]] = unquote_secret_value(match[2])
     return variables

@@ -65,9 +65,9 @@ class TimedRun:
     def describe_ending(self) -> str:
         """Return the words that say how the run ended, such as `ended with exit code 1`."""
         return {
-            RunEnding.EXITED: f"ended with exit code {self.exit_code}",
-            RunEnding.TIMED_OUT: "was killed, since it ran for longer than its timeout_s",
-            RunEnding.INTERRUPTED: "was interrupted, since its container or its timer stopped",
-            RunEnding.MISSED: "was skipped, since its app was moving or down when due",
+            RunEnding.EXITED: f"exited with code {self.exit_code}",
+            RunEnding.TIMED_OUT: "was killed because it exceeded its timeout_s",
+            RunEnding.INTERRUPTED: "was interrupted because its container or timer stopped",
+            RunEnding.MISSED: "was skipped because its app was moving or down at the time",
             RunEnding.NOT_STARTED: "could not be started",
         }[self.ending]

@@ -76,11 +76,11 @@ class ClusterActions:
     keys = (
         Key("↑↓", "choose"),
         Key("l", "log", "the latest log lines of the selected service, or of a node's agent"),
-        Key("r", "restart", "restart the chosen service"),
+        Key("r", "restart", "restart the selected service"),
         Key("m", "move", "move the selected service, or move one to the selected node"),
         Key("s", "standby", "put the selected node on standby, or end its standby"),
         Key("d", "drill", "crash the selected holder, and measure the outage"),
-        Key("i", "identify", "blink the selected node's LEDs, to find it"),
+        Key("i", "identify", "blink the selected node's LEDs to locate it"),
     )
 
     def __init__(self, begin: CommandStarter, now_s: Callable[[], float] = time.monotonic) -> None:
@@ -251,7 +251,7 @@ def _choose_action(key: str, snapshot: ClusterSnapshot, chosen: str) -> CommandA
     node = next((node for node in snapshot.nodes if node.name == chosen), None)
     row = next((row for row in list_workloads(snapshot) if row_key(row.name) == chosen), None)
     if node is not None and key == "m" and node.state in (NodeState.SILENT, NodeState.LEFT):
-        return f"{node.name} does not answer, so nothing can move to it"
+        return f"{node.name} is not responding, so nothing can move to it"
     if node is not None and key != "r":
         build_confirmation = {
             "s": _build_standby_confirmation,
@@ -285,7 +285,7 @@ def _build_service_move_confirmation(row: Workload, snapshot: ClusterSnapshot) -
     """Return the question to which node the selected service or address should move, or a message why it cannot."""
     floating = row.floating
     if floating is None or floating.holder is None:
-        return f"{row.name} cannot move: {'nobody holds its address' if floating else 'it has no floating address'}"
+        return f"{row.name} cannot move: {'no node holds its address' if floating else 'it has no floating address'}"
     refusals = {node: describe_refusal(snapshot, floating.name, node) for node in floating.successors}
     targets = [node for node, refusal in refusals.items() if not refusal][:9]
     if not targets:
@@ -305,10 +305,10 @@ def _build_service_move_confirmation(row: Workload, snapshot: ClusterSnapshot) -
 def _build_standby_confirmation(node: NodeView, _snapshot: ClusterSnapshot) -> Confirmation | str:
     """Return the y/n question for putting a node on standby, or for making it active again if it is on standby."""
     if node.state is NodeState.STANDBY:
-        return Confirmation(f"{node.name}: take part again?  y/n", {"y": ("active", node.name)})
+        return Confirmation(f"{node.name}: leave standby?  y/n", {"y": ("active", node.name)})
     moving = "move to other nodes" if node.holds[1:] else "moves to another node"
     consequence = f"; {join_with_and(node.holds)} {moving}" if node.holds else ""
-    return Confirmation(f"{node.name}: hold no address from now on{consequence}?  y/n", {"y": ("standby", node.name)})
+    return Confirmation(f"{node.name}: put on standby{consequence}?  y/n", {"y": ("standby", node.name)})
 
 
 def _build_move_to_node_confirmation(node: NodeView, snapshot: ClusterSnapshot) -> Confirmation | str:
@@ -324,7 +324,7 @@ def _build_move_to_node_confirmation(node: NodeView, snapshot: ClusterSnapshot) 
         if node.name in floating.candidates and floating.holder not in (None, node.name)
     ]
     if not movable and node.holds:
-        return f"{node.name} holds {join_with_and(node.holds)} already"
+        return f"{node.name} already holds {join_with_and(node.holds)}"
     if not movable:
         return f"no address can move to {node.name}"
     if len(movable) == 1:
@@ -341,13 +341,13 @@ def _build_move_to_node_confirmation(node: NodeView, snapshot: ClusterSnapshot) 
 
 def _build_identify_confirmation(node: NodeView, _snapshot: ClusterSnapshot) -> Confirmation | str:
     """Return the y/n question for making a node's LEDs blink."""
-    return Confirmation(f"{node.name}: blink its LEDs, to find it?  y/n", {"y": ("identify", node.name)})
+    return Confirmation(f"{node.name}: blink its LEDs to locate it?  y/n", {"y": ("identify", node.name)})
 
 
 def _build_drill_confirmation(node: NodeView, snapshot: ClusterSnapshot) -> Confirmation | str:
     """Return the question that starts a drill once the node's name is typed, or a message if the node holds no address."""
     if not node.holds:
-        holders = " or ".join(node.name for node in snapshot.nodes if node.holds) or "none, since no node holds an address"
-        return f"a drill crashes a holder, and {node.name} holds no address: choose {holders}"
-    text = f"a drill crashes {node.name} as if its plug was pulled. Type its name to start:"
+        holders = " or ".join(node.name for node in snapshot.nodes if node.holds) or "another node once it holds one"
+        return f"a drill crashes a holder, but {node.name} holds no address: choose {holders}"
+    text = f"a drill crashes {node.name} as if its plug were pulled. Type its name to start:"
     return Confirmation(text, {"enter": ("drill", "--address", node.holds[0], "--yes")}, node.name)

@@ -13,7 +13,7 @@ from picluster.dashboard.panels import cluster_notices, headline, nodes, service
 
 PIPE_WIDTH = 80
 MIN_WIDTH = 40
-ASK_THE_DOCTOR = "Next: To learn what these readings mean, and what helps: picluster doctor"
+ASK_THE_DOCTOR = "Next: To see what these readings mean and how to fix them: picluster doctor"
 BLOCKS = ((services.PANEL,), (nodes.PANEL,), (cluster_notices.PANEL,), (headline.PANEL, trouble.PANEL))
 
 

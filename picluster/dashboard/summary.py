@@ -14,7 +14,7 @@ def summarize_cluster(snapshot: ClusterSnapshot, *, verbose: bool = False) -> st
     """Without `verbose`, an app has one line, which also stands for its containers and its address."""
     apps = () if verbose else {view.app for view in snapshot.services}
     addresses = [floating for floating in snapshot.addresses if floating.name not in apps]
-    rows = [(floating.name, floating.address, f"held by {floating.holder or 'nobody'}") for floating in addresses]
+    rows = [(floating.name, floating.address, f"held by {floating.holder or 'no node'}") for floating in addresses]
     rows += [(node.name, node.endpoint.rpartition(":")[0], node.state.value) for node in snapshot.nodes]
     lines = format_table(rows, indent="  ")
     views = [(view.name, view) for view in snapshot.services] if verbose else list_app_rows(snapshot.services)

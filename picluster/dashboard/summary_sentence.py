@@ -45,7 +45,7 @@ def describe_reserve(quorum: QuorumView) -> str:
     """Return how many more voters may fail, such as `one more may fail`, or `no quorum`."""
     if not quorum.is_held:
         return "no quorum"
-    return f"{spell_count(quorum.spare_votes)} more may fail" if quorum.spare_votes else "not one more may fail"
+    return f"{spell_count(quorum.spare_votes)} more may fail" if quorum.spare_votes else "no more may fail"
 
 
 def describe_state_counts(nodes: Iterable[NodeView]) -> str:

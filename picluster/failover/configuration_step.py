@@ -32,7 +32,7 @@ def check_step(old: Configuration, new: Configuration) -> None:
     every majority of the old one shares a voter with every majority of the new one.
     """
     if new.epoch not in (old.epoch, old.epoch + 1):
-        raise TransitionError(f"epoch {old.epoch} is in force and {new.epoch} is not the next: restart the agent")
+        raise TransitionError(f"epoch {old.epoch} is active, and {new.epoch} does not directly follow it: restart the agent")
     changed_voters = old.electorate ^ new.electorate
     if changed_voters and new.epoch == old.epoch:
         raise TransitionError(f"the voters changed ({', '.join(sorted(changed_voters))}), so the epoch must increase by one")

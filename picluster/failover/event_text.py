@@ -13,7 +13,9 @@ def make_takeover_event(floating: FloatingAddress, previous: str, cause: Cause, 
     """Return the event that this node has taken the address. `previous` is the previous holder; empty if there was none.
     `outage_ns` is the time since that holder's last sign."""
     took_ms = outage_ns / NS_PER_MS
-    origin = f"from {previous} ({cause.value}), {took_ms:.1f} ms after it was last heard" if previous else "first"
+    origin = (
+        f"from {previous} ({cause.value}), {took_ms:.1f} ms after it was last heard" if previous else "as its first holder"
+    )
     text = f"{floating.name} ({floating.address}) taken {origin}"
     return Event(EventKind.TOOK, Severity.INFO, text, floating.name, previous, cause.value, took_ms)
 
@@ -30,7 +32,7 @@ def make_release_event(floating: FloatingAddress, cause: Cause, successor: str) 
 def make_leaving_event(floating: FloatingAddress, cause: Cause, successor: str) -> Event:
     """Return the event that the address will be handed over once its services have stopped. `successor` is the node that
     takes over; empty if none is chosen."""
-    text = f"{floating.name} is leaving ({cause.value}): its services stop" + (
+    text = f"{floating.name} is leaving ({cause.value}): stopping its services" + (
         f", then {successor} takes over" if successor else ""
     )
     return Event(EventKind.LEAVING, Severity.INFO, text, floating.name, successor, cause.value)
@@ -58,14 +60,14 @@ def make_lost_majority_event(floating: FloatingAddress) -> Event:
 def make_late_renewal_event(floating: FloatingAddress, late_ns: int) -> Event:
     """Return the event that the address was given up because this node woke up too late to renew its lease. `late_ns` is the
     delay, which the text gives in milliseconds."""
-    text = f"{floating.name} given up: this node was {late_ns // NS_PER_MS} ms late to renew the lease. Is it too busy?"
+    text = f"{floating.name} given up: this node was {late_ns // NS_PER_MS} ms late renewing the lease. Is it too busy?"
     return Event(EventKind.LOST, Severity.BAD, text, floating.name, reason=Cause.EXPIRED.value)
 
 
 def make_holder_wait_event(floating: FloatingAddress, holder: str, cause: str) -> Event:
     """Return the event that the address is left to its last holder for a while. `cause` is a clause that says why the
     holder's silence proves nothing."""
-    text = f"{floating.name} is left to {holder} for {LAST_WRITER_WAIT_S} s, since {cause}"
+    text = f"{floating.name} is reserved for {holder} for {LAST_WRITER_WAIT_S} s because {cause}"
     return Event(EventKind.LEASE, Severity.INFO, text, floating.name, holder)
 
 
@@ -75,7 +77,7 @@ def make_term_change_event(floating: FloatingAddress, term_ns: int, lease_ns: in
     term_ms = term_ns // NS_PER_MS
     lease_ms = lease_ns // NS_PER_MS
     if term_ns > lease_ns:
-        explanation = f"instead of {lease_ms} ms, since renewals are late: is a node too busy?"
+        explanation = f"instead of {lease_ms} ms because renewals are late. Is a node too busy?"
         return Event(
             EventKind.LEASE, Severity.WARNING, f"leases of {floating.name} last {term_ms} ms {explanation}", floating.name
         )
@@ -96,5 +98,5 @@ def make_conflict_event(floating: FloatingAddress, mac: str) -> Event:
 
 def make_address_restored_event(floating: FloatingAddress) -> Event:
     """Return the event that the address was put back after something had removed it from its interface."""
-    text = f"{floating.name} ({floating.address}) was removed from its interface, and has been restored"
+    text = f"{floating.name} ({floating.address}) was removed from its interface and has been restored"
     return Event(EventKind.RESTORED, Severity.WARNING, text, floating.name)

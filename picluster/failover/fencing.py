@@ -147,7 +147,7 @@ class Fencing:
         node = holder.node
         if me in successor_ranks and self._is_power_cut_due(now_ns, node, successor_ranks[me]):
             self._power_cut_requests[node] = (holder, now_ns)
-            text = f"{node} holds an address and is silent: switching off its power"
+            text = f"{node} holds an address and is silent: turning off its power"
             self._emit_event(EventKind.FENCING, Severity.WARNING, node, text, "silent")
 
     def _find_successor_ranks(self, now_ns: int, holder: Holder) -> dict[str, int]:

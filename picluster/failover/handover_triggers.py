@@ -55,7 +55,7 @@ class HandoverTriggers:
         if (successor := candidacy.leaving.awaited_successor) and successor not in ranking.list_eligible_candidates(
             candidacy.floating, self._member.peers
         ):
-            candidacy.leaving.cancel(now_ns, f"{successor} cannot take over any more")
+            candidacy.leaving.cancel(now_ns, f"{successor} can no longer take over")
         failback_target = self._succession.choose_failback_target(now_ns, candidacy)
         if failback_target:
             candidacy.leaving.hand_over(now_ns, Cause.FAILBACK, failback_target)
@@ -71,16 +71,17 @@ class HandoverTriggers:
         candidacy = self._member.candidacies.get(address)
         if self._member.configuration.find_address(address) is None:
             address_names = ", ".join(floating.name for floating in self._member.configuration.addresses) or "none"
-            raise ValueError(f"no floating address is called {address!r}; there are: {address_names}")
+            raise ValueError(f"there is no floating address {address!r}; available: {address_names}")
         if candidacy is None or not candidacy.holding:
             holder = self._member.last_holder(address)
             raise ValueError(
-                f"{self._member.me.node} does not hold {address}" + (f"; {holder} does, ask there" if holder else "")
+                f"{self._member.me.node} does not hold {address}"
+                + (f"; {holder} does, so run the command there" if holder else "")
             )
         eligible_nodes = ranking.list_eligible_candidates(candidacy.floating, self._member.peers)
         if to not in eligible_nodes:
             homes = ", ".join(filter(candidacy.floating.is_home, eligible_nodes))
-            raise ValueError(f"{to} cannot hold {address} now; these can: {homes or 'none'}")
+            raise ValueError(f"{to} cannot hold {address} now; nodes that can: {homes or 'none'}")
         candidacy.leaving.hand_over(now_ns, Cause.MOVED, to)
 
     def hand_over_to_best(self, now_ns: int, address: str, successors: Collection[str]) -> None:

@@ -163,7 +163,7 @@ class Leaving:
         elif self.draining is not None and now_ns >= self.draining.until_ns:
             self.handle_requests_ended(now_ns)
         elif self.copying is not None and now_ns >= self.copying.until_ns:
-            self.handle_data_copied(now_ns, "it takes too long")
+            self.handle_data_copied(now_ns, "it is taking too long")
         elif now_ns >= self._unfit_ns:
             self._unfit_ns = NEVER_NS
             if not self._member.may_hold(self.floating.name):

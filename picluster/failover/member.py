@@ -385,7 +385,7 @@ class Member:
             return []
         self._expire_leases(now_ns)
         for address in obstacles.keys() - previous_obstacles.keys():
-            self.candidacies[address].plan_wait_for_holder(now_ns, "the network was away")
+            self.candidacies[address].plan_wait_for_holder(now_ns, "the network was down")
         self._triggers.give_up_addresses(
             now_ns, Cause.UNFIT, [candidacy for name, candidacy in self.candidacies.items() if name in obstacles]
         )
@@ -429,7 +429,7 @@ class Member:
         self.configuration = configuration
         self._voter.enter_epoch(now_ns, configuration.epoch)
         self._sync_candidacies(now_ns)
-        self._emit_event(EventKind.RECONFIGURED, Severity.INFO, f"configuration of epoch {configuration.epoch} in force", "")
+        self._emit_event(EventKind.RECONFIGURED, Severity.INFO, f"configuration epoch {configuration.epoch} is active", "")
         return self._take_effects()
 
     # ── what a candidacy asks of its member ─────────────────────────────────────────────────────────────────────────
@@ -521,7 +521,7 @@ class Member:
         for candidacy in self.candidacies.values():
             holder = peers.get(candidacy.previous_holder.name)
             if is_cut_off:
-                candidacy.plan_wait_for_holder(now_ns, "the network was away")
+                candidacy.plan_wait_for_holder(now_ns, "the network was down")
             elif holder is not None and holder.standby:
                 candidacy.stop_waiting_for_holder(now_ns)
 

@@ -40,9 +40,9 @@ class Stage:
 
 STAGES: Sequence[Stage] = (
     Stage(2.0, Press.SHORT, "identify: its LEDs blink for a minute, or stop blinking", IDENTIFYING),
-    Stage(8.0, Press.LONG, "standby: it takes no address, or leaves standby", Light(Colour.AMBER, Pattern.SOLID, "let go")),
+    Stage(8.0, Press.LONG, "standby: the node enters or leaves standby", Light(Colour.AMBER, Pattern.SOLID, "let go")),
     Stage(30.0, Press.VERY_LONG, "a clean shutdown", Light(Colour.RED, Pattern.SOLID, "let go")),
-    Stage(float("inf"), None, "nothing, since the button may be stuck", None),
+    Stage(float("inf"), None, "nothing, in case the button is stuck", None),
 )
 
 

@@ -37,7 +37,7 @@ def read_lights(section: Table) -> Wiring:
     strip = _read_strip(lights, board)
     anode = lights.read_choice("common", (CATHODE, ANODE), CATHODE) == ANODE
     if "common" in lights and board.pins not in (Pins.COLOURS, Pins.RGB, Pins.ROW):
-        lights.add("common", f"{board.title}: there is nothing to choose", "Remove common")
+        lights.add("common", f"{board.title}: common does not apply", "Remove common")
     button = lights.read_integer("button", 0, HIGHEST_PIN, board.button or 0) if "button" in lights else board.button
     _check_pins_distinct(lights, lamps, strip, button)
     return Wiring(name, lamps, strip, anode, lights.read_flag("panel", default=False), button)
@@ -47,7 +47,7 @@ def _read_lamps(lights: Table, name: str, board: Board) -> tuple[Lamp, ...]:
     """Return the lamps with their pins, which the board fixes or the inventory names, and report mistakes."""
     if board.pins is Pins.FIXED:
         if "pins" in lights:
-            fixed = "has its pins fixed" if board.lamps or board.strip else "has no pins to name"
+            fixed = "has fixed pins" if board.lamps or board.strip else "has no configurable pins"
             lights.add(
                 "pins", f"{quote_value(name)} {fixed}", 'Remove pins, or choose another board, such as board = "leds"'
             )
@@ -66,11 +66,11 @@ def _read_colours(lights: Table, board: Board) -> Lamp:
     valid_pins = {colour: pin for colour, pin in pins.items() if colour in COLOURS}
     for colour in pins.keys() - valid_pins.keys():
         lights.add(
-            "pins", f"{quote_value(colour)} is not a colour that picluster shows", f"Write one of: {', '.join(COLOURS)}"
+            "pins", f"{quote_value(colour)} is not a colour that picluster shows", f"Use one of: {', '.join(COLOURS)}"
         )
     lamp = {Colour(colour): pin for colour, pin in valid_pins.items()}
     if board.pins is Pins.RGB and lamp and set(lamp) != set(RGB):
-        lights.add("pins", "an RGB LED has three colours", f"Write pins = {board.pins.value}")
+        lights.add("pins", "an RGB LED has three colours", f"Set pins = {board.pins.value}")
     return lamp
 
 
@@ -78,12 +78,12 @@ def _read_strip(lights: Table, board: Board) -> Strip | None:
     """Return the pixel strip that the inventory describes or the board has built in, or None, and report mistakes."""
     if board.pins is not Pins.STRIP:
         if "pixels" in lights:
-            lights.add("pixels", f"{board.title}: there is nothing to count", "Remove pixels")
+            lights.add("pixels", f"{board.title}: pixels does not apply", "Remove pixels")
         return board.strip
     pixels = lights.read_integer("pixels", 1, MOST_PIXELS, DEFAULT_PIXELS)
     pins = lights.read_integer_table("pins", 0, HIGHEST_PIN, f"{board.pins.value}, with BCM numbers")
     if "pins" in lights and set(pins) != {"data", "clock"}:
-        lights.add("pins", "a strip has two wires", f"Write pins = {board.pins.value}")
+        lights.add("pins", "a strip has two wires", f"Set pins = {board.pins.value}")
         return None
     return Strip(pins["data"], pins["clock"], pixels) if pins else None
 
@@ -97,7 +97,7 @@ def _check_pins_distinct(lights: Table, lamps: Iterable[Lamp], strip: Strip | No
     for pin, wire in wires:
         if pin in wire_by_pin:
             key = "button" if wire == "the button" else "pins"
-            lights.add(key, f"GPIO {pin} is named for both {wire_by_pin[pin]} and {wire}", "Give each a pin of its own")
+            lights.add(key, f"GPIO {pin} is assigned to both {wire_by_pin[pin]} and {wire}", "Give each its own pin")
         wire_by_pin.setdefault(pin, wire)
 
 

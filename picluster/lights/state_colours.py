@@ -68,7 +68,7 @@ LIGHTS: Mapping[NodeState, Light] = {
     NodeState.HOLDER: Light(Colour.GREEN, Pattern.SOLID, "steady green: the address is here"),
     NodeState.READY: Light(Colour.GREEN, Pattern.HEARTBEAT, "alive, and ready to take over"),
     NodeState.WITNESS: Light(Colour.GREEN, Pattern.SLOW, "alive and voting, never takes an address"),
-    NodeState.STANDBY: Light(Colour.AMBER, Pattern.SLOW, "told to take no address; safe to unplug"),
+    NodeState.STANDBY: Light(Colour.AMBER, Pattern.SLOW, "takes no addresses; safe to unplug"),
     NodeState.STARTING: Light(Colour.AMBER, Pattern.HEARTBEAT, "coming up, not counted yet"),
     NodeState.DEGRADED: Light(Colour.AMBER, Pattern.FAST, "alive, but unhealthy or poorly connected"),
     NodeState.NO_QUORUM: Light(Colour.RED, Pattern.FAST, "cannot reach a majority, so holds no address"),
@@ -77,9 +77,9 @@ LIGHTS: Mapping[NodeState, Light] = {
 }
 IDENTIFYING = Light(Colour.BLUE, Pattern.CALL, "blinking for `identify` or its button")
 """Blue, as on servers in racks. Lamps without blue show all their colours at once."""
-SERVICE_DOWN = Light(Colour.AMBER, Pattern.SOLID, "the address is here, and a service on this board is unhealthy")
+SERVICE_DOWN = Light(Colour.AMBER, Pattern.SOLID, "the address is here, but a service on this board is unhealthy")
 """A board without an address shows the same problem as degraded."""
-NO_AGENT = Light(Colour.RED, Pattern.FAST, "no agent answers on this board, so it holds no address")
+NO_AGENT = Light(Colour.RED, Pattern.FAST, "no agent responds on this board, so it holds no address")
 LOST = Light(Colour.RED, Pattern.BLIP, "gone: without power, or unreachable")
 """The light of a silent node on a panel, where a dark lamp among others is easily overlooked."""
 
@@ -99,7 +99,7 @@ def light_of(node: NodeView | None, *, unwell: bool = False) -> Light:
     if node.unwell_services and node.state is NodeState.HOLDER:
         light = SERVICE_DOWN
     elif node.unwell_services and node.state is NodeState.READY:
-        light = replace(LIGHTS[NodeState.DEGRADED], reason="alive, and a service on this board is unhealthy")
+        light = replace(LIGHTS[NodeState.DEGRADED], reason="alive, but a service on this board is unhealthy")
     if unwell and light.colour is not None:
         return replace(light, colour=Colour.RED, reason=f"{light.reason}; red: the board is unhealthy")
     return light

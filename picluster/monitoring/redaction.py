@@ -12,7 +12,7 @@ from picluster.core.model.inventory import Inventory
 from picluster.core.secret_files import unquote_secret_value
 from picluster.inventory.apps import apps_of
 
-HIDDEN = "[left out, since it has a secret]"
+HIDDEN = "[omitted: contains a secret]"
 SETTING = re.compile(r"""([\w.-]+)["']?\s*[=:]\s*(.+?),?$""")
 SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|auth|cred|salt", re.IGNORECASE)
 LOGIN_IN_URL = re.compile(r"(?<=://)[^\s/@]+(?=@)")

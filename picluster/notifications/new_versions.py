@@ -14,7 +14,7 @@ KEY = "versions"
 WEEK_S = 7 * 86_400
 ATTEMPT_S = 3_600.0
 """How often the leader looks whether it is due, and tries again if no registry has answered."""
-ADVICE = ". Choose with: picluster services update. To stop these messages: picluster notify versions off"
+ADVICE = ". To update: picluster services update. To stop these messages: picluster notify versions off"
 
 
 def is_due(ledger: Ledger, settings: Settings, wall_s: float) -> bool:
@@ -33,7 +33,7 @@ def record_version_check(ledger: Ledger, waiting: Sequence[str], settings: Setti
     if not is_due(ledger, settings, wall_s):
         return ledger
     if waiting:
-        title = f"{len(waiting)} new versions are waiting" if waiting[1:] else "A new version is waiting"
+        title = f"{len(waiting)} new versions are available" if waiting[1:] else "A new version is available"
         text = shorten_to_one_line(", ".join(waiting), TEXT_BYTES - len(ADVICE)) + ADVICE
         message = Message(f"{KEY}#{ledger.entry(KEY).version + 1}", title, text, Severity.INFO, wall_s, (KEY,))
         receivers = (receiver.id for receiver in settings.receivers if receiver.kind is not Kind.PING)

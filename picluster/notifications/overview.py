@@ -41,7 +41,7 @@ class Overview:
         """Return a line for each receiver and for each node with a problem, and one that lists the open faults."""
         rows = [*self.receivers, *(row for row in self.nodes if not row.ok)]
         lines = format_table((f"{'✓' if row.ok else '✗'} {row.name}", row.text) for row in rows)
-        return lines + ([f"! reported faults that are unresolved: {', '.join(self.problems)}"] if self.problems else [])
+        return lines + ([f"! unresolved faults: {', '.join(self.problems)}"] if self.problems else [])
 
 
 def build_overview(settings: Settings, answers: Mapping[str, Status | str], tester: str, *, test: bool) -> Overview:
@@ -79,12 +79,12 @@ def _judge_receiver(receiver: Receiver, statuses: Mapping[str, Status], *, test:
         ok = any(receiver_status.attempts and not receiver_status.error for receiver_status in status_by_node.values())
         text = "is pinged every minute" if ok else next(iter(errors), "has not been pinged yet")
     elif waiting := max(len(receiver_status.waiting) for receiver_status in status_by_node.values()):
-        count = "1 message waits" if waiting == 1 else f"{waiting} messages wait"
+        count = "1 message queued" if waiting == 1 else f"{waiting} messages queued"
         ok = False
         text = ", ".join([count, *errors[:1]])
     else:
         ok = True
-        text = "has accepted the test" if test else "no message waits"
+        text = "has accepted the test" if test else "no messages queued"
     return Row(receiver.name, ok, f"{receiver.displayed_address}  {text}")
 
 
@@ -97,6 +97,6 @@ def _judge_node(node: str, answer: Status | str, settings: Settings, running: Ma
     if {receiver_status.id for receiver_status in answer.receivers} != {receiver.id for receiver in settings.receivers}:
         return Row(node, False, "its notifier has a different list of receivers. Run: picluster up")
     if unheard := [other for other in running if other != node and other not in answer.hears]:
-        text = f"its notifier cannot reach {join_with_and(unheard)}, so messages come more than once"
-        return Row(node, False, f"{text}. A firewall has to allow UDP to the agent's port plus {PORT_STEP}")
-    return Row(node, True, "its notifier leads" if answer.leading else "its notifier runs")
+        text = f"its notifier cannot reach {join_with_and(unheard)}, so you get duplicate messages"
+        return Row(node, False, f"{text}. Any firewall must allow UDP to the agent's port plus {PORT_STEP}")
+    return Row(node, True, "its notifier is the leader" if answer.leading else "its notifier is running")

@@ -78,7 +78,7 @@ def read_settings(content: bytes, source: str) -> Settings:
     except (TypeError, ValueError):
         raise PiclusterError(f"{source} is damaged. Restore it, or delete it and run: picluster notify add") from None
     if settings.format > FORMAT:
-        raise PiclusterError(f"{source} was written by a later version of picluster. Upgrade this one")
+        raise PiclusterError(f"{source} was written by a newer version of picluster. Upgrade picluster here")
     for receiver in settings.receivers:
         check_receiver(receiver)
     return settings
@@ -87,16 +87,18 @@ def read_settings(content: bytes, source: str) -> Settings:
 def check_receiver(receiver: Receiver) -> None:
     """Raise PiclusterError if the receiver's URL or token is malformed. The error quotes neither."""
     if not VISIBLE_ASCII.fullmatch(receiver.token):
-        raise PiclusterError(f"the token of {receiver.name} has spaces or special characters. Copy it again")
+        raise PiclusterError(f"the token for {receiver.name} contains spaces or special characters. Copy it again")
     if receiver.kind is Kind.APPRISE:
         if not (APPRISE_URL.fullmatch(receiver.url) and receiver.url.isprintable()):
             raise PiclusterError(f"the address of {receiver.name} is not an Apprise URL, such as tgram://TOKEN/CHAT")
     elif not _is_web_address(receiver.url):
         raise PiclusterError(
-            f"the address of {receiver.name} is not a URL such as https://example.org/path. Write special characters as %XX"
+            f"the address of {receiver.name} is not a URL such as https://example.org/path. Encode special characters as %XX"
         )
     elif receiver.kind is Kind.NTFY and not TOPIC.fullmatch(urlsplit(receiver.url).path.rpartition("/")[2]):
-        raise PiclusterError(f"the address of {receiver.name} does not end with a topic, as https://ntfy.example.org/TOPIC")
+        raise PiclusterError(
+            f"the address of {receiver.name} does not end with a topic, as in https://ntfy.example.org/TOPIC"
+        )
 
 
 def _is_web_address(url: str) -> bool:

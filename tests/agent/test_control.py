@@ -226,7 +226,8 @@ def test_a_measurement_ends_with_its_caller(served: ServedAgent) -> None:
 
 
 @pytest.mark.parametrize(
-    ("seconds", "reason"), [("soon", "seconds must be a number, not 'soon'"), (0, "measure for 1 to 86400 seconds, not 0")]
+    ("seconds", "reason"),
+    [("soon", "seconds must be a number, not 'soon'"), (0, "the duration must be 1 to 86400 seconds, not 0")],
 )
 def test_odd_lengths_of_a_measurement_are_refused(served: ServedAgent, seconds: object, reason: str) -> None:
     assert served.asked({"do": "measure", "seconds": seconds}) == {"ok": False, "error": reason}
@@ -252,4 +253,4 @@ def test_following_ends_in_an_error_where_the_agent_cannot_go_on(served: ServedA
     while listener.is_alive() and time.monotonic() < deadline:
         served.turn()
     listener.join(PATIENCE_S)
-    assert heard == [{}, "the measurement was aborted: the agent stops"]
+    assert heard == [{}, "the measurement was aborted: the agent is stopping"]

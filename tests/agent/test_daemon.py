@@ -72,8 +72,8 @@ def test_an_agent_that_restarts_is_on_standby_still() -> None:
 @pytest.mark.parametrize(
     ("address", "to", "says"),
     [
-        ("wob", "pi2", "no floating address is called 'wob'; there are: web"),
-        ("web", "pi9", "pi9 cannot hold web now; these can: pi2, pi3"),
+        ("wob", "pi2", "there is no floating address 'wob'; available: web"),
+        ("web", "pi9", "pi9 cannot hold web now; nodes that can: pi2, pi3"),
         ("web", "pi1", "pi1 cannot hold web now"),
     ],
 )
@@ -88,7 +88,7 @@ def test_who_does_not_hold_it_names_who_does() -> None:
     bench = Bench().ready()
     bench.puppets["pi2"].say(Claim("web", 5, 150_000, 1))
     bench.run(20)
-    with pytest.raises(ValueError, match="pi1 does not hold web; pi2 does, ask there"):
+    with pytest.raises(ValueError, match="pi1 does not hold web; pi2 does, so run the command there"):
         bench.agent.move("web", "pi3")
 
 

@@ -32,7 +32,7 @@ def test_the_board_that_was_provisioned_may_run(tmp_path: Path, found: str) -> N
 def test_another_board_may_not(tmp_path: Path) -> None:
     file = tmp_path / "serial-number"
     file.write_text("10000000deadbeef\0")
-    with pytest.raises(PiclusterError, match=r"is 10000000deadbeef, and the inventory expects 10000000abcdef01 for pi1"):
+    with pytest.raises(PiclusterError, match=r"is 10000000deadbeef, but the inventory expects 10000000abcdef01 for pi1"):
         check_board(settings("10000000abcdef01"), file)
 
 

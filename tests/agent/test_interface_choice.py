@@ -59,7 +59,7 @@ def test_of_two_in_the_subnet_the_cable_is_taken() -> None:
 
 def test_without_an_address_in_the_subnet_the_reason_is_told() -> None:
     assert chosen(AUTO, link("eth0", "169.254.7.7/16")).problem.endswith("in the subnet of 10.77.0.100")
-    assert chosen("eth0", link("eth0")) == InterfaceChoice("eth0", "eth0 has no IPv4 address of this machine's own")
+    assert chosen("eth0", link("eth0")) == InterfaceChoice("eth0", "eth0 has no IPv4 address of its own")
     assert chosen("eth0", link("eth0", "10.77.0.100/32")).problem, "another floating address is no own one"
     assert chosen(AUTO, link("eth0", OWN, up=False)) == InterfaceChoice("eth0", "eth0 has no link")
 

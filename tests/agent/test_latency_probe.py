@@ -172,7 +172,7 @@ def test_progress_is_told_every_second_and_whoever_does_not_listen_ends_it() -> 
 
 @pytest.mark.parametrize("seconds", [0, 0.5, -1, 1e9, float("nan"), float("inf")])
 def test_odd_lengths_are_refused(seconds: float) -> None:
-    with pytest.raises(ValueError, match="measure for 1 to 86400 seconds"):
+    with pytest.raises(ValueError, match="the duration must be 1 to 86400 seconds"):
         LatencyProbe(TASK, seconds, 0, Ear())
 
 
@@ -276,8 +276,8 @@ def test_one_at_a_time_and_not_while_it_stops() -> None:
     with pytest.raises(ValueError, match="another measurement is running on this node"):
         bench.agent.measure_latency(5, Ear())
     bench.agent.stop()
-    assert ear.heard[-1] == {"ok": False, "error": "the measurement was aborted: the agent stops"}
-    with pytest.raises(ValueError, match="the agent stops"):
+    assert ear.heard[-1] == {"ok": False, "error": "the measurement was aborted: the agent is stopping"}
+    with pytest.raises(ValueError, match="the agent is stopping"):
         bench.agent.measure_latency(5, Ear())
 
 
@@ -288,7 +288,7 @@ def test_a_new_inventory_ends_it() -> None:
     node = newer.node("pi1")
     assert node is not None
     bench.agent.reconfigure(AgentConfiguration(node, newer, Path("/nowhere"), keyring=KEYRING))
-    assert ear.heard[-1]["error"] == "the measurement was aborted: the inventory was read again"
+    assert ear.heard[-1]["error"] == "the measurement was aborted: the inventory was reloaded"
     bench.agent.measure_latency(5, Ear())
 
 

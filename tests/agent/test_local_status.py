@@ -46,7 +46,7 @@ def test_a_board_shows_itself_for_as_long_as_it_was_asked() -> None:
     bench.run(50)
     assert told(bench).identifying
     assert seen(bench).identifying
-    assert bench.told(EventKind.IDENTIFYING)[0].text == "pi1 shows itself for 5 s"
+    assert bench.told(EventKind.IDENTIFYING)[0].text == "pi1 is blinking for 5 s"
     bench.agent.identify(0)
     bench.run(50)
     assert not told(bench).identifying

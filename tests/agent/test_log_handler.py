@@ -16,7 +16,7 @@ from tests.support.isolation import isolated
 INVENTORY = '[cluster]\nname = "alone"\n[nodes.pi1]\n'
 AGENT = 'node = "pi1"\nrun_dir = "."\nmode = "loopback"\n'
 REMARK = re.compile(
-    r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d warning not-covered: discovery: no interface has a carrier", re.MULTILINE
+    r"^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d warning not-covered: discovery: no interface has a link", re.MULTILINE
 )
 
 

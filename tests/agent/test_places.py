@@ -37,7 +37,7 @@ def test_a_peer_that_moved_is_reported_with_both_places() -> None:
     bench.clock.ns += 200 * MS
     bench.agent.turn()
     [moved] = bench.told(EventKind.PEER_MOVED)
-    assert moved.text == "pi2 is at 10.77.0.99:7654 now, was at 10.77.0.12:7654"
+    assert moved.text == "pi2 is now at 10.77.0.99:7654 (was 10.77.0.12:7654)"
 
 
 def test_an_observer_is_told_what_everybody_is_told_and_forgotten_when_it_leaves() -> None:

@@ -80,8 +80,8 @@ def problem(peers: Mapping[str, Heartbeat], now_ns: int = 0, holder: Reachabilit
 
 def test_the_holder_lets_go_when_two_tell_it_or_the_only_one_there_is() -> None:
     sees, misses = heartbeat(), heartbeat(note=f"something else; {REPORT}")
-    assert "do not find web" in problem({"pi2": misses, "pi3": misses, "pi4": sees})
-    assert "do not find web" in problem({"pi2": misses})
+    assert "cannot find web" in problem({"pi2": misses, "pi3": misses, "pi4": sees})
+    assert "cannot find web" in problem({"pi2": misses})
     assert not problem({"pi2": misses, "pi3": sees})
     assert not problem({"pi2": sees, "pi3": sees})
     assert not problem({"witness": misses})

@@ -58,7 +58,7 @@ def test_a_report_of_the_replicator_expires():
     data.receive_volume(0, {"volume": "home", "fill_percent": "40", "copy_age_s": "3"})
     assert data.build_reports(SECOND, [HOME]).reports == (DataReport("home", 40, 3),)
     assert data.build_reports(20 * SECOND, [HOME]).reports == ()
-    with pytest.raises(ValueError, match="fill_percent is a whole number from 0 to 100"):
+    with pytest.raises(ValueError, match="fill_percent must be a whole number from 0 to 100"):
         data.receive_volume(0, {"volume": "home", "fill_percent": "101"})
 
 

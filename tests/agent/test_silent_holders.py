@@ -58,7 +58,7 @@ def test_what_could_not_be_switched_off_holds_it_until_its_lease_ends():
     bench.run(10)
     bench.agent.handle_fencing_result("pi2", "the plug does not answer")
     [event] = bench.told(EventKind.FENCED)
-    assert event.text == "pi2 could not be switched off: the plug does not answer"
+    assert event.text == "pi2 could not be powered off: the plug does not answer"
     bench.run(2_500)
     assert not bench.told(EventKind.TOOK)
     bench.run(2_000)

@@ -48,7 +48,7 @@ def test_an_address_that_nobody_takes_for_ten_seconds_is_told_of_once() -> None:
     assert not bench.told(EventKind.VACANT)
     bench.run(12_000)
     [told] = bench.told(EventKind.VACANT)
-    assert (told.address, told.text) == ("web", "nobody holds web, for 10 s now: pi2 is on standby")
+    assert (told.address, told.text) == ("web", "web has had no holder for 10 s: pi2 is on standby")
     bench.agent.set_standby(False)
     bench.run(12_000)
     assert len(bench.told(EventKind.VACANT)) == 1, "it holds it itself"

@@ -32,7 +32,7 @@ def test_the_help_of_a_command_shows_its_own_options(command, capsys):
     [
         ("node", "a command is required; choose from add, remove, replace"),
         ("vpn ad phone", "there is no command 'ad'; choose from add, remove"),
-        ("stop", "which service? Name one: picluster services stop NAME"),
+        ("stop", "which service? Specify one: picluster services stop NAME"),
         ("services rollback photos wiki", "unrecognized arguments: wiki"),
         ("services kept --restore a --delete b", "not allowed with argument --restore"),
         ("up --wait soon", "argument --wait: invalid duration 'soon'"),
@@ -65,10 +65,10 @@ def test_options_may_stand_anywhere(line, tmp_path, capsys):
 @pytest.mark.parametrize(
     ("line", "error"),
     [
-        ("exec --dry-run photos rm /data/a", "has no --dry-run"),
-        ("exec photos --dry-run rm /data/a", "has no --dry-run"),
-        ("exec --dry photos -- rm /data/a", "has no --dry-run"),
-        ("services --dry-run exec photos rm /data/a", "has no --dry-run"),
+        ("exec --dry-run photos rm /data/a", "does not support --dry-run"),
+        ("exec photos --dry-run rm /data/a", "does not support --dry-run"),
+        ("exec --dry photos -- rm /data/a", "does not support --dry-run"),
+        ("services --dry-run exec photos rm /data/a", "does not support --dry-run"),
         ("exec photos rsync --dry-run /a /b", "there is no service photos"),
     ],
 )

@@ -29,7 +29,7 @@ def test_a_command_without_a_dry_run_is_refused_before_it_runs(command):
     for declaration in declarations_of(command):
         if declaration.is_required:
             line += [*declaration.names[:1], min(declaration.choices or ["1"])]
-    with pytest.raises(PiclusterError, match=f"{command} has no --dry-run, so nothing was done"):
+    with pytest.raises(PiclusterError, match=f"{command} does not support --dry-run, so nothing was done"):
         parse_line(verb, line)
 
 

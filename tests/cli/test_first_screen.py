@@ -76,7 +76,7 @@ def test_it_shows_pis_that_are_off_then_well_then_one_short():
         until(lambda: "lab is healthy: 3 of 3 Pis up" in show(world.directory), "all are shown")
         until(lambda: "lab is healthy" in build_first_screen(world.run_dir("pi2")), "a node shows them too")
         world.cut("pi1")
-        until(lambda: "Check its power and its cable" in show(world.directory), "pi1 is missed")
+        until(lambda: "Check its power and network cable" in show(world.directory), "pi1 is missed")
 
 
 def test_many_problems_are_counted():

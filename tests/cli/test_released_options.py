@@ -40,7 +40,7 @@ def judge_line(command, option, line, values, capsys):
     try:
         chosen, options = parse_line(command.split()[0], line)
     except (PiclusterError, SystemExit) as error:
-        refusal = f"{command} has no {option}, so nothing was done. To run it, omit that option"
+        refusal = f"{command} does not support {option}, so nothing was done. To run it, omit that option"
         return None if is_harmful and refusal in str(error) else f"refused: {error} {capsys.readouterr().err[-100:]}"
     output = capsys.readouterr()
     warning = "" if is_declared else f"warning: {option} has no effect on picluster {command}\n"
@@ -68,7 +68,7 @@ def test_all_pairs_of_command_and_option(tmp_path, capsys):
 
 @pytest.mark.parametrize("line", ["remove photos --delete-data", "kept --delete 1a", "kept --restore 1a"])
 def test_no_data_goes_despite_keep_data(line):
-    with pytest.raises(PiclusterError, match="has no --keep-data"):
+    with pytest.raises(PiclusterError, match="does not support --keep-data"):
         parse_line("services", [*line.split(), "--keep-data"])
 
 

@@ -270,7 +270,7 @@ def test_a_run_directory_that_cannot_be_made_is_explained(place: Path) -> None:
     (place / "agent.toml").write_text('node = "pi1"\ninventory = "good.toml"\nrun_dir = "file/run"')
     done = picluster("agent", "--config", "agent.toml", cwd=place)
     assert done.returncode == 2
-    assert "cannot be the run directory" in done.stderr
+    assert "cannot be used as the run directory" in done.stderr
     assert "Traceback" not in done.stderr
 
 

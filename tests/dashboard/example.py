@@ -158,7 +158,7 @@ SILENT = replace(
     addresses=(replace(WEB, held_for_s=12.0, last_move=MoveView("pi1", "pi3", Cause.SILENCE.value, 148.0, 12.0)), DNS),
     quorum=QuorumView(VOTERS, VOTERS[1:], 3),
     events=(
-        event("11:20:03.0", "web → pi1: no earlier holder is known"),
+        event("11:20:03.0", "web → pi1: no previous holder is known"),
         event("12:03:28.9", "pi1 fell silent: no power, no network, or hung", Severity.BAD),
         event("12:03:29.1", "web → pi3 after 148 ms: pi1 fell silent"),
     ),
@@ -179,7 +179,7 @@ NO_QUORUM = replace(
         event("12:03:36.8", "pi3 fell silent: no power, no network, or hung", Severity.BAD),
         event("12:03:36.9", "pi4 fell silent: no power, no network, or hung", Severity.BAD),
         event("12:03:37.0", "pi2 cannot reach a majority of the voters", Severity.BAD),
-        event("12:03:37.0", "no quorum: 2 of 5 voters are here, 3 are needed", Severity.BAD),
+        event("12:03:37.0", "no quorum: 2 of 5 voters online, 3 needed", Severity.BAD),
     ),
     client=ClientView("", 139_800, 4_720, 1_000, 0.0, "nobody has answered for 4.1 s"),
 )

@@ -47,7 +47,7 @@ def test_the_tenth_app_can_be_moved_too():
 
 
 def test_no_move_to_a_silent_pi_is_offered():
-    assert press("m", CUT, "pi2").startswith("pi2 does not answer")
+    assert press("m", CUT, "pi2").startswith("pi2 is not responding")
 
 
 def test_the_help_scrolls_to_the_columns():

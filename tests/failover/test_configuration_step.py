@@ -22,8 +22,8 @@ def test_what_may_follow_epoch_5(old, new, epoch):
 @pytest.mark.parametrize(
     ("old", "new", "epoch", "why"),
     [
-        ("abc", "abc", 4, "not the next"),
-        ("abc", "abc", 7, "not the next"),
+        ("abc", "abc", 4, "does not directly follow"),
+        ("abc", "abc", 7, "does not directly follow"),
         ("abc", "abcd", 5, "must increase"),
         ("ab", "ab+", 5, "must increase"),
         ("abc", "abcde", 6, "one at a time"),

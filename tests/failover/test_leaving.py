@@ -146,7 +146,7 @@ def test_what_the_holder_does_at_each_step(floating, story):
 @pytest.mark.parametrize(
     ("step", "event", "leaving"),
     [
-        ("copied", "web is leaving (standby): its services stop, then pi2 takes over", ("web",)),
+        ("copied", "web is leaving (standby): stopping its services, then pi2 takes over", ("web",)),
         ("copy-fails", "web stays here (standby cancelled): no space", ()),
     ],
 )

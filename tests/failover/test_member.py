@@ -182,7 +182,7 @@ def test_a_lease_that_ran_out_comes_first_whatever_has_arrived() -> None:
 
 def test_what_does_not_exist_is_not_moved() -> None:
     one, now_ns = holding("web")
-    with pytest.raises(ValueError, match="no floating address is called 'mail'"):
+    with pytest.raises(ValueError, match="there is no floating address 'mail'"):
         one.move(now_ns, "mail", "pi2")
 
 
@@ -216,7 +216,7 @@ def test_a_peer_that_is_heard_again_lets_the_holder_announce_anew() -> None:
 
 
 def test_where_no_address_floats_that_is_said() -> None:
-    with pytest.raises(ValueError, match=r"there are: none$"):
+    with pytest.raises(ValueError, match=r"available: none$"):
         member().move(0, "web", "pi2")
 
 

@@ -33,7 +33,7 @@ CAUSES = {
 WITHOUT_END = ("power", "update", "damage", "storage", "data", "restart")
 BESIDES = ("storage", "data", "restart")
 """Topics whose message comes beside the one that its fault causes anyway."""
-FLAPPING = "again and again"
+FLAPPING = "(repeatedly)"
 
 
 @dataclass(frozen=True)

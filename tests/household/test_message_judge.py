@@ -23,7 +23,7 @@ POWER = Notification(170.0, "power#1", ("power",), False, "All Pis lost power")
         ([CUT], [], ["no message"]),
         ([replace(CUT, end_s=108.0)], [], []),
         ([CUT], [DOWN], ["no message for the end"]),
-        ([CUT], [replace(DOWN, title="pi2 is down, again and again")], []),
+        ([CUT], [replace(DOWN, title="pi2 is down (repeatedly)")], []),
         ([replace(CUT, end_s=108.0)], [BACK], ["end without a message"]),
         ([CUT], [replace(DOWN, at_s=131.0), BACK], ["late message"]),
         ([CUT], [DOWN, replace(DOWN, at_s=121.0), BACK], ["message twice"]),

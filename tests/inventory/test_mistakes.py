@@ -179,7 +179,7 @@ CASES = [
     lights('"bar", pins = [17, "27"]', "pins", "[17, 27, 22]", "text in a row"),
     lights('"bar", pins = []', "pins", "[17, 27, 22]", "empty row"),
     lights('"bar", pins = [17, 28]', "pins", "from 0 to 27", "row beyond the header"),
-    lights('"bar", pins = [17, 17]', "pins", "a pin of its own", "row with a pin twice"),
+    lights('"bar", pins = [17, 17]', "pins", "its own pin", "row with a pin twice"),
     lights('"apa102", pins = { data = 10 }', "pins", "clock = 24", "strip of one wire"),
     lights('"apa102", pins = { data = 10, clock = 11 }, pixels = 0', "pixels", "from 1", "strip without pixels"),
     lights('"blinkt", pixels = 8', "pixels", "Remove pixels", "pixels of a fixed board"),

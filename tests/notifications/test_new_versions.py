@@ -16,7 +16,7 @@ def test_one_message_a_week_whichever_nodes_look():
     first, second = (record_version_check(Ledger(), WAITING, SETTINGS, NOW_S + delay_s) for delay_s in (0, 5))
     ledger = record_version_check(first.merge(second), WAITING, SETTINGS, NOW_S + WEEK_S - 60)
     [message] = ledger.messages
-    assert message.text.startswith("notes 1.9 → 1.10. Choose with: picluster services update")
+    assert message.text.startswith("notes 1.9 → 1.10. To update: picluster services update")
     assert message.waiting == ("a",)
     assert not any(entry.is_open for entry in ledger.entries)
     assert len(record_version_check(ledger, WAITING, SETTINGS, NOW_S + WEEK_S + 60).messages) == 2

@@ -303,8 +303,8 @@ def no_text(path: Path) -> None:
     ("make", "said"),
     [
         (lambda _path: None, r"which does not exist; create it: \(umask 077; mkdir -p .*; cat >.*plugs\)"),
-        (opened_to_others, "others may read .*plugs; run: chmod 600"),
-        (no_text, "plugs:1: this line .* other than UTF-8.*Save the file again as UTF-8"),
+        (opened_to_others, "other users can read .*plugs; run: chmod 600"),
+        (no_text, "plugs:1: this line .* not valid UTF-8.*Save the file again as UTF-8"),
         (lambda path: path.mkdir(mode=0o700), "cannot be read"),
     ],
 )

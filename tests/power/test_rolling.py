@@ -115,8 +115,8 @@ def test_where_one_is_not_heard_again_the_rest_is_left_as_it_is(stack: Stack) ->
         outcomes = reboot_rolling(Cluster(pool, stack.inventory, stack.pause, 0.0), stack.inventory.nodes)
     assert stack.order == ["pi4", "pi2"]
     assert outcomes["pi4"].ok
-    assert "does not reach a majority" in str(outcomes["pi2"].failure)
-    assert "left as it was: pi2 did not recover" in str(outcomes["pi1"].failure)
+    assert "cannot reach a majority" in str(outcomes["pi2"].failure)
+    assert "left unchanged: pi2 did not recover" in str(outcomes["pi1"].failure)
     assert stack.heard.of("pi3", ProgressKind.FAILED), "told"
 
 
@@ -157,7 +157,7 @@ def test_an_agent_that_starts_slowly_is_waited_for_though_another_voter_is_off()
             ("pi1", "pi3"),
             "it is back, but no majority is possible while pi1 and pi3 do not answer; bring back pi1 and pi3 first",
         ),
-        (("pi3",), r"its agent does not reach a majority after \d+ s; see picluster logs pi2"),
+        (("pi3",), r"its agent cannot reach a majority after \d+ s; see picluster logs pi2"),
     ],
 )
 def test_a_node_is_not_blamed_for_voters_that_are_off(lost: tuple[str, ...], said: str) -> None:

@@ -56,7 +56,7 @@ def with_writes(mb_a_day):
 def test_the_dashboard_shows_it_for_each_node():
     assert screen(with_writes(2_100), 80, 24).count("2.1 GB/d") == len(HOUSE.nodes)
     assert "2.1 GB/d" in screen(with_writes(2_100), 160, 40, View(browsing=Navigation(page=Page.NODE, chosen="pi1")))
-    assert "card gets" not in screen(with_writes(None), 160, 40)
+    assert "card writes" not in screen(with_writes(None), 160, 40)
 
 
 @pytest.mark.parametrize(

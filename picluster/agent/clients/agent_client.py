@@ -76,7 +76,7 @@ class GetAgentStatus(AgentRequest[AgentStatus]):
 
 def _read_answer(reply: Reply) -> dict[str, Any]:
     """Parse the last line of the reply as the agent's JSON answer. Raises ControlError if it is invalid or a refusal."""
-    last_line = reply.lines[-1] if reply.lines else f"nothing, and exit code {reply.code}"
+    last_line = reply.lines[-1] if reply.lines else f"no output, exit code {reply.code}"
     try:
         answer = json.loads(last_line)
     except ValueError:
@@ -84,5 +84,5 @@ def _read_answer(reply: Reply) -> dict[str, Any]:
     if not isinstance(answer, dict):
         raise ControlError(f"its agent does not answer: {last_line}")
     if not answer.get("ok"):
-        raise ControlError(str(answer.get("error", "its agent refuses, without a reason")))
+        raise ControlError(str(answer.get("error", "its agent refused without giving a reason")))
     return answer

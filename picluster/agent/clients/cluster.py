@@ -146,7 +146,9 @@ class Cluster(Agents):
         """
         snapshots = {name: status.cluster for name, status in self.fetch_statuses().items()}
         if not snapshots:
-            raise ControlError(f"no agent answers: {'; '.join(f'{name}: {why}' for name, why in self.silent_nodes.items())}")
+            raise ControlError(
+                f"no agent responds: {'; '.join(f'{name}: {why}' for name, why in self.silent_nodes.items())}"
+            )
         nodes_storing_orders = {
             name for name, snapshot in snapshots.items() if any(node.order_storage for node in snapshot.nodes)
         }
@@ -244,7 +246,7 @@ class Cluster(Agents):
                 if on_standby:
                     self.put_on_standby(node, self.make_stage_reporter(node), until_restart=True)
             except ControlError as error:
-                raise ProvisionError(f"left as it was: {error}") from error
+                raise ProvisionError(f"left unchanged: {error}") from error
             copied_addresses = {floating.name for floating in self.inventory.configuration.addresses if floating.copied}
             served_everywhere = {service.address for service in self.inventory.services if service.run is RunMode.EVERYWHERE}
             self.move_addresses_away(node, served_everywhere - copied_addresses, avoided=going or ())
@@ -340,7 +342,7 @@ class Cluster(Agents):
             elif goes_down:
                 obstacle = self._explain_why_needed(reports, node)
             if obstacle:
-                outcomes[node.name] = self.report_node_failure(node, ProvisionError(f"left as it was: {obstacle}"))
+                outcomes[node.name] = self.report_node_failure(node, ProvisionError(f"left unchanged: {obstacle}"))
                 continue
             running_services = self._list_running_services(node.name) if goes_down and drains else []
             outcomes |= self.pool.run_on_each([node], drain_and_run if goes_down and drains else task, silence_s, stage)
@@ -375,7 +377,7 @@ class Cluster(Agents):
         except ControlError as error:
             return str(error)
         return next(
-            (f"{name} is not back: {why}. See picluster services logs {name}" for name, why in unhealthy.items()), ""
+            (f"{name} has not recovered: {why}. See picluster services logs {name}" for name, why in unhealthy.items()), ""
         )
 
     def _explain_why_needed(self, reports: Mapping[str, AgentReport], node: Node) -> str:
@@ -414,7 +416,7 @@ class Cluster(Agents):
             does = "does" if len(missing) == 1 else "do"
             node_state = f"its agent does not answer {waited}, and" if node.name in self.silent_nodes else "it is back, but"
             return f"{node_state} no majority is possible while {names} {does} not answer; bring back {names} first"
-        return f"its agent does not reach a majority {waited}; see picluster logs {node.name}"
+        return f"its agent cannot reach a majority {waited}; see picluster logs {node.name}"
 
 
 def compute_voter_quarantine_s(inventory: Inventory) -> float:

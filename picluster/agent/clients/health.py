@@ -53,7 +53,7 @@ class ClusterHealth:
     def describe_problems(self) -> tuple[str, ...]:
         """Return a sentence for each node that reaches no majority, and for each address without a holder."""
         nodes = map(self.describe_unheard, self.unheard)
-        addresses = [f"{address} is held by nobody" for address, holder in self.holders.items() if holder is None]
+        addresses = [f"{address} has no holder" for address, holder in self.holders.items() if holder is None]
         return (*nodes, *addresses)
 
 
@@ -100,9 +100,9 @@ def explain_majority_loss(inventory: Inventory, reports: Mapping[str, AgentRepor
     if configuration.has_quorum(remaining_voters) or not configuration.has_quorum(live_voters):
         return ""
     names = " and ".join(voter for voter in live_voters if voter in missing)
-    others = ", ".join(remaining_voters) or "nobody"
+    others = f"only {', '.join(remaining_voters)}" if remaining_voters else "none"
     needed = configuration.majority
-    return f"without {names} no majority of the voters is left: {needed} are needed, and there would be {others}"
+    return f"without {names} there is no majority: {needed} voters are needed, but {others} would remain"
 
 
 def explain_stranded_services(inventory: Inventory, reports: Mapping[str, AgentReport], node: str) -> str:
@@ -115,7 +115,7 @@ def explain_stranded_services(inventory: Inventory, reports: Mapping[str, AgentR
         successors = [name for name in floating.candidate_names if name != node and name in reports]
         holds = node in reports and reports[node].holders.get(floating.name) == node
         if floating.once and holds and successors and all(reports[name].maintained for name in successors):
-            return f"{' and '.join(successors)} would start no service of {floating.name}: maintenance is on"
+            return f"{' and '.join(successors)} would not start the services of {floating.name}: maintenance is on"
     return ""
 
 

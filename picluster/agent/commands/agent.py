@@ -47,12 +47,12 @@ class AgentDaemonOptions(Options):
     )
     urgent: bool = flag("--urgent", help="run with real-time priority and locked memory, if the system allows it")
     check: bool = flag(
-        "--check", exclusive="instead", help="print which protections this machine's kernel supports, and start nothing"
+        "--check", exclusive="instead", help="show which protections this machine's kernel supports, then exit"
     )
     clean_up: bool = flag(
         "--clean-up",
         exclusive="instead",
-        help="remove the addresses and kernel rules that a killed agent left, and start nothing",
+        help="remove the addresses and kernel rules left by a killed agent, then exit",
     )
 
 

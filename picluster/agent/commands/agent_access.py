@@ -51,7 +51,7 @@ def uses_local_agent(inventory_path: Path | None, run_dir: Path) -> bool:
     try:
         find_inventory(None)
     except PiclusterError as error:
-        raise PiclusterError(f"no agent runs on this machine. To ask another one: {error}") from error
+        raise PiclusterError(f"no agent is running on this machine. To query another node: {error}") from error
     return False
 
 
@@ -74,7 +74,7 @@ def ask_node_agent(
         with connect_to_agent(inventory_path, node) as ask:
             return ask(request)
     if not _has_agent(run_dir):
-        raise PiclusterError("no agent runs on this machine. Specify a node, such as pi3")
+        raise PiclusterError("no agent is running on this machine. Specify a node, such as pi3")
     return ask_local_agent(run_dir, request)
 
 

@@ -74,7 +74,7 @@ def confirm_own_machine(inventory: Inventory, nodes: Iterable[str], own_machine:
     try:
         agreed = ask_at_terminal(f"{warning} Type {local_node} to {action} it too: ", secret=False) == local_node
     except AccessError as error:
-        raise PiclusterError(f"{warning} Leave it out, or add --own-machine {local_node} to {action} it too") from error
+        raise PiclusterError(f"{warning} Omit it, or add --own-machine {local_node} to {action} it too") from error
     if not agreed:
         show_message(f"{local_node} was not confirmed")
     return agreed

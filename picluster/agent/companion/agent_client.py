@@ -161,6 +161,6 @@ def parse_agent_answer(kind: type[Value], json_value: Any) -> Value:
         return from_plain(kind, json_value)
     except (TypeError, ValueError) as error:
         raise ControlError(
-            "cannot read the agent's answer: agent and companion versions differ. After an upgrade restart both: "
+            "cannot read the agent's response: agent and companion versions differ. Restart both after an upgrade: "
             "systemctl restart picluster picluster-companion"
         ) from error

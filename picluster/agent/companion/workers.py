@@ -82,7 +82,7 @@ def supervise_part(part: CompanionPart, client: AgentClient, rest_s: float = RES
         else:
             continue
         if reason != logged_reason:
-            print(f"{part.name}: {reason.rstrip()}; retried every {rest_s:g} s", file=sys.stderr, flush=True)
+            print(f"{part.name}: {reason.rstrip()}; retrying every {rest_s:g} s", file=sys.stderr, flush=True)
             logged_reason = reason
         restart_s = time.monotonic() + rest_s
         try:

@@ -53,7 +53,7 @@ class DataHandovers:
             if now_ns < pending.heard_ns + REPLICATOR_TIMEOUT_NS:
                 self._ask(pending.request)
             else:
-                self._finish_request(address, "the replicator does not answer; see systemctl status picluster-volumes")
+                self._finish_request(address, "the replicator is not responding; see systemctl status picluster-volumes")
 
     def receive(self, now_ns: int, answer: DataSent) -> None:
         """Record the progress or the end of a copy from the replicator's answer, unless that is for an earlier request."""

@@ -132,4 +132,4 @@ def _parse_number(request: Mapping[str, str], key: str, maximum: int = LARGEST_N
     with suppress(ValueError):
         if 0 <= int(text) <= maximum:
             return int(text)
-    raise ValueError(f"{key} is a whole number from 0 to {maximum}, not {text!r}")
+    raise ValueError(f"{key} must be a whole number from 0 to {maximum}, not {text!r}")

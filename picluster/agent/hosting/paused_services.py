@@ -85,7 +85,7 @@ class PausedServices:
         if event.kind is not EventKind.SERVICE_UP or event.service not in self._kill_causes:
             return event
         return replace(
-            event, text=f"{event.service} runs again. It was {self._kill_causes.pop(event.service)}", reason=AFTER_KILL
+            event, text=f"{event.service} is running again. It was {self._kill_causes.pop(event.service)}", reason=AFTER_KILL
         )
 
     def take_new_events(self, addresses: Mapping[str, str], why_late: str) -> Iterator[Event]:
@@ -99,12 +99,12 @@ class PausedServices:
             name = report.service
             address = addresses.get(name, "")
             if report.find_reason(Code.PAUSED):
-                text = f"{name} is paused on {self._node}, since its lease is late: {why_late}"
+                text = f"{name} is paused on {self._node} because its lease renewal is late: {why_late}"
                 yield Event(EventKind.SERVICE_DOWN, Severity.WARNING, text, address, reason=PAUSED, service=name)
             elif kill := report.find_reason(Code.LEASE_KILL):
                 self._kill_causes[name] = str(kill)
                 text = f"{name} on {self._node} was {kill}"
                 yield Event(EventKind.SERVICE_KILLED, Severity.WARNING, text, address, reason=kill.code.value, service=name)
             elif report.state is ServiceState.RUNNING:
-                text = f"{name} resumes after a pause of {format_duration(paused_ns / NS_PER_S)} on {self._node}"
+                text = f"{name} resumed after a pause of {format_duration(paused_ns / NS_PER_S)} on {self._node}"
                 yield Event(EventKind.SERVICE_UP, Severity.INFO, text, address, service=name)

@@ -71,7 +71,7 @@ class ServiceChanges:
         if any(task.name == name for task in self._tasks.build_run_once_tasks(address)) and (
             address in self._leases.pending_stops or address not in self._leases.held_addresses
         ):
-            return f"its address {address} leaves this node"
+            return f"its address {address} is leaving this node"
         if self._catalog.is_updating(now_ns, name):
             return "it is being updated or restarted"
-        return "its restart was ordered" if name in self._orders.restarted else ""
+        return "a restart was requested" if name in self._orders.restarted else ""

@@ -42,7 +42,7 @@ class ServiceEvents:
         while self._restart_reasons:
             name, reason = self._restart_reasons.popitem()
             self._was_healthy[name] = None
-            text = f"{name} is restarted on {self._node}: {reason}"
+            text = f"{name} is being restarted on {self._node}: {reason}"
             yield Event(EventKind.SERVICE_DOWN, Severity.BAD, text, addresses.get(name, ""), reason="restart", service=name)
 
     def record_health(self, report: ServiceReport) -> bool:
@@ -66,7 +66,7 @@ class ServiceEvents:
         """Forget all services but the named ones, and yield an event for each forgotten one that was running."""
         for name in [name for name in self._was_healthy if name not in services]:
             if self._was_healthy.pop(name):
-                text = f"{name} is not a service of {self._node} any more"
+                text = f"{name} is no longer configured on {self._node}"
                 yield Event(EventKind.SERVICE_DOWN, Severity.INFO, text, reason=ServiceState.STOPPED.value, service=name)
 
     def report_pauses(self, addresses: Mapping[str, str], why_late: str) -> Iterator[Event]:
@@ -89,7 +89,7 @@ class ServiceEvents:
         """
         while self._killed:
             name = self._killed.pop()
-            text = f"{name} did not stop in time on {self._node}, and was killed. Give it a longer stop_s"
+            text = f"{name} did not stop in time on {self._node} and was killed. Give it a longer stop_s"
             if name in app_parts:
                 text = f"{text.rpartition(' ')[0]} stop_grace_period, or init: true if it ignores SIGTERM"
             elif any(service.name == name and service.container for service in services):
@@ -110,10 +110,10 @@ class ServiceEvents:
         headline = {
             ServiceState.UNWELL: f"{name} is unhealthy on {node}",
             ServiceState.FAILED: f"{name} has failed on {node}",
-        }.get(state, f"{name} does not run on {node} any more")
+        }.get(state, f"{name} is no longer running on {node}")
         severity = Severity.INFO if state in (ServiceState.STOPPING, ServiceState.STOPPED) else Severity.BAD
         cause = ("" if state.is_trouble else explain_stop()) or report.note
-        text = f"{headline}: {cause or 'its program exited, or was restarted'}"
+        text = f"{headline}: {cause or 'its program exited or was restarted'}"
         if not cause or report.find_reason(Code.KEEPS_CRASHING, Code.ENDED):
             text += f". See its log: picluster services logs {name}"
         return Event(EventKind.SERVICE_DOWN, severity, text, address, reason=state.value, service=name)

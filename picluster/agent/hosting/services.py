@@ -146,7 +146,7 @@ class LocalServices:
         `problem` is empty while the service counts as healthy, even if the last check has not `passed`.
         """
         if service not in {service.name for service in self.catalog.local_services}:
-            raise ValueError(f"no service {service!r} may run here")
+            raise ValueError(f"service {service!r} is not configured on this node")
         if service in self._paused.since_ns:
             return
         if service in self._states.active_runs and self._states.active_runs[service].record_check(

@@ -55,7 +55,7 @@ class UserOrders:
         """
         names = [service.name for service in self._catalog.inventory.services]
         if service not in names:
-            raise ValueError(f"there is no service {service!r}; there are: {', '.join(names) or 'none'}")
+            raise ValueError(f"there is no service {service!r}; available: {', '.join(names) or 'none'}")
         self._refuse_in_maintenance(service)
         if not stopped:
             self._refuse_if_absent(service)
@@ -64,7 +64,7 @@ class UserOrders:
             self._kept_orders.save_orders()
         except OSError as error:
             raise ValueError(
-                f"done, but it may be lost when the agent restarts, since it cannot be recorded: {error}"
+                f"done, but the change could not be saved and may be lost when the agent restarts: {error}"
             ) from error
         finally:
             self.apply_orders([service])  # after the record, which the unit's start condition reads
@@ -86,7 +86,7 @@ class UserOrders:
         """
         node_names = self._catalog.inventory.node_names
         if unknown_nodes := [node for node in nodes if node not in node_names]:
-            raise ValueError(f"there is no node {unknown_nodes[0]!r}; there are: {', '.join(node_names)}")
+            raise ValueError(f"there is no node {unknown_nodes[0]!r}; available: {', '.join(node_names)}")
         if all(self.maintenance.is_in_maintenance(node) is on for node in nodes or node_names):
             return  # no new order, so that the time since its beginning stays
         self.maintenance.give_order(now_ns, nodes, on=on)
@@ -95,7 +95,7 @@ class UserOrders:
             self._boot.remember_maintenance(self.maintenance.list_orders(now_ns))
         except OSError as error:
             raise ValueError(
-                f"done, but it may be lost when the agent restarts, since it cannot be recorded: {error}"
+                f"done, but the change could not be saved and may be lost when the agent restarts: {error}"
             ) from error
 
     def adopt_peer_orders(self, now_ns: int, summary: messages.Services, sender: str) -> None:
@@ -112,7 +112,7 @@ class UserOrders:
     def restart(self, service: str, reason: str = "") -> None:
         """Ask the executor to restart the service on this node. Raises ValueError if that is not allowed or possible."""
         if service not in {service.name for service in self._catalog.local_services}:
-            raise ValueError(f"no service {service!r} may run here")
+            raise ValueError(f"service {service!r} is not configured on this node")
         self._refuse_in_maintenance(service)
         self._refuse_if_absent(service)
         if self._kept_orders.is_stopped(service):
@@ -184,4 +184,4 @@ class UserOrders:
         maintained = [node for node in candidates if self.maintenance.is_in_maintenance(node)]
         if maintained:
             problem = f"{maintained[0]} is in maintenance, so picluster does not start or stop {service}"
-            raise ValueError(f"{problem}. Use systemctl with {definition.unit} there, or end it: picluster maintenance off")
+            raise ValueError(f"{problem}. Use systemctl with {definition.unit} there, or run: picluster maintenance off")

@@ -112,12 +112,12 @@ def _describe_address_changes(context: NodeContext) -> str:
     old_addresses = _parse_address_names(context.file_text(INVENTORY))
     new_addresses = {str(floating.address): floating.name for floating in context.inventory.configuration.addresses}
     removed = [
-        f"{name} {address} stops answering" for address, name in old_addresses.items() if address not in new_addresses
+        f"{name} {address} will stop responding" for address, name in old_addresses.items() if address not in new_addresses
     ]
     apps = {service.app for service in context.inventory.services}  # the plan names a new app, with its address
     announced = apps.difference(old_addresses.values())
     added = [
-        f"{name} {address} answers from now on"
+        f"{name} {address} will start responding"
         for address, name in new_addresses.items()
         if address not in old_addresses and name not in announced
     ]
@@ -151,7 +151,7 @@ def _explain_needed_reload(context: NodeContext) -> str:
     epoch = context.inventory.configuration.epoch
     if running is None:
         return ""
-    refusal = f"; it has refused a reload: {running.refusal}" if running.refusal else ""
+    refusal = f"; it rejected a reload: {running.refusal}" if running.refusal else ""
     if running.epoch != epoch:
         return f"runs with epoch {running.epoch} of the inventory, not {epoch}{refusal}"
     differs = running.configuration not in {"", compute_configuration_digest(context)}

@@ -58,5 +58,5 @@ def _build_plug_passwords_file(context: NodeContext) -> Resource:
     if not names:
         return AbsentFile(PART, PLUGS, secret=True)
     content = json.dumps({name: context.material.plug_secrets[name] for name in sorted(names)}).encode()
-    meaning = f"may switch off {' and '.join(node.name for node in fenced)}, and gets the passwords of their plugs"
+    meaning = f"can power off {' and '.join(node.name for node in fenced)}, and gets the passwords for their plugs"
     return TextFile(PART, PLUGS, content, 0o600, f"{USER}:{USER}", secret=True, meaning=meaning)

@@ -23,8 +23,8 @@ class Gap(enum.Enum):
     """Why nothing is known of the cluster."""
 
     NO_NETWORK = "This computer has no network."
-    OTHER_NETWORK = "This computer has left the network of the Pis."
-    HAS_SLEPT = "This computer has slept. Waiting for heartbeats."
+    OTHER_NETWORK = "This computer is no longer on the Pis' network."
+    HAS_SLEPT = "This computer was asleep. Waiting for heartbeats."
     HAS_RETURNED = "This computer is back on the network. Waiting for heartbeats."
 
 

@@ -114,7 +114,7 @@ class Observer:
         if self._listening.gap is Gap.HAS_SLEPT:
             self._beacon.announce_again()  # the agents forget an observer after some minutes
         if not earlier_gap:
-            self.warn("this computer gets no heartbeats. To see the missed events: picluster events")
+            self.warn("this computer is not receiving heartbeats. To see the missed events: picluster events")
 
     def _collect_current_reports(self, now_ns: int) -> dict[str, PeerReport]:
         reports = collect_peer_reports(self.messenger, now_ns)
@@ -212,7 +212,7 @@ class SnapshotFeed:
                     try:
                         self._reload()
                     except PiclusterError as error:
-                        self._observer.warn(f"the earlier inventory stays in use: {' '.join(str(error).split())}")
+                        self._observer.warn(f"the previous inventory stays in use: {' '.join(str(error).split())}")
                 self._observer.run_for(SNAPSHOT_INTERVAL_S)
                 self._latest = self._observer.snapshot()
         except Exception as error:  # `latest` raises it in the caller's thread

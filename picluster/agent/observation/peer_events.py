@@ -73,7 +73,7 @@ class PeerEvents:
 
     def _report_arrival(self, name: str, link: PeerLink) -> Event:
         self._endpoints[name] = link.endpoint or Endpoint("", 0)
-        return Event(EventKind.PEER_UP, Severity.INFO, f"{name} is here, at {link.endpoint}", node=name)
+        return Event(EventKind.PEER_UP, Severity.INFO, f"{name} is online at {link.endpoint}", node=name)
 
     def _report_departure(self, now_ns: int, name: str, link: PeerLink | None) -> Event:
         """Return the event for a peer that has left in order or has fallen silent."""
@@ -98,7 +98,7 @@ class PeerEvents:
                 if held.held_for_us >= previous_us.get((name, held.address), math.inf):
                     continue
                 ago_ms = (now_ns - link.heartbeat_ns) / 1e6 + held.held_for_us / 1e3
-                origin = f"taken from {held.previous} ({held.cause.value})" if held.previous else "taken first"
+                origin = f"taken from {held.previous} ({held.cause.value})" if held.previous else "as its first holder"
                 yield Event(
                     EventKind.HELD,
                     Severity.INFO,
@@ -128,7 +128,7 @@ class PeerEvents:
             if now_ns - since_ns >= VACANT_NS:
                 self._vacant_since_ns[name] = math.inf
                 cause = self._explain_vacancy(now_ns, links, configuration, name)
-                text = f"nobody holds {name}, for {(now_ns - since_ns) / 1e9:.0f} s now: {cause}"
+                text = f"{name} has had no holder for {(now_ns - since_ns) / 1e9:.0f} s: {cause}"
                 yield Event(EventKind.VACANT, Severity.BAD, text, name, ago_ms=(now_ns - since_ns) / 1e6)
 
     def _explain_vacancy(
@@ -142,12 +142,12 @@ class PeerEvents:
         causes = []
         for name in (name for name in (floating.candidate_names if floating else ()) if name in links):
             if name not in heartbeats or heartbeats[name].leaving:
-                causes.append(f"{name} is away")
+                causes.append(f"{name} is offline")
             elif heartbeats[name].standby:
                 causes.append(f"{name} is on standby")
             elif not heartbeats[name].fit or address in heartbeats[name].unable:
                 causes.append(f"{name} is unfit ({heartbeats[name].note})")
-        return ", ".join(causes) or "no candidate takes it. See why: picluster doctor"
+        return ", ".join(causes) or "no candidate has taken it. See why: picluster doctor"
 
     def _report_endpoint_changes(self, links: Mapping[str, PeerLink], present: frozenset[str]) -> Iterator[Event]:
         """Yield an event for each live peer whose IP address or port has changed."""
@@ -156,9 +156,7 @@ class PeerEvents:
             previous = self._endpoints.get(name)
             if endpoint is not None and previous is not None and endpoint != previous:
                 self._endpoints[name] = endpoint
-                yield Event(
-                    EventKind.PEER_MOVED, Severity.INFO, f"{name} is at {endpoint} now, was at {previous}", node=name
-                )
+                yield Event(EventKind.PEER_MOVED, Severity.INFO, f"{name} is now at {endpoint} (was {previous})", node=name)
 
     def _report_duplicate_names(self, now_ns: int, links: Mapping[str, PeerLink]) -> Iterator[Event]:
         """Yield an event for each node name that two machines use, at most once a minute.
@@ -172,7 +170,7 @@ class PeerEvents:
             if reported_ns is None or now_ns - reported_ns >= TWIN_PAUSE_NS:
                 self._twin_reported_ns[name] = now_ns
                 verb = "run" if name in recent else "seem to run"
-                text = f"two machines {verb} under the name {name}: a copied card? Rename one of them"
+                text = f"two machines {verb} under the name {name}. Was a card copied? Rename one of them"
                 yield Event(EventKind.TWIN, Severity.BAD, text, node=name)
 
     def _is_observer(self, link: PeerLink) -> bool:

@@ -85,7 +85,7 @@ class SnapshotDiff:
             if before is None or before.state is node.state:
                 continue
             if node.state is NodeState.SILENT and node.heard_s is None:
-                yield ClusterChange(Severity.BAD, f"{node.name} does not answer: no power, no network, or no agent")
+                yield ClusterChange(Severity.BAD, f"{node.name} is not responding: no power, no network, or no agent")
             elif node.state in _STATE_MESSAGES:
                 severity, template = _STATE_MESSAGES[node.state]
                 # A node counts as silent only after some missing heartbeats; its address has moved long before.
@@ -112,9 +112,9 @@ class SnapshotDiff:
         quorum = snapshot.quorum
         if quorum.is_held == self._quorum or arriving:
             return
-        count = f"{len(quorum.alive)} of {len(quorum.voters)} voters are here, {quorum.needed} are needed"
+        count = f"{len(quorum.alive)} of {len(quorum.voters)} voters online, {quorum.needed} needed"
         yield (
-            ClusterChange(Severity.INFO, f"quorum again: {count}")
+            ClusterChange(Severity.INFO, f"quorum restored: {count}")
             if quorum.is_held
             else ClusterChange(Severity.BAD, f"no quorum: {count}")
         )
@@ -154,7 +154,7 @@ def _describe_return(before: NodeView, node: NodeView) -> str:
     The uptime of its agent shows whether it had ended or was only unreachable.
     """
     if before.state is NodeState.STARTING:
-        return "is here"
+        return "is online"
     if before.state is not NodeState.SILENT or before.heard_s is None or node.uptime_s is None:
         return "is back"
     cause = "its agent was cut off or hung" if node.uptime_s > before.heard_s else "its agent has restarted"

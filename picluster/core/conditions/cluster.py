@@ -133,7 +133,7 @@ def _check_node(node: NodeView, snapshot: ClusterSnapshot) -> Iterator[Condition
     match kind:
         case ConditionKind.NODE_SILENT:
             silence = "does not answer" if node.heard_s is None else f"has been silent for {format_duration(node.heard_s)}"
-            yield build(f"{name} {silence}{note}", "Check its power and its cable", since_s=node.heard_s)
+            yield build(f"{name} {silence}{note}", "Check its power and network cable", since_s=node.heard_s)
         case ConditionKind.NODE_CUT_OFF:
             yield build(f"{name} cannot reach a majority of the voters{note}", explained=not snapshot.quorum.is_held)
         case ConditionKind.NODE_LEFT:
@@ -187,7 +187,7 @@ def _check_addresses(snapshot: ClusterSnapshot) -> Iterator[Condition]:
         name = floating.name
         address = floating.address
         if floating.holder is None:
-            text = f"{name} is down: nobody answers for {address}"
+            text = f"{name} is down: no node holds {address}"
             explained = name in idle_addresses or not snapshot.quorum.is_held
             yield make_condition(ConditionKind.ADDRESS_VACANT, name, text, explained=explained)
         causes = {
@@ -199,7 +199,7 @@ def _check_addresses(snapshot: ClusterSnapshot) -> Iterator[Condition]:
         if causes:
             network = next(iter(causes.values())).value(1)
             text = f"{name} ({address}) lies outside the network of {join_with_and(causes)}, {network}"
-            advice = f"Set an address of that network in [addresses.{name}] and run"
+            advice = f"Set an address from that network in [addresses.{name}] and run"
             reasons = tuple(dict.fromkeys(causes.values()))
             yield make_condition(
                 ConditionKind.ADDRESS_OUTSIDE, name, text, advice, UP_COMMAND, reasons=reasons, nodes=tuple(causes)
@@ -210,5 +210,5 @@ def _check_links(snapshot: ClusterSnapshot) -> Iterator[Condition]:
     """Yield a warning for each of the first broken links between nodes, and one that counts the others."""
     texts = describe_link_faults(snapshot)
     if omitted_texts := texts[MAX_LINK_FAULTS:]:
-        texts = (*texts[:MAX_LINK_FAULTS], f"{len(omitted_texts)} more links between nodes do not work")
+        texts = (*texts[:MAX_LINK_FAULTS], f"{len(omitted_texts)} more links between nodes are down")
     yield from (make_condition(ConditionKind.LINK_BROKEN, "", text) for text in texts)

@@ -31,13 +31,13 @@ class OlderCopy:
         if self.age_s is None:
             return f"{self.node} has an older copy, of unknown age"
         doubt = ", if its clock is right" if self.is_by_wall_clock else ""
-        return f"{self.node} got its last copy {format_duration(self.age_s)} ago{doubt}"
+        return f"{self.node} received its last copy {format_duration(self.age_s)} ago{doubt}"
 
     @property
     def advice(self) -> str:
         """A text that offers the owner to continue with this copy, or to bring back the nodes with newer data."""
         wait = f"Bring {self.newest_on} back, or continue" if self.newest_on else "Continue"
-        return f"{self}. {wait} with that copy, without the later changes"
+        return f"{self}. {wait} with that copy and lose any later changes"
 
 
 def find_older_copy(snapshot: ClusterSnapshot, service: ServiceView) -> OlderCopy | None:

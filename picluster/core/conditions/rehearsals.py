@@ -46,17 +46,15 @@ def judge_takeover_rehearsal(service: ServiceView, node: str) -> RehearsalVerdic
     if service.is_rehearsed is None:
         return None
     if not service.is_rehearsed:
-        return RehearsalVerdict(Proof.NOT_TRIED, "not tried, since it has rehearse = false")
+        return RehearsalVerdict(Proof.NOT_TRIED, "not tried because rehearse = false is set")
     rehearsal = find_node_rehearsal(service, node)
     if rehearsal is None:
         return RehearsalVerdict(Proof.PENDING, "it is being tried" if node in service.rehearsing_on else "not tried yet")
     if rehearsal.outcome is RehearsalOutcome.PASSED:
-        text = (
-            f"tried {format_duration(rehearsal.age_s)} ago, it answered after {format_duration(rehearsal.ready_ms / 1_000)}"
-        )
+        text = f"tried {format_duration(rehearsal.age_s)} ago, responded after {format_duration(rehearsal.ready_ms / 1_000)}"
         return RehearsalVerdict(Proof.TRIED, text, rehearsal)
     if rehearsal.outcome is RehearsalOutcome.SKIPPED:
-        return RehearsalVerdict(Proof.NOT_TRIED, f"not tried, since {rehearsal.cause}", rehearsal)
+        return RehearsalVerdict(Proof.NOT_TRIED, f"not tried because {rehearsal.cause}", rehearsal)
     return _judge_failure(service, rehearsal)
 
 
@@ -81,7 +79,7 @@ def _judge_failure(service: ServiceView, failure: Rehearsal) -> RehearsalVerdict
         Proof.FAILED, f"{failure.node} could not start it in a rehearsal: {failure.cause}", failure
     )
     pending_verdict = RehearsalVerdict(
-        Proof.PENDING, "not tried yet: a first rehearsal has failed, and is being checked", failure
+        Proof.PENDING, "not tried yet: the first rehearsal failed and is being rechecked", failure
     )
     control = failure if failure.ran_here else find_control_rehearsal(service, failure)
     if failure.blames_room and control and control.blames_room:
@@ -91,9 +89,9 @@ def _judge_failure(service: ServiceView, failure: Rehearsal) -> RehearsalVerdict
     if control is None:
         return pending_verdict
     if control.outcome is RehearsalOutcome.FAILED:
-        text = f"not tried, since an offline copy also fails on {control.node}, where it works: {control.cause}"
+        text = f"not tried because an offline copy also fails on {control.node}, where the app itself works: {control.cause}"
         return RehearsalVerdict(Proof.NOT_TRIED, text, failure)
     if failure.blames_processor:
         return failed_verdict
-    text = f"not tried: in an offline copy {failure.cause}, and {control.node} cannot compare, since {control.cause}"
+    text = f"not tried: in an offline copy {failure.cause}, and {control.node} cannot cross-check because {control.cause}"
     return RehearsalVerdict(Proof.NOT_TRIED, text, failure)

@@ -38,7 +38,7 @@ from picluster.core.texts.volume_status import advise_on_space
 INFO, WARNING, BAD = Severity
 RECOVER_COMMAND = "picluster recover"
 UP_COMMAND = "picluster up"
-MEMORY_ADVICE = "Apps with a lower priority would wait. Move an app to another Pi, or give it one with more memory"
+MEMORY_ADVICE = "Lower-priority apps would have to wait. Move an app to another Pi, or use a Pi with more memory"
 CURES = {
     Code.DATA_LOST: ("To see what is left", RECOVER_COMMAND),
     Code.NEWEST_DATA_LOST: ("To see what is left", RECOVER_COMMAND),
@@ -50,12 +50,12 @@ CURES = {
     Code.REFILL_UNFINISHED: ("Move it to the node that was interrupted, or run", "picluster restore {whole}"),
     Code.OUTDATED: ("To bring it up to date", UP_COMMAND),
     Code.NO_IMAGE: ("", ""),
-    Code.PORTS_LEFT: ("To see which", "picluster doctor"),
+    Code.PORTS_LEFT: ("For details", "picluster doctor"),
     Code.NO_SHARE: ("Check that its server is on, and that /etc/fstab on that Pi has a line for it", ""),
     Code.SHARE_SILENT: ("Check that the server is on and connected", ""),
     Code.CARD_FULL: ("Delete files on that card", ""),
     Code.CARD_DAMAGED: ("", ""),
-    Code.UNREACHABLE: ("To see which", "picluster doctor"),
+    Code.UNREACHABLE: ("For details", "picluster doctor"),
     Code.GUARDS_UNCONFIRMED: ("To bring it up to date", UP_COMMAND),
     # Only nodes with picluster 0.7.0 report these three.
     Code.DATA_OUTSIDE: ("To keep those files, upgrade", UP_COMMAND),
@@ -190,7 +190,7 @@ def _explain_outage(service: ServiceView, snapshot: ClusterSnapshot, text: str) 
             command=RECOVER_COMMAND,
         )
     if floating is not None and floating.holder is None and not condition.reasons:
-        text = f"{service.app_name} is down: nobody answers for {floating.address}"
+        text = f"{service.app_name} is down: no node holds {floating.address}"
         condition = replace(condition, text=text, advice="", command="")
     return replace(condition, explained=floating is not None and not snapshot.quorum.is_held)
 
@@ -257,9 +257,7 @@ def _check_running_service(service: ServiceView, snapshot: ClusterSnapshot) -> I
 def advise_on_failed_rehearsal(service: ServiceView, rehearsal: Rehearsal) -> tuple[str, str]:
     """Return advice on a failed rehearsal, and the command that repeats the rehearsal."""
     return (
-        f"{rehearsal.cure}. Then"
-        if rehearsal.cure
-        else f"Fix that on {rehearsal.node}. To try again and see the app's last lines",
+        f"{rehearsal.cure}. Then" if rehearsal.cure else f"Fix that on {rehearsal.node}. To try again and see the app's log",
         f"picluster services rehearse {service.app_name}",
     )
 
@@ -290,12 +288,12 @@ def _check_backup(service: ServiceView) -> Iterator[Condition]:
         return
     build = partial(make_condition, subject=name, command=f"picluster backup {name}")
     if data.absent_repository:
-        text = f"The backups are unreachable, since they are on {data.absent_repository}"
+        text = f"The backups are unreachable because they are on {data.absent_repository}"
         yield make_condition(
             ConditionKind.BACKUP_UNREACHABLE,
             data.absent_repository,
             text,
-            "Set also in [backup] to a second place",
+            "Add a second destination with `also` in [backup]",
         )
     if data.backup is BackupState.FAILED:
         yield build(ConditionKind.BACKUP_FAILED, text=f"{name}: its last backup failed", advice="To see why")

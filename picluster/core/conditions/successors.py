@@ -112,8 +112,8 @@ def _describe_unready_node(
 ) -> str:
     """Say why the node `name` would not take over the address or its service."""
     if name in floating.successors:
-        return f"{name} does not report whether it could" if report is None else str(report)
+        return f"{name} has not reported whether it can take over" if report is None else str(report)
     state = next((node.state for node in snapshot.nodes if node.name == name), NodeState.SILENT)
     if state in (NodeState.HOLDER, NodeState.READY):  # such as one that is handing its own addresses over
-        return f"{name} takes no address now"
+        return f"{name} is not accepting addresses"
     return f"{name} is {'on standby' if state is NodeState.STANDBY else state.value}"

@@ -38,14 +38,14 @@ def ask_at_terminal(question: str, *, secret: bool) -> str:
         print(f"{HIDDEN_MARK if secret else ''}{question}", end="", file=sys.stderr, flush=True)
         return sys.stdin.readline().rstrip("\r\n")
     if not has_keyboard():
-        raise AccessError(f"there is no terminal for an answer: {question.strip()}")
+        raise AccessError(f"there is no terminal to prompt on: {question.strip()}")
     try:
         if secret:
             return getpass.getpass(question)
         print(question, end="", file=sys.stderr, flush=True)
         return sys.stdin.readline().strip()
     except EOFError as error:
-        raise AccessError("nobody answered") from error
+        raise AccessError("no answer was given") from error
 
 
 def confirm(question: str, *, yes: bool) -> bool:

@@ -228,8 +228,8 @@ class JsonOption(Options):
 
 
 class VerboseOption(Options):
-    verbose: bool = flag("-v", "--verbose", help="also show the details that need no attention")
+    verbose: bool = flag("-v", "--verbose", help="also show details that need no attention")
 
 
 class DryRunOption(Options):
-    dry_run: bool = flag("--dry-run", help="only show what would be done, and change nothing")
+    dry_run: bool = flag("--dry-run", help="show what would be done without changing anything")

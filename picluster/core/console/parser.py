@@ -38,7 +38,7 @@ def parse_options(options: type[Declared], line: Sequence[str], program: str, de
         if value is not None and value != []:
             values[name] = tuple(value) if isinstance(value, list) else value
         elif declaration.is_required:
-            raise PiclusterError(f"{declaration.if_missing} Name one: {program} {declaration.metavar}".lstrip())
+            raise PiclusterError(f"{declaration.if_missing} Specify one: {program} {declaration.metavar}".lstrip())
     return options(**values)
 
 
@@ -47,7 +47,7 @@ def refuse_option(program: str, name: str, advice: str = "") -> PiclusterError:
 
     `program` is the command, such as `picluster up`, and `name` the option. `advice` is added as a last sentence.
     """
-    cause = f"{program.removeprefix('picluster ')} has no {name}, so nothing was done"
+    cause = f"{program.removeprefix('picluster ')} does not support {name}, so nothing was done"
     return PiclusterError(". ".join(filter(None, (cause, "To run it, omit that option", advice))))
 
 

@@ -26,4 +26,4 @@ def show_qr_code(text: str) -> None:
     height = len(lines) + LINES_BELOW
     window = os.get_terminal_size(sys.stdout.fileno()) if sys.stdout.isatty() else None
     if window and (window.columns < columns or window.lines < height):
-        print(f"The code needs {columns} columns and {height} lines: enlarge the window, or make its font smaller.")
+        print(f"The QR code needs {columns} columns and {height} lines: enlarge the window or reduce the font size.")

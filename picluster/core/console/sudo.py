@@ -22,7 +22,7 @@ def restart_as_root(reason: str) -> NoReturn:
     command = shlex.join(arguments)
     if sys.stdin is None or not sys.stdin.isatty():
         raise PiclusterError(f"{reason}. Run: {command}")
-    show_message(f"{reason}, so this continues by sudo: {command}")
+    show_message(f"{reason}, so continuing with sudo: {command}")
     try:
         os.execvp(arguments[0], arguments)  # noqa: S606  restarts this command
     except FileNotFoundError as error:

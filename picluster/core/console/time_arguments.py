@@ -30,7 +30,7 @@ def parse_duration_s(text: str) -> float:
     try:
         return float(text) if seconds is None else seconds
     except ValueError:
-        raise InvalidValueError(f'cannot read the duration "{text}"; write 90, 90s, 10m or 1h30m') from None
+        raise InvalidValueError(f'invalid duration "{text}"; use 90, 90s, 10m or 1h30m') from None
 
 
 def parse_past_time(text: str, now: datetime | None = None) -> datetime:
@@ -41,9 +41,9 @@ def parse_past_time(text: str, now: datetime | None = None) -> datetime:
     now = now or datetime.now().astimezone()
     parsed_time = _parse_time(text.strip().lower(), now)
     if parsed_time is None:
-        raise InvalidValueError(f'cannot read the time "{text}"; write {TIME_EXAMPLES}, or "2026-12-10 14:00"')
+        raise InvalidValueError(f'invalid time "{text}"; use {TIME_EXAMPLES}, or "2026-12-10 14:00"')
     if parsed_time > now:
-        raise InvalidValueError(f"{text} is in the future; give a past time")
+        raise InvalidValueError(f"{text} is in the future; specify a time in the past")
     return parsed_time
 
 
@@ -102,13 +102,13 @@ def parse_count_or_all(word: str) -> int | str:
     try:
         return word if word == "all" else count(word)
     except ValueError:
-        raise InvalidValueError(f'cannot read the count "{word}"; write a whole number of 0 or more, or all') from None
+        raise InvalidValueError(f'invalid count "{word}"; use a whole number of 0 or more, or all') from None
 
 
 class LogOptions(Options):
     """Selects the lines of a log, with the spellings of Docker."""
 
-    follow: bool = flag("-f", "--follow", help="keep running, and show new lines of the log as they arrive")
+    follow: bool = flag("-f", "--follow", help="keep showing new log lines as they arrive")
     lines: int | str | None = option(
         "-n",
         "--tail",

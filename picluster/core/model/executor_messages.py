@@ -195,4 +195,4 @@ def decode_executor_message(datagram: bytes) -> Request | Answer:
         kind, fields = json.loads(datagram)
         return from_plain(KINDS[kind], fields)
     except (TypeError, KeyError, ValueError, AttributeError, RecursionError) as error:
-        raise ValueError(f"no message of agent or executor: {error}") from error
+        raise ValueError(f"not a valid agent or executor message: {error}") from error

@@ -16,4 +16,4 @@ def describe_newer_format(content: object) -> str:
     number = content.get("format") if isinstance(content, dict) else None
     if type(number) is not int or number <= FORMAT:
         return ""
-    return f"it has format {number}, and picluster {__version__} reads formats up to {FORMAT}"
+    return f"it uses format {number}, but picluster {__version__} only reads formats up to {FORMAT}"

@@ -102,4 +102,4 @@ def _require_type(kind: Any, accepted_types: Any, data: Plain) -> object:
     """Return the data unchanged if it has an accepted type. Otherwise raise a TypeError that names `kind`."""
     if isinstance(data, accepted_types):
         return data
-    raise TypeError(f"{data!r} is no {kind}")
+    raise TypeError(f"{data!r} is not a valid {kind}")

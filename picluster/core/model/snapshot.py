@@ -22,9 +22,9 @@ from picluster.core.model.timing import Timing
 from picluster.core.model.vitals import PartFailure, Vitals
 
 STATE_PHRASES = {
-    ServiceState.STARTING: "starts on",
+    ServiceState.STARTING: "starting on",
     ServiceState.UNWELL: "unhealthy on",
-    ServiceState.STOPPING: "stops on",
+    ServiceState.STOPPING: "stopping on",
     ServiceState.FAILED: "failed on",
 }
 CHANGING_STATES = (ServiceState.STARTING, ServiceState.STOPPING)

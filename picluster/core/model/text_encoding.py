@@ -55,10 +55,10 @@ def decode(data: bytes, source: str, *, lenient: bool = False) -> Document:
             return Document(data.decode(errors="surrogateescape"))
         if encoding != "utf-8":
             raise _make_encoding_error(
-                source, None, f"this is not the {encoding[:6].upper()} text that its first bytes indicate"
+                source, None, f"the file has a {encoding[:6].upper()} byte order mark, but is not valid in that encoding"
             ) from None
         line = body.count(b"\n", 0, error.start) + 1
-        raise _make_encoding_error(source, line, "this line has a character in an encoding other than UTF-8") from None
+        raise _make_encoding_error(source, line, "this line contains a character that is not valid UTF-8") from None
 
 
 def _guess_encoding(data: bytes) -> str:

@@ -31,7 +31,7 @@ class LineWriter:
             self._dropped += 1
         else:
             if self._dropped:
-                self._queue.put(f"{self._dropped} lines are missing here, since the log was blocked for too long")
+                self._queue.put(f"{self._dropped} lines were dropped here because the log was blocked for too long")
                 self._dropped = 0
             self._queue.put(line)
 

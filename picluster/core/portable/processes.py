@@ -68,7 +68,7 @@ def capture(
             else:
                 process.kill()
             if isinstance(error, subprocess.TimeoutExpired):
-                raise TimeoutError(f"{command[0]} did not end within {most_s:g} s") from None
+                raise TimeoutError(f"{command[0]} did not finish within {most_s:g} s") from None
             raise
     return ProgramResult(process.returncode, *(output.decode(errors="replace").replace("\r\n", "\n") for output in outputs))
 

@@ -54,7 +54,7 @@ def space_of(mount_point: Path) -> Space:
     try:
         status = os.statvfs(mount_point)
     except OSError as error:
-        raise VolumeError(f"{mount_point} cannot be looked at: {error.strerror}") from error
+        raise VolumeError(f"{mount_point} cannot be accessed: {error.strerror}") from error
     return Space((status.f_blocks - status.f_bfree) * status.f_frsize, status.f_bavail * status.f_frsize)
 
 
@@ -79,7 +79,7 @@ def kill_mount_users(mount_point: Path) -> None:
     try:
         device = mount_point.stat().st_dev
     except OSError as error:
-        raise VolumeError(f"{mount_point} cannot be looked at: {error.strerror}") from error
+        raise VolumeError(f"{mount_point} cannot be accessed: {error.strerror}") from error
     for process in Path("/proc").glob("[0-9]*"):
         if device in _list_open_file_devices(process, mount_point):
             with suppress(ProcessLookupError):

@@ -29,11 +29,11 @@ def enable_realtime() -> Iterator[str]:
     used (man 2 mlockall, MCL_ONFAULT), so unused stacks and heaps cost nothing. Code is loaded at once.
     """
     if refusal := take_priority():
-        yield f"renewals may be late on a busy machine, since real-time priority is refused ({refusal})"
+        yield f"renewals may be late on a busy machine because real-time priority was denied ({refusal})"
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT) != 0 or not _lock_code_in_memory(libc):
         reason = os.strerror(ctypes.get_errno())
-        yield f"renewals may be late when memory is short, since locking memory is refused ({reason})"
+        yield f"renewals may be late when memory is low because memory locking was denied ({reason})"
 
 
 def _lock_code_in_memory(libc: ctypes.CDLL) -> bool:
@@ -54,7 +54,7 @@ def take_priority() -> str:
     """Set real-time priority for this thread and those that it starts later. Return why that was refused, or "" on
     success."""
     if not hasattr(os, "sched_setscheduler"):
-        return "this system has none"
+        return "not supported on this system"
     try:
         os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(PRIORITY))
     except OSError as error:

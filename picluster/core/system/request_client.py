@@ -70,8 +70,8 @@ class RequestClient:
 
             raise self._error(f"no permission to open {self._path}. Run: {shlex.join(build_sudo_command())}") from error
         except OSError as error:
-            fix = f"to see whether it runs: systemctl status {self._unit}"
-            raise self._error(f"no {self._name} answers at {self._path} ({error}); {fix}") from error
+            fix = f"check that it is running: systemctl status {self._unit}"
+            raise self._error(f"no {self._name} is responding at {self._path} ({error}); {fix}") from error
 
     def _connect(self, timeout_s: float, deadline_s: float) -> socket.socket:
         """Connect to the daemon's socket, retrying until the monotonic time `deadline_s` unless permission is denied."""
@@ -99,7 +99,7 @@ class RequestClient:
         except ValueError:
             answer = None
         if not isinstance(answer, dict) or (needs_ok and not ("ok" in answer or "error" in answer)):
-            raise self._error(f"the program at {self._path} is not the {self._name}; to see which one listens, run: ss -xlp")
+            raise self._error(f"the program at {self._path} is not the {self._name}; to see what is listening, run: ss -xlp")
         if not answer.pop("ok", "error" not in answer):
             raise self._error(str(answer.get("error")))
         return answer

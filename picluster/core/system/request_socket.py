@@ -179,12 +179,12 @@ def _lock_run_directory(run_dir: Path, name: str) -> int:
         descriptor = os.open(run_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     except OSError as error:
         fix = f"start the {name} as root, or set run_dir to a directory you own"
-        raise ControlError(f"{run_dir} cannot be the run directory ({error.strerror}); {fix}") from error
+        raise ControlError(f"{run_dir} cannot be used as the run directory ({error.strerror}); {fix}") from error
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:
         os.close(descriptor)
-        raise ControlError(f"another {name} uses {run_dir}; stop it, or set another run_dir for this one") from error
+        raise ControlError(f"another {name} is using {run_dir}; stop it, or set another run_dir for this one") from error
     return descriptor
 
 
@@ -208,7 +208,7 @@ def _listen(path: Path, name: str, umask: int, backlog: int) -> socket.socket:
     `umask` applies only while the socket is created, and so decides who may connect.
     """
     if path.exists() and not stat.S_ISSOCK(path.stat().st_mode):
-        raise ControlError(f"{path} exists, but is not a socket; move it away")
+        raise ControlError(f"{path} exists but is not a socket; move or delete it")
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     previous_umask = os.umask(umask)
     try:
@@ -217,7 +217,7 @@ def _listen(path: Path, name: str, umask: int, backlog: int) -> socket.socket:
         listener.listen(backlog)
     except OSError as error:
         listener.close()
-        raise ControlError(f"cannot listen at {path} ({error}); set another run_dir for the {name}") from error
+        raise ControlError(f"cannot listen on {path} ({error}); set another run_dir for the {name}") from error
     finally:
         os.umask(previous_umask)
     listener.setblocking(False)

@@ -63,7 +63,7 @@ def describe_link_faults(snapshot: ClusterSnapshot) -> tuple[str, ...]:
     path_states = judge_paths(snapshot)
     names = [node.name for node in snapshot.nodes]
     one_way_faults = [
-        f"{names[speaker]} does not reach {names[listener]}, though {names[listener]} reaches {names[speaker]}"
+        f"{names[speaker]} cannot reach {names[listener]}, though {names[listener]} reaches {names[speaker]}"
         for listener, row in enumerate(path_states)
         for speaker, state in enumerate(row)
         if state is PathState.ONE_WAY

@@ -16,13 +16,13 @@ def describe_change(node: str, *, on: bool) -> str:
 
     `on` means that it has begun. The sentence is returned, and not printed.
     """
-    return f"{node} is in maintenance: its services are left alone" if on else f"the maintenance of {node} is over"
+    return f"{node} is in maintenance: its services are left alone" if on else f"{node} is no longer in maintenance"
 
 
 def describe_maintenance(nodes: Sequence[NodeView]) -> str:
     """Say which nodes are in maintenance, for how long, and how to end it. Return "" if none is."""
     summary = describe_maintenance_duration(nodes)
-    return summary and f"{summary}: picluster leaves the services there alone. To end it: picluster maintenance off"
+    return summary and f"{summary}: picluster is not managing the services there. To end it: picluster maintenance off"
 
 
 def describe_maintenance_duration(nodes: Sequence[NodeView]) -> str:
@@ -36,5 +36,5 @@ def describe_maintenance_duration(nodes: Sequence[NodeView]) -> str:
         else f"{join_with_and(durations_s)} {'has' if len(durations_s) == 1 else 'have'}"
     )
     longest_s = max(durations_s.values())
-    forgotten = ", perhaps forgotten" if longest_s > FORGOTTEN_S else ""
+    forgotten = " (forgotten?)" if longest_s > FORGOTTEN_S else ""
     return f"{subject} been in maintenance for {format_duration(longest_s)}{forgotten}"

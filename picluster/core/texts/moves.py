@@ -7,14 +7,14 @@ from picluster.core.model.snapshot import FloatingView, MoveView
 from picluster.core.texts.amounts import format_milliseconds
 
 _CAUSES = {
-    Cause.FIRST.value: "no earlier holder is known",
+    Cause.FIRST.value: "no previous holder is known",
     Cause.SILENCE.value: "{previous} fell silent",
     Cause.STOPPED.value: "{previous} was stopped",
     Cause.STANDBY.value: "{previous} was put on standby",
     Cause.UNFIT.value: "{previous} could no longer hold it",
-    Cause.MOVED.value: "a command asked for it",
-    Cause.FAILBACK.value: "{holder} is preferred and back",
-    Cause.EXPIRED.value: "the lease of {previous} ran out",
+    Cause.MOVED.value: "a move was requested",
+    Cause.FAILBACK.value: "the preferred node {holder} is back",
+    Cause.EXPIRED.value: "the lease held by {previous} expired",
 }
 
 LONG_OUTAGE_MS = 10_000
@@ -26,7 +26,7 @@ def describe_move(floating: FloatingView) -> str:
     nobody holds it."""
     move = floating.last_move
     if move is None:
-        return f"{floating.name}: nobody holds it"
+        return f"{floating.name}: no holder"
     outage = f"{move.outage_ms:.0f} ms" if move.outage_ms < LONG_OUTAGE_MS else f"{move.outage_ms / 1e3:.1f} s"
     after = f" after {outage}" if move.previous else ""
     return f"{floating.name} → {move.holder}{after}: {describe_cause(move)}"
@@ -38,7 +38,7 @@ def describe_cause(move: MoveView) -> str:
     return (
         move.cause
         if template is None
-        else template.format(previous=move.previous or "the holder before", holder=move.holder)
+        else template.format(previous=move.previous or "the previous holder", holder=move.holder)
     )
 
 

@@ -47,7 +47,7 @@ def describe_place(service: ServiceView) -> str:
         kill_reasons = filter(None, (report.find_reason(Code.NEEDED_SIGKILL) for report in service.nodes))
         cause = describe_absence(service.absence) if service.absence else "stopped by hand"
         return _join_unique(
-            (f"{cause}{f', ends on {join_with_and(stopping_nodes)}' if stopping_nodes else ''}", *kill_reasons)
+            (f"{cause}{f', stopping on {join_with_and(stopping_nodes)}' if stopping_nodes else ''}", *kill_reasons)
         )
     troubled_reports = [node for node in service.nodes if node.state.is_trouble]
     if running_reports:
@@ -70,7 +70,7 @@ def describe_reason(snapshot: ClusterSnapshot, service: ServiceView) -> str:
     if floating is None or service.stopped:
         return ""
     if floating.holder is None:
-        return f"nobody holds its address {floating.name}"
+        return f"no node holds its address {floating.name}"
     is_of_another_app = floating.name != service.app_name and any(one.app == floating.name for one in snapshot.services)
     subject = f"its address {floating.address}" if is_of_another_app else floating.name
     move = floating.last_move
@@ -78,7 +78,7 @@ def describe_reason(snapshot: ClusterSnapshot, service: ServiceView) -> str:
         return f"{subject} is held by {floating.holder}"
     cause = describe_cause(move)
     if move.cause == Cause.UNFIT.value and predict_service_succession(snapshot, service).successor == move.previous:
-        cause = f"{move.previous} was not ready for it then; now it is"
+        cause = f"{move.previous} was not ready at the time; it is now"
     return f"{subject} moved to {floating.holder} {format_duration(move.ago_s)} ago because {cause}"
 
 
@@ -95,7 +95,7 @@ def describe_failover(snapshot: ClusterSnapshot, service: ServiceView) -> str:
 def describe_takeover(takeover: Succession) -> str:
     """Say `pi2 takes over: tried 3 d ago, it answered after 7 s`, or `no failover: ` and the reason."""
     if not takeover.successor:
-        return f"no failover: {takeover.hindrance or 'nobody holds its address'}"
+        return f"no failover: {takeover.hindrance or 'no node holds its address'}"
     if takeover.doubts:
         return f"{takeover.successor} takes over, but may fail: {describe_reasons(takeover.doubts)}"
     return f"{takeover.successor} takes over{f': {takeover.verdict.text}' if takeover.verdict else ''}"

@@ -36,7 +36,7 @@ class MemoryShortage:
         needed = format_size(self.needed_mb * MEGABYTE)
         free = format_size(self.free_mb * MEGABYTE)
         need = f"{self.successor} needs {needed} of memory for {join_with_and(self.names)}"
-        return f"If {self.holder} fails, {need}, and has {free} free"
+        return f"If {self.holder} fails, {need}, but has {free} free"
 
 
 def find_memory_shortages(snapshot: ClusterSnapshot) -> Iterator[MemoryShortage]:

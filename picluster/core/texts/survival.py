@@ -35,7 +35,7 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
     a condition has that effect. Otherwise it is SAFE, or READY if the takeover of an app was not tried.
     """
     if snapshot.outdated:
-        return Outlook(Severity.BAD, "UNKNOWN", "The agent does not answer. This is the last known state.")
+        return Outlook(Severity.BAD, "UNKNOWN", "The agent is not responding. This is the last known state.")
     if snapshot.observer_fault:
         return Outlook(Severity.WARNING, "UNKNOWN", snapshot.observer_fault)
     if snapshot.is_waiting:
@@ -66,7 +66,7 @@ def judge_survival(snapshot: ClusterSnapshot) -> Outlook:
         if (verdict := workload.succession.verdict) and verdict.proof is not Proof.TRIED
     ]:
         names = join_with_and([*untried[:3], f"{len(untried) - 3} more"] if len(untried) > 4 else untried)
-        return Outlook(Severity.INFO, "READY", f"Any one Pi can fail, but the takeover of {names} was not tried.")
+        return Outlook(Severity.INFO, "READY", f"Any one Pi can fail, but failover of {names} is untested.")
     return Outlook(Severity.INFO, "SAFE", "Any one Pi can fail: the others take over everything.")
 
 

@@ -62,19 +62,22 @@ def advise_on_space(cause: Reason, section: str) -> tuple[str, str]:
     limit, app_size, other_size = (cause.value(index) for index in (2, 3, 4))
     usage_text = f"The app's files take {app_size}. " if app_size else ""
     if other_size:
-        usage_text += f"Snapshots and data that was set aside (picluster services kept) take about {other_size}. "
+        usage_text += f"Snapshots and set-aside data (picluster services kept) take about {other_size}. "
     if limit in (SpaceLimit.CARD.value, SpaceLimit.DISK.value):
-        return f"{usage_text}Its {limit} has little room left. Delete files, or see what else fills it", "picluster doctor"
+        return (
+            f"{usage_text}Its {limit} is nearly full. Delete files, or see what else is using the space",
+            "picluster doctor",
+        )
     if limit == SpaceLimit.SIZE.value:
-        return f"{usage_text}To let it grow automatically, delete the size in [{section}] and run", "picluster up"
-    return f"{usage_text}Delete files, or write a larger size in [{section}] and run", "picluster up"
+        return f"{usage_text}To let it grow automatically, remove size from [{section}] and run", "picluster up"
+    return f"{usage_text}Delete files, or set a larger size in [{section}] and run", "picluster up"
 
 
 def advise_on_room(volume: Volume) -> str:
     """Return what to do about data that does not fit into this volume."""
     if volume.grows or not volume.is_copied:
         return "Free space on its Pis, or give it a larger disk (disks)"
-    return f"{'Raise' if volume.mirrored else 'Delete or raise'} its size in the inventory, and run picluster up"
+    return f"{'Increase' if volume.mirrored else 'Remove or increase'} its size in the inventory and run picluster up"
 
 
 def describe_sending(sending: Mapping[str, Any]) -> str:

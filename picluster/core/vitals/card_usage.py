@@ -11,20 +11,20 @@ AS_ROOT = "picluster run -l {node} --root --"
 SENTENCES = {
     "container": "The container {name} has written {size} outside its volumes{where}. "
     "These files are temporary. To delete them: picluster restart {name}",
-    "local-data": "The container {name} keeps {size} without a volume{where}. "
+    "local-data": "The container {name} stores {size} without a volume{where}. "
     "Delete files in /var/lib/picluster-containers/{name}: picluster ssh {node}",
     "volume": "The volume {name} takes {size}. Delete files in its app. "
-    "If the inventory gives it a size, lower or delete that: picluster up",
+    "If it has a size in the inventory, lower or remove it and run: picluster up",
     "removed-volume": "The removed volume {name} still takes {size}: picluster services remove {name} --delete-data",
     "images": "Images take {size}. To delete an app's images: picluster services remove NAME",
-    "kept": "Data that was set aside takes {size}. List it, and add --delete ID: picluster services kept",
-    "backups": "Backups take {size}. To keep fewer from tonight on, lower [backup] days, weeks or months: picluster up",
-    "backup-cache": f"The cache of backups takes {{size}}: {AS_ROOT} "
+    "kept": "Set-aside data takes {size}. To list it (add --delete ID to delete): picluster services kept",
+    "backups": "Backups take {size}. To keep fewer from tonight, lower [backup] days, weeks or months and run: picluster up",
+    "backup-cache": f"The backup cache takes {{size}}: {AS_ROOT} "
     "restic cache --cleanup --max-age=0 --cache-dir=/var/cache/picluster-backup",
     "packages": f"Downloaded packages take {{size}}: {AS_ROOT} apt-get clean",
-    "log": "The log of {name} takes {size}. Lower max-size below logging in its Compose file: picluster up",
+    "log": "The log of {name} takes {size}. Lower logging's max-size in its Compose file and run: picluster up",
     "journal": f"The journal takes {{size}}: {AS_ROOT} journalctl --vacuum-size=50M",
-    "other": "Other files take {size}{where}. Delete those that you do not need: picluster ssh {node}",
+    "other": "Other files take {size}{where}. Delete any you do not need: picluster ssh {node}",
     "uncounted": f"{{size}} could not be counted, or are in deleted files that are still open: {AS_ROOT} du -xh -t 500M /",
 }
 """The sentence for each kind of use that `picluster.provision.remote.card.usage` reports."""

@@ -53,7 +53,7 @@ TEMPERATURE = Scale(
     "temperature_c",
     "{:.1f} °C",
     Level(80, "a Pi throttles at 80 °C and above"),
-    Level(85, "85 °C is the limit of every Pi"),
+    Level(85, "85 °C is the maximum for any Pi"),
     "cool it: add a fan or heat sink, open its case, or move it away from the others",
 )
 LOAD = Scale(
@@ -62,13 +62,13 @@ LOAD = Scale(
     "{} % of its cores",
     Level(200, "above 100 %, programs have to take turns"),
     NEVER,
-    "see what runs there: top",
+    "see what is running: top",
 )
 MEMORY = Scale(
     "memory",
     "memory_percent",
     "{} % taken",
-    Level(90, "little is left, so files are repeatedly read from the card"),
+    Level(90, "memory is low, so files are repeatedly read from the card"),
     Level(97, "the kernel is about to kill programs"),
     "see which programs use it: ps aux --sort -rss | head",
 )
@@ -83,33 +83,33 @@ SWAP = Scale(
 PROCESSOR_PRESSURE = Scale(
     "processor pressure",
     "processor_pressure_percent",
-    "{} % of the time a program waits",
-    Level(60, "programs wait for a CPU more than they run"),
+    "{} % of the time stalled",
+    Level(60, "programs spend more time waiting for a CPU than running"),
     NEVER,
-    "see what runs there: top",
+    "see what is running: top",
 )
 # systemd-oomd ends programs at 60 % by itself (man 5 oomd.conf, DefaultMemoryPressureLimit).
 MEMORY_PRESSURE = Scale(
     "memory pressure",
     "memory_pressure_percent",
-    "{} % of the time a program waits",
-    Level(10, "programs wait until the kernel frees memory"),
+    "{} % of the time stalled",
+    Level(10, "programs are waiting for the kernel to free memory"),
     Level(60, "the kernel spends most of the time freeing memory"),
-    "stop something there, or move it to a board with more memory",
+    "stop a service, or move it to a board with more memory",
 )
 DISK_PRESSURE = Scale(
     "disk pressure",
     "disk_pressure_percent",
-    "{} % of the time a program waits",
-    Level(60, "programs wait for the card or disk more than they run"),
+    "{} % of the time stalled",
+    Level(60, "programs spend more time waiting for the card or disk than running"),
     NEVER,
-    "see which programs write: iotop -ao; move heavy writers to an SSD",
+    "see which programs are writing: iotop -ao; move heavy writers to an SSD",
 )
 DISK = Scale(
     "disk",
     "disk_percent",
     "{} % full",
-    Level(90, "little room is left"),
+    Level(90, "little space is left"),
     Level(98, "writes fail, or soon will"),
     "see what uses the space, and how to free it: picluster doctor",
 )

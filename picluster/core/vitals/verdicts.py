@@ -73,7 +73,7 @@ def _judge_voltage(vitals: Vitals) -> Reading:
     if bits & UNDER_VOLTAGE:
         return Reading("voltage", "too low now", Verdict.BAD, "below 4.63 V a Pi may crash or damage its card", fix)
     if bits & UNDER_VOLTAGE << SINCE_START:
-        return Reading("voltage", "was too low", Verdict.WARNING, "it has been too low since the board started", fix)
+        return Reading("voltage", "was too low", Verdict.WARNING, "it dropped too low at some point since boot", fix)
     return Reading("voltage", "enough")
 
 
@@ -105,7 +105,7 @@ def _judge_fan(vitals: Vitals) -> Reading:
         return _make_unknown_reading("fan")
     if vitals.fan_rpm == 0 and (vitals.temperature_c or 0) >= FAN_NEEDED_C:
         reason = f"it should have started long before {FAN_NEEDED_C} °C"
-        return Reading("fan", "stands still", Verdict.BAD, reason, "check that it is plugged in and spins freely")
+        return Reading("fan", "not spinning", Verdict.BAD, reason, "check that it is plugged in and spins freely")
     return Reading("fan", f"{vitals.fan_rpm} rpm" if vitals.fan_rpm else "off")
 
 
@@ -124,12 +124,12 @@ def _report_power_supply(vitals: Vitals) -> Reading:
 def _judge_file_system(vitals: Vitals) -> Reading:
     """Judge the root file system, which is bad if it is read-only or has errors."""
     if vitals.disk_read_only:
-        fix = "save what is on it, then write a new card: picluster image flash, picluster node replace"
+        fix = "back up its data, then flash a new card: picluster image flash, picluster node replace"
         reason = "Linux has stopped writing to it, as it does after errors"
         return Reading("file system", "read-only", Verdict.BAD, reason, fix)
     if vitals.disk_errors:
         reason = "the card or disk has lost or corrupted data"
-        fix = "check it at the next start (fsck.mode=force in cmdline.txt), and replace the card if new errors appear"
+        fix = "check it at the next boot (fsck.mode=force in cmdline.txt), and replace the card if new errors appear"
         return Reading("file system", f"{vitals.disk_errors} errors", Verdict.BAD, reason, fix)
     if vitals.disk_read_only is None and vitals.disk_errors is None:
         return _make_unknown_reading("file system")
@@ -147,8 +147,8 @@ def _judge_link(vitals: Vitals) -> Reading:
         reason = "if the two ends disagree on duplex, frames are lost whenever both send"
         return Reading("link", text, Verdict.BAD, reason, "set the switch's port to auto-negotiate; try another cable")
     if limit_mbps is not None and speed_mbps < min(limit_mbps, 1_000):
-        reason = f"this interface can do {limit_mbps} Mbit/s"
-        return Reading("link", text, Verdict.WARNING, reason, "try another cable, then another port of the switch")
+        reason = f"this interface supports {limit_mbps} Mbit/s"
+        return Reading("link", text, Verdict.WARNING, reason, "try another cable, then another switch port")
     return Reading("link", text)
 
 
@@ -159,7 +159,7 @@ def _judge_link_errors(vitals: Vitals) -> Reading:
         return _make_unknown_reading("link errors")
     # A lost frame now and then is normal; a bad cable loses some every second.
     if vitals.uptime_s is not None and errors > max(10, vitals.uptime_s / 60):
-        reason = "more than one frame a minute was lost since the board started"
+        reason = "more than one frame a minute has been lost since boot"
         return Reading("link errors", str(errors), Verdict.WARNING, reason, "try another cable, then another port")
     return Reading("link errors", str(errors))
 
@@ -188,7 +188,7 @@ def _judge_time_sync(vitals: Vitals) -> Reading:
         return Reading("time", "not synchronised yet")
     reason = "leases do not need it, but certificates, logs and backups do"
     return Reading(
-        "time", "not synchronised", Verdict.WARNING, reason, "see which server it asks: timedatectl timesync-status"
+        "time", "not synchronised", Verdict.WARNING, reason, "see which server it uses: timedatectl timesync-status"
     )
 
 

@@ -36,7 +36,7 @@ EXIT_CODES = {Health.HEALTHY: 0, Health.DEGRADED: 1, Health.DOWN: 2}
 class StatusOptions(ObserverOptions, RunDirOption, VerboseOption):
     inventory: Path | None = inventory_option(
         "the cluster's inventory",
-        "on a node, that of its agent; elsewhere the only one, here or in inventory/",
+        "on a node, the agent's inventory; elsewhere the only one here or in inventory/",
         also_word=True,
     )
     json: bool = flag("--json", help="print the cluster's whole state as JSON instead of tables")
@@ -75,7 +75,7 @@ def advise_if_no_node_answered(snapshot: ClusterSnapshot) -> str:
         return ""
     if snapshot.observer_fault:
         return f"the state of {snapshot.cluster} is unknown. {snapshot.observer_fault}"
-    return f"no node of {snapshot.cluster} answered. To set them up: picluster up. To find out why: picluster doctor"
+    return f"no node of {snapshot.cluster} responded. To set up the nodes: picluster up. To find out why: picluster doctor"
 
 
 def describe_waiting_updates(snapshot: ClusterSnapshot) -> str:

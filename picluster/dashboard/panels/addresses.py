@@ -19,7 +19,7 @@ LEASE_CELLS = BAR_CELLS + 8
 HELD_CELLS = 13
 MAX_EARLIER_MOVES = 3
 """How many moves before the last one are shown."""
-NOBODY = "nobody answers"
+NOBODY = "no holder"
 
 
 def draw_bar(share: float, frame: Frame, cells: int = BAR_CELLS) -> tuple[Piece, Piece]:
@@ -131,7 +131,7 @@ def _draw(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
 def _draw_hidden_count(hidden_addresses: tuple[FloatingView, ...], frame: Frame) -> Line:
     """Return the line that counts the addresses that did not fit, and how many of them nobody holds."""
     unheld_count = sum(floating.holder is None for floating in hidden_addresses)
-    text = f"{len(hidden_addresses)} more, " + (f"{unheld_count} of them held by nobody" if unheld_count else "all held")
+    text = f"{len(hidden_addresses)} more, " + (f"{unheld_count} without a holder" if unheld_count else "all held")
     return frame.draw_row((text, WARNING if unheld_count else QUIET))
 
 

@@ -116,7 +116,7 @@ def _draw_readings(entry: NodeRow, frame: Frame, width: int, graph_height: int) 
 def _draw_sd_card_writes(entry: NodeRow) -> list[Row]:
     """Return the row that says how much is written to the node's SD card a day, or no row if that is unknown."""
     amount = describe_writes(entry.node.card_mb_a_day)
-    return [[(f"card gets {amount}", choose_card_writes_style(entry))]] if amount else []
+    return [[(f"card writes {amount}", choose_card_writes_style(entry))]] if amount else []
 
 
 def _draw_details(entry: NodeRow, width: int) -> list[Row]:

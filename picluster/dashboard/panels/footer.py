@@ -27,21 +27,21 @@ class Key:
 TERM_CELLS = 13
 PERMANENT_KEYS = (Key("?", "help"), Key("q", "quit"))
 NAVIGATION_KEYS = (
-    Key("up/down", "choose", "choose a service or a node"),
-    Key("Enter", "details", "all its details; Esc goes back"),
+    Key("up/down", "choose", "select a service or a node"),
+    Key("Enter", "details", "show its details; Esc goes back"),
     Key("Tab", "nodes", "all readings, the quorum, and the links between the nodes"),
     Key("!", "problems", "all problems and notices"),
-    Key("/", "filter", "show only those with these words: a name, a state, a role"),
+    Key("/", "filter", "filter by name, state or role"),
 )
 COLUMN_MEANINGS = (
     ("successor", "the node that takes over the service if its current node fails"),
-    ("copy", "the age of the data that the successor has"),
+    ("copy", "the age of the successor's replica"),
     ("volume", "how full its fullest volume is"),
     ("backup", "the age of its last backup"),
     ("links", "whether it receives from each node; Tab explains the symbols"),
     ("trip", "the round trip between it and this dashboard"),
     ("jitter", "how much its heartbeat timing varies"),
-    ("loss", "on its worst link: of datagrams to it, and from it"),
+    ("loss", "packet loss to and from it, on its worst link"),
     ("lease", "the remaining time as a bar, and the full length"),
 )
 

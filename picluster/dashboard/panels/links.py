@@ -118,7 +118,7 @@ def _list_legend_entries(frame: Frame) -> Iterable[tuple[str, Style, str]]:
     glyphs = frame.glyphs.ways
     yield glyphs[PathState.GOOD], PLAIN, "the row's node receives from the column's node"
     yield "3", WARNING, "it receives, with 30 % loss"
-    yield glyphs[PathState.BROKEN], BAD, "neither receives from the other, though both run"
+    yield glyphs[PathState.BROKEN], BAD, "both are up, but neither receives from the other"
     yield glyphs[PathState.ONE_WAY], ALARM, "it receives nothing, but the other does: a one-way fault"
     yield glyphs[PathState.AWAY], QUIET, "the column's node is down"
 

@@ -62,7 +62,7 @@ def _draw_summary(entry: NodeRow, frame: Frame) -> Iterator[Line]:
         f"version {node.version}" if node.version else "",
         f"epoch {node.epoch}" if node.epoch is not None else "",
         f"agent up for {format_duration(node.uptime_s)}" if node.uptime_s is not None else "",
-        f"card gets {describe_writes(node.card_mb_a_day)}" if node.card_mb_a_day is not None else "",
+        f"card writes {describe_writes(node.card_mb_a_day)}" if node.card_mb_a_day is not None else "",
     )
     texts = f" {frame.glyphs.dot} ".join(filter(None, facts))
     yield from (frame.draw_row((text, QUIET)) for text in frame.wrap(texts, frame.inner_width))
@@ -130,7 +130,7 @@ def _draw_peers_line(title: str, link_states: list[PathState], snapshot: Cluster
     unreachable = [
         name for name, link_state in states_by_node.items() if link_state in (PathState.ONE_WAY, PathState.BROKEN)
     ]
-    pieces: list[Piece] = [(frame.fit(title, TERM_CELLS), STRONG), (", ".join(reachable) or "nobody", PLAIN)]
+    pieces: list[Piece] = [(frame.fit(title, TERM_CELLS), STRONG), (", ".join(reachable) or "none", PLAIN)]
     if unreachable:
         pieces.append((f"  {frame.glyphs.bad} not {', '.join(unreachable)}", BAD))
     yield frame.draw_row(*pieces)

@@ -51,7 +51,7 @@ def _choose_remark(entry: NodeRow) -> tuple[str, Style]:
     if node.state is NodeState.SILENT and node.heard_s is not None:
         return f"{node.note}, last heard {format_duration(node.heard_s)} ago".removeprefix(", "), QUIET
     if node.identifying and not node.note:
-        return "blinks, to be found", QUIET
+        return "blinking (identify)", QUIET
     if node.note or not entry.troubles:
         return node.note, {NodeState.NO_QUORUM: BAD, NodeState.DEGRADED: WARNING}.get(node.state, QUIET)
     worst = entry.troubles[0]

@@ -49,7 +49,7 @@ def _draw_problems(snapshot: ClusterSnapshot, frame: Frame, height: int, advice:
 def draw_problems_page(snapshot: ClusterSnapshot, frame: Frame, height: int) -> list[Line]:
     """Return the page with the outlook bar and all problems that fit into `height` lines, or with "no problems"."""
     bar = _draw_outlook_bar(snapshot, frame)
-    lines = _draw_problems(snapshot, frame, max(0, height - len(bar)), "picluster status prints all")
+    lines = _draw_problems(snapshot, frame, max(0, height - len(bar)), "picluster status shows all")
     return [*bar, *(lines or [frame.draw_row(("no problems", GOOD))])][:height]
 
 

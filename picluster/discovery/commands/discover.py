@@ -58,13 +58,13 @@ def seconds(text: str) -> float:
 
 class DiscoverOptions(InventoryWord):
     inventory: Path | None = inventory_option(
-        "the inventory against which the Pis are matched",
-        "the only one, here or in inventory/; otherwise none",
+        "the inventory to match the Pis against",
+        "the only one here or in inventory/; otherwise none",
         also_word=True,
     )
     watch: bool = flag("-w", "--watch", help="keep scanning until Ctrl-C, and show each change (default: scan once)")
     seconds: float = option(
-        "--seconds", parse=seconds, default=3.0, metavar="S", help="how many seconds a scan listens, at most 60 (default: 3)"
+        "--seconds", parse=seconds, default=3.0, metavar="S", help="seconds to listen per scan, at most 60 (default: 3)"
     )
     write: bool = flag("--write", help="save missing serial numbers and MACs in the inventory without asking (default: ask)")
     json: bool = flag("--json", help="print JSON instead of a table; with --watch, one line for each change")
@@ -77,7 +77,7 @@ def run(options: DiscoverOptions) -> int:
     save nothing, and return 0. Raises PiclusterError for --watch with --write.
     """
     if options.watch and options.write:
-        raise PiclusterError("--watch writes nothing; run picluster discover --write on its own")
+        raise PiclusterError("--watch cannot be combined with --write; run picluster discover --write on its own")
     path = find_optional_inventory(options.inventory)
     inventory = read_inventory(path) if path is not None else None
     if options.watch:
@@ -147,14 +147,14 @@ def save_offered_settings(path: Path, offers_to_save: Sequence[Offer], *, is_agr
     document = read_document(path)
     text = document.text
     for offer in offers_to_save:
-        question = f"Write {offer.settings_text} of {offer.node}, recognised by {offer.sign.value}, into {path}?"
+        question = f"Save {offer.settings_text} for {offer.node} (recognised by {offer.sign.value}) in {path}?"
         if is_agreed or ask_yes_or_no(question):
             text = record_board_in_inventory(text, str(path), offer.node, offer.settings)
-            show_message(f"{path}: {offer.node} has {offer.settings_text}")
+            show_message(f"{path}: {offer.node} now has {offer.settings_text}")
     if text == document.text:
         return
     if read_document(path) != document:
-        raise PiclusterError(f"{path} changed in the meantime; nothing was written. Run this again")
+        raise PiclusterError(f"{path} changed in the meantime; nothing was written. Run the command again")
     replace_file(path, document.encode(text))
 
 
@@ -227,7 +227,9 @@ class LiveList:
         for change in changes:
             if change.kind is MachineChangeKind.VANISHED:
                 self._live_text.print_above(f"{time.strftime('%H:%M:%S')} {describe_machine_change(change, '')}")
-        self._live_text.draw([*scan_result.format_lines(), "", f"scanned at {time.strftime('%H:%M:%S')}; Ctrl-C ends this"])
+        self._live_text.draw(
+            [*scan_result.format_lines(), "", f"scanned at {time.strftime('%H:%M:%S')}; press Ctrl-C to stop"]
+        )
 
     def leave(self) -> None:
         """Stop redrawing, and leave the last list on the terminal."""

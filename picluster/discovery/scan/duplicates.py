@@ -43,7 +43,7 @@ def _describe_shared_nodes(machines: Sequence[DiscoveredMachine]) -> Iterator[st
     firm_matches = [machine for machine in machines if machine.match is not None and machine.match.sign is not Sign.NAME]
     for node, group in _group_duplicates(firm_matches, lambda machine: (machine.node,)):
         signs = " and ".join(dict.fromkeys(machine.match.sign.value for machine in group if machine.match is not None))
-        yield f"{_format_machines(group)} both claim to be {node}, by {signs}: unplug the wrong one"
+        yield f"{_format_machines(group)} both match {node} by {signs}: unplug the wrong one"
 
 
 def _describe_shared_addresses(machines: Sequence[DiscoveredMachine]) -> Iterator[str]:
@@ -79,11 +79,11 @@ def _describe_wrong_boards(machines: Sequence[DiscoveredMachine], inventory: Inv
             continue
         owner = next((other.name for other in inventory.nodes if other.serial == serial), "")
         if owner:
-            yield f"{board}: the card of {node.name} is in the board of {owner}, by its serial number {serial}"
+            yield f"{board}: the card of {node.name} is in the board of {owner} (serial number {serial})"
         elif node.serial is not None:
             yield (
-                f"{board} is {node.name} by {machine.match.sign.value}, and a board with the serial number {serial}; the "
-                f"inventory has {node.serial} for {node.name}, and its agent will not start there. If the board is new: "
+                f"{board} matches {node.name} by {machine.match.sign.value}, but its serial number is {serial}; the "
+                f"inventory has {node.serial} for {node.name}, so its agent will not start there. If the board is new: "
                 f"picluster node replace {node.name}"
             )
 

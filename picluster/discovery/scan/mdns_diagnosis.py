@@ -18,13 +18,13 @@ from picluster.core.model.local_network import Echo, MdnsReception
 from picluster.discovery.scan.hosts import Host, is_pi
 
 FIREWALLS = {
-    "Linux": "`nft list ruleset` as root shows it",
+    "Linux": "check with `nft list ruleset` as root",
     "macOS": "allow Python in System Settings, Network, Firewall",
     "Windows": "make this a private network in Settings, and allow Python through the Windows firewall",
 }
 BEHIND_WSL = (
-    "no Pi can be seen from here: WSL 2 has its own network, behind Windows. Install picluster in Windows itself, or "
-    "write networkingMode=mirrored below [wsl2] in %USERPROFILE%\\.wslconfig, and run `wsl --shutdown`. "
+    "no Pi can be seen from here: WSL 2 has its own network behind Windows. Install picluster on Windows itself, or "
+    "set networkingMode=mirrored under [wsl2] in %USERPROFILE%\\.wslconfig and run `wsl --shutdown`. "
     "See `picluster docs install`"
 )
 
@@ -55,15 +55,15 @@ def _describe_local_causes(interface_checks: Sequence[MdnsReception], system: st
     """Yield a sentence for each cause on this machine why mDNS is not received: no interface, a port in use, a failed send
     or a firewall."""
     if not interface_checks:
-        yield "no mDNS is received: no interface of this machine has a carrier and an IPv4 address"
+        yield "cannot receive mDNS: no interface on this machine has a link and an IPv4 address"
     if any(check.echo is Echo.HELD for check in interface_checks):
         yield (
-            "no mDNS is received: another program uses UDP port 5353 exclusively, since binding it fails. "
-            "`ss -lunp sport = 5353` as root shows it; avahi does so with disallow-other-stacks=yes"
+            "cannot receive mDNS: another program has exclusive use of UDP port 5353. "
+            "Find it with `ss -lunp sport = 5353` as root; avahi does this with disallow-other-stacks=yes"
         )
     for check in interface_checks:
         if check.echo is Echo.UNSENT:
-            yield f"no mDNS is received on {check.interface}: a query to 224.0.0.251 cannot be sent there ({check.why})"
+            yield f"cannot receive mDNS on {check.interface}: sending a query to 224.0.0.251 failed ({check.why})"
     if system == "macOS" and any(check.echo is Echo.UNSENT for check in interface_checks):
         yield "allow your terminal program in System Settings, Privacy & Security, Local Network"
     blocked_interfaces = [check.interface for check in interface_checks if check.echo is Echo.LOST]
@@ -93,6 +93,6 @@ def _describe_network_causes(
         yield f"{evidence} arrives from there, only from other machines: avahi-daemon is stopped, or Wi-Fi loses multicast"
     else:
         yield (
-            f"mDNS seems blocked by the network: {evidence} arrives from any machine, while this machine receives its own. "
+            f"mDNS seems blocked by the network: {evidence} arrives from any other machine. "
             "Check the access point or switch for client isolation, IGMP snooping or a multicast filter"
         )

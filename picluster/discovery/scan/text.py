@@ -25,7 +25,7 @@ TITLES = {
     Affiliation.OURS: "members of {cluster}",
     Affiliation.CARD: "fresh cards of {cluster}",
     Affiliation.FRESH: "Pis without an agent",
-    Affiliation.FOREIGN: "of other clusters",
+    Affiliation.FOREIGN: "members of other clusters",
 }
 """The title of each group, in the order in which the groups are shown."""
 NO_PI_FOUND = "no Pi was found; a Pi needs a minute to boot, and must be on the same network"
@@ -68,7 +68,7 @@ class ScanResult:
             output_lines += _wrap_sentence(f"! {sentence}", later_indent=INDENT)
         for offer in self.offers:
             output_lines += _wrap_sentence(
-                f"{self.place} lacks for {offer.node}: {offer.settings_text}", later_indent=INDENT
+                f"missing from {self.place} for {offer.node}: {offer.settings_text}", later_indent=INDENT
             )
         return output_lines
 
@@ -118,7 +118,9 @@ def _describe_machine(machine: DiscoveredMachine) -> str:
         return f"{machine.standing.value}: {owner}, {agent.role.value}, version {agent.version}"
     if card is not None:
         return f"fresh card of {card.cluster}: {card.node}"
-    return f"fresh{f': {machine.node} of the inventory, by {machine.match.sign.value}' if machine.match is not None else ''}"
+    if machine.match is None:
+        return "fresh"
+    return f"fresh: {machine.node} in the inventory, matched by {machine.match.sign.value}"
 
 
 def _describe_details(machine: DiscoveredMachine) -> str:
@@ -129,12 +131,12 @@ def _describe_details(machine: DiscoveredMachine) -> str:
     if machine.standing is Affiliation.FOREIGN and agent is not None:
         return f"{agent.node} of cluster {agent.cluster}, {agent.role.value}, version {agent.version}"
     if machine.standing is Affiliation.FOREIGN and card is not None:
-        return f"fresh card of {card.node} of cluster {card.cluster}"
+        return f"fresh card for {card.node} of cluster {card.cluster}"
     if agent is not None:
         node_prefix = "" if machine.display_name == agent.node else f"{agent.node}, "
         return f"{node_prefix}{agent.role.value}, version {agent.version}"
     if machine.match is not None and (machine.match.node != machine.display_name or machine.match.sign is not Sign.CARD):
-        return f"{machine.match.node} of the inventory, by {machine.match.sign.value}"
+        return f"{machine.match.node} in the inventory, matched by {machine.match.sign.value}"
     return ""
 
 

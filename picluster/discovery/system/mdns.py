@@ -96,7 +96,7 @@ class SessionSupervisor:
     async def _open_session(self, interfaces: tuple[OwnInterface, ...]) -> Session | None:
         """Open a session on these interfaces. Warn and return None if there are none, or if mDNS does not work on them."""
         if not interfaces:
-            self._warn_once("no interface has a carrier and an address yet; waiting for one")
+            self._warn_once("no interface has a link and an address yet; waiting for one")
             return None
         session = Session(self._announcement, interfaces, self._report)
         try:

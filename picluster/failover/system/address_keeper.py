@@ -128,7 +128,7 @@ class KernelAddressKeeper:
             return ""  # unknown: the first attempt will show what is missing
         if not missing:
             return ""
-        return f"no address can be held without {' and '.join(missing)}: run the agent as its service, or as root"
+        return f"no address can be held without {' and '.join(missing)}: run the agent as a service or as root"
 
     def interfaces(self) -> tuple[NetworkInterface, ...]:
         return self._addresses.interfaces()

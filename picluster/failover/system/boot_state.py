@@ -190,7 +190,7 @@ def parse_service_orders(lines: Iterable[str]) -> tuple[ServiceOrder, ...]:
     orders = []
     for line in lines:
         if not ORDER_PATTERN.fullmatch(line):
-            raise ValueError(f"{line[:40]!r} is no order")
+            raise ValueError(f"{line[:40]!r} is not a valid order")
         number, state, service = line.split()
         orders.append(ServiceOrder(service, int(number), stopped=state == "stopped", lasting=state == "stopped"))
     return tuple(orders)

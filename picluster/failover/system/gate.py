@@ -440,7 +440,7 @@ def _explain_nftables_error(error: OSError) -> KernelError:
         return KernelError("no permission to use nftables: needs CAP_NET_ADMIN")
     if error.errno in (errno.ENOENT, errno.EOPNOTSUPP, errno.EPROTONOSUPPORT, errno.EAFNOSUPPORT):
         return KernelError(
-            f"the kernel lacks a part of nftables ({error.strerror}): needs the modules nf_tables, with INET and ARP, "
+            f"nftables support is incomplete ({error.strerror}): needs the modules nf_tables, with INET and ARP, "
             f"and nft_fib_inet"
         )
-    return KernelError(f"nftables refuses the gate: {error.strerror}")
+    return KernelError(f"nftables rejected the gate: {error.strerror}")

@@ -52,7 +52,7 @@ from picluster.failover.system.tcp_reset import Connections
 from picluster.failover.tuning.gate_time import gate_holds_ms
 
 TABLE = "picluster-check"
-SOCK_DIAG = ("sock_diag", "TCP clients that wait for an answer are disconnected when an address moves")
+SOCK_DIAG = ("sock_diag", "TCP clients waiting for a response are disconnected when an address moves")
 AS_ROOT = "run it as root, or give it CAP_NET_ADMIN and CAP_NET_RAW"
 
 
@@ -78,7 +78,7 @@ class Finding:
             return f"· {self.part}: {self.note}"
         if not self.why_not:
             return f"✓ {self.part}: {self.covers}"
-        return f"✗ {self.part}: {self.why_not}. {self.mend}. Without it, this fails: {self.covers}"
+        return f"✗ {self.part}: {self.why_not}. {self.mend}. Needed so that {self.covers}"
 
 
 def examine_kernel() -> Iterator[Finding]:
@@ -106,8 +106,8 @@ def examine_timing(timing: Timing, tick: int | None = None) -> Finding:
     holds_ms = gate_holds_ms(timing, tick)
     repeated_after_ms = timing.renewal_ms + timing.retry_ms
     part = f"tick of {tick / NS_PER_MS:g} ms, lease of {timing.lease_ms} ms"
-    why_not = f"the gate may close {holds_ms} ms after a renewal, but a lost one is repeated after {repeated_after_ms} ms"
-    covers = f"the gate stays open when a renewal is lost: for at least {holds_ms} ms after the last one"
+    why_not = f"the gate may close {holds_ms} ms after a renewal, but a lost one is retried after {repeated_after_ms} ms"
+    covers = f"the gate stays open for at least {holds_ms} ms after the last renewal, even if one is lost"
     fix = "This is safe, but a lost renewal may cause an outage of a few milliseconds: use a longer lease"
     return Finding(part, covers, why_not if holds_ms < repeated_after_ms else "", fix)
 
@@ -125,7 +125,7 @@ def _examine_clock() -> Finding:
 def _examine_capabilities() -> Finding:
     """Return the finding on whether this process has the Linux capabilities for holding addresses."""
     part = " and ".join(CAPABILITIES)
-    covers = "the agent has the permissions that it needs"
+    covers = "the agent has the permissions it needs"
     try:
         missing = missing_capabilities()
     except (OSError, ValueError):
@@ -172,22 +172,22 @@ def examine_gate() -> Iterator[Finding]:
     )
     outside_lease = load_meta(NFT_META_TIME_NS) + convert_to_network_order(TIME.size) + match_not_in_set("lease", 1)
     yield _examine_nftables_part(
-        "nftables for IPv4 and IPv6", "the kernel stops answering if the agent does", inet, incoming, outgoing
+        "nftables for IPv4 and IPv6", "the kernel stops answering when the agent stops", inet, incoming, outgoing
     )
-    yield _examine_nftables_part("nftables for ARP", "it also stops answering ARP", arp, arp_outgoing)
+    yield _examine_nftables_part("nftables for ARP", "the kernel also stops answering ARP", arp, arp_outgoing)
     yield _examine_nftables_part(
-        "sets with timeouts", "that happens when the lease ends, by the kernel's tick", inet, lease, open_lease
+        "sets with timeouts", "the kernel's timer blocks the address when the lease ends", inet, lease, open_lease
     )
     yield _examine_nftables_part(
-        "rules that know the time",
-        "and by the wall clock, if the agent freezes during a renewal",
+        "time-based rules",
+        "the wall clock ends the lease if the agent freezes during a renewal",
         inet,
         lease,
         outgoing,
         new_rule(NFPROTO_INET, TABLE, "outgoing", outside_lease, DROP),
     )
     yield _examine_nftables_part(
-        "rules that ask the routes (nft_fib)",
+        "route lookups in rules (nft_fib)",
         "packets that are only routed through this machine are not dropped",
         inet,
         incoming,
@@ -205,7 +205,7 @@ def _examine_nftables_part(part: str, covers: str, *changes: bytes) -> Finding:
     except PermissionError:
         return Finding(part, covers, "needs CAP_NET_ADMIN", f"To fix it, {AS_ROOT}")
     except (AttributeError, OSError) as error:
-        return Finding(part, covers, f"the kernel refuses it ({error})", MODULES_ADVICE)
+        return Finding(part, covers, f"the kernel rejected it ({error})", MODULES_ADVICE)
     return Finding(part, covers)
 
 
@@ -225,7 +225,7 @@ def _examine_ruleset_generation() -> Finding:
     except PermissionError:
         return Finding(part, covers, "needs CAP_NET_ADMIN", f"To fix it, {AS_ROOT}")
     except (AttributeError, OSError) as error:
-        return Finding(part, covers, f"the kernel refuses it ({error})", MODULES_ADVICE)
+        return Finding(part, covers, f"the kernel rejected it ({error})", MODULES_ADVICE)
     return Finding(part, covers)
 
 

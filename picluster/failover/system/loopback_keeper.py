@@ -49,7 +49,7 @@ class LoopbackAddressKeeper:
         """Return the warning that a frozen agent keeps its port beyond its lease."""
         return (
             "Floating addresses are ports on loopback here: a frozen agent keeps its port, "
-            "so its address moves only after the agent continues or ends.",
+            "so its address moves only after the agent resumes or exits.",
         )
 
     def describe_inability(self) -> str:

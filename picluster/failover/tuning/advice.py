@@ -115,7 +115,7 @@ class Adviser:
         for measurement in measurements:
             if not measurement.waits.count:
                 raise ValueError(
-                    f"no majority of the voters ever answered {measurement.node} during the measurement, so no lease can be "
+                    f"{measurement.node} never reached a majority of the voters during the measurement, so no lease can be "
                     "recommended; `picluster status` shows which nodes are silent"
                 )
         self._measurements = tuple(measurements)

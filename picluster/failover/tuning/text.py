@@ -51,13 +51,13 @@ def _describe_measurement(measurement: Measurement) -> Iterator[str]:
     seconds = measurement.seconds
     rounds = measurement.rounds
     failed = measurement.failed
-    yield f"{measurement.node}: {rounds:,} rounds in {seconds:g} s, {failed} of them lost (milliseconds below)"
+    yield f"{measurement.node}: {rounds:,} rounds in {seconds:g} s, {failed} of them lost (times in ms)"
     rows = [["", "p50", "p90", "p99", "p99.9", "longest", "lost", "in a row"]]
     for path in measurement.paths:
         longest_burst = max((length for length, _ in path.bursts), default=0)
         rows.append(
             [
-                f"  {path.voter}, there and back",
+                f"  {path.voter}, round trip",
                 *_format_percentiles(path.round_trip),
                 f"{path.lost_percent:.2f} %",
                 str(longest_burst),
@@ -68,7 +68,7 @@ def _describe_measurement(measurement: Measurement) -> Iterator[str]:
     yield from format_table(rows, right=range(1, len(rows[0])))
     for path in measurement.paths:
         if path.lost_percent > LOSS_WARNING_PERCENT:
-            yield f"  {path.voter} rarely answers, so this report does not count on its vote: fix that and measure again"
+            yield f"  {path.voter} rarely responds, so this report does not rely on its vote: fix its link and measure again"
 
 
 def _format_percentiles(durations: Distribution) -> list[str]:
@@ -88,7 +88,7 @@ def _describe_comparison(advice: Advice) -> Iterator[str]:
     rows.append(["outage after a power cut, expected", *(f"{forecast.expected_outage_ms:.1f} ms" for forecast in forecasts)])
     rows.append(["outage after a power cut, longest", *(f"{forecast.longest_outage_ms:.1f} ms" for forecast in forecasts)])
     rows.append(["unwanted moves a year, expected", *(format_yearly_rate(forecast.moves_a_year) for forecast in forecasts)])
-    rows.append(["datagrams a second for an address", *(f"{forecast.datagrams_a_second:.0f}" for forecast in forecasts)])
+    rows.append(["datagrams a second per address", *(f"{forecast.datagrams_a_second:.0f}" for forecast in forecasts)])
     yield from format_table(rows, right=range(1, len(rows[0])))
 
 
@@ -98,7 +98,7 @@ def _describe_recommendation(advice: Advice) -> Iterator[str]:
     limit_text = f"{advice.most_moves_a_year:g} unwanted move{plural} a year"
     if advice.recommended is not None:
         lease_ms = advice.recommended.timing.lease_ms
-        unchanged_note = " (as it is now)" if not find_changed_timers(advice) else ""
+        unchanged_note = " (the current setting)" if not find_changed_timers(advice) else ""
         yield f"{lease_ms} ms is the shortest lease with at most {limit_text}{unchanged_note}."
     elif advice.longest is not None:
         yield f"No lease stays within {limit_text}; the longest, {advice.longest.timing.lease_ms} ms, comes to"
@@ -150,11 +150,11 @@ def _describe_uncertainty(advice: Advice) -> Iterator[str]:
     measurement = _find_worst_measurement(advice, forecast)
     seconds = measurement.seconds
     if estimate.seen:
-        yield f"{estimate.seen} waits were longer than the {estimate.left_ms:g} ms that are left, in {seconds:g} s."
+        yield f"In {seconds:g} s, {estimate.seen} waits exceeded the remaining {estimate.left_ms:g} ms."
     else:
         bound = format_yearly_rate(bound_unseen_events_per_year(measurement))
-        yield f"No wait was longer than the {estimate.left_ms:g} ms that are left, in {seconds:g} s. That alone only"
-        yield f"shows: fewer than {bound} a year (95 %, rule of three). The rest is extrapolated, as if the whole year were"
+        yield f"In {seconds:g} s, no wait exceeded the remaining {estimate.left_ms:g} ms. On its own, that only"
+        yield f"proves fewer than {bound} a year (95 %, rule of three). The rest is extrapolated, as if the whole year were"
         yield "like this measurement; events that occur once an hour were most likely missed. Measure for longer, and while"
         yield "the nodes are busy (`picluster docs tune`)."
 

@@ -127,13 +127,13 @@ def write_body(envelope: Envelope, room: int) -> bytes:
     """Encode an envelope as a datagram's body of at most `room` bytes. Raises ValueError for a field that the format cannot
     encode, which is a bug here."""
     if not 1 <= envelope.sequence <= _MOST_U64:
-        raise ValueError(f"sequence numbers count from 1 to {_MOST_U64}, and this is {envelope.sequence}")
+        raise ValueError(f"sequence numbers must be from 1 to {_MOST_U64}, not {envelope.sequence}")
     names = write_name(envelope.sender) + write_name(envelope.receiver)
     try:
         kind, message = _write_message(envelope.message, room - _FRAME.size - len(names), envelope.sequence)
         frame = _FRAME.pack(kind, envelope.incarnation, envelope.sequence, envelope.echo)
     except struct.error as error:
-        raise ValueError(f"a number of {envelope} does not go into its field: {error}") from error
+        raise ValueError(f"a number in {envelope} does not fit its field: {error}") from error
     return frame + names + message
 
 

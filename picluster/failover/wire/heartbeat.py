@@ -154,7 +154,7 @@ def _read_previous_holders(body: bytes, offset: int) -> tuple[list[str], int]:
         name, offset = read_name(body, offset)
         names.append(name)
     if len(set(names)) != len(names):
-        raise make_malformed_error("an earlier holder is named twice")
+        raise make_malformed_error("an earlier holder is listed twice")
     return names, offset
 
 
@@ -169,11 +169,11 @@ def _read_holds(body: bytes, offset: int, previous_holders: list[str]) -> tuple[
         lease_left_us, held_for_us, outage_us, cause, previous = _HELD.unpack_from(body, offset)
         address, offset = read_name(body, offset + _HELD.size)
         if previous > highest_index + 1:
-            raise make_malformed_error("an earlier holder is out of its order")
+            raise make_malformed_error("an earlier holder is out of order")
         highest_index = max(highest_index, previous)
         holds.append(Held(address, lease_left_us, held_for_us, previous_holders[previous], CAUSES[cause], outage_us))
     if highest_index != len(previous_holders) - 1:
-        raise make_malformed_error("an earlier holder is named and not used")
+        raise make_malformed_error("an earlier holder is listed but not used")
     return holds, offset
 
 

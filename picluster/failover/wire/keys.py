@@ -47,7 +47,7 @@ class Keyring:
     def __post_init__(self) -> None:
         """Raise ValueError unless there are one or two different keys of the right length."""
         if not 1 <= len(self.keys) <= MOST_KEYS or any(len(key) != KEY_BYTES for key in self.keys):
-            raise ValueError(f"a keyring is one or {MOST_KEYS} keys of {KEY_BYTES} bytes")
+            raise ValueError(f"a keyring must have one or {MOST_KEYS} keys of {KEY_BYTES} bytes")
         if len(set(self.ids)) != len(self.keys):
             raise ValueError("the two keys are identical")
 
@@ -76,7 +76,7 @@ class Keyring:
         ]
         if not 1 <= len(key_lines) <= MOST_KEYS:
             problem = "there is no key in it" if not key_lines else f"there are {len(key_lines)} keys in it"
-            mistakes.append(Mistake(source, None, "", problem, "One key, or two while the key is being changed"))
+            mistakes.append(Mistake(source, None, "", problem, "Keep one key, or two during a key rotation"))
         if mistakes:
             raise InventoryError(mistakes)
         keys = tuple(bytes.fromhex(line) for _, line in key_lines)

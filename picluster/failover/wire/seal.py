@@ -83,7 +83,7 @@ class Seal:
         if magic != MAGIC:
             return WireError(WireFault.NOT_OURS, "it does not begin with picluster's magic bytes")
         if version != VERSION:
-            return WireError(WireFault.VERSION, f"version {version} of the format, and this node speaks version {VERSION}")
+            return WireError(WireFault.VERSION, f"format version {version}, but this node uses version {VERSION}")
         if tag != self._tag:
             return WireError(WireFault.OTHER_CLUSTER, f"cluster tag {tag.hex()}")
         return WireError(WireFault.OTHER_KEY, f"key id {sealed_by.hex()}")

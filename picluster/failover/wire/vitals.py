@@ -128,7 +128,7 @@ def _read_row(row: bytes) -> Vitals:
     layout, names, added = _ROWS[len(row)]
     numbers = dict(zip(names, layout.unpack(row), strict=True))
     if added and all(numbers[name] == _UNKNOWN[name] for name in added):
-        raise make_malformed_error("the vitals have room for readings that nobody measured")
+        raise make_malformed_error("the vitals have room for readings that were not measured")
     if any(numbers[flag] not in (0, 1, _UNKNOWN[flag]) for flag in _FLAGS):
         raise make_malformed_error("a flag of the vitals is neither 0 nor 1")
     readings = {name: _FROM_WIRE.get(name, int)(number) for name, number in numbers.items() if number != _UNKNOWN[name]}

@@ -37,7 +37,7 @@ class IdentifyOptions(AgentOptions):
         exclusive="how_long",
         help="blink for N seconds (default: %(default)s)",
     )
-    off: bool = flag("--off", exclusive="how_long", help="stop blinking, and show the node's state again")
+    off: bool = flag("--off", exclusive="how_long", help="stop blinking and show the node's state again")
 
 
 def run(options: IdentifyOptions) -> int:
@@ -52,16 +52,16 @@ def run(options: IdentifyOptions) -> int:
 def describe_blinking(name: str, seconds: float, answer: Mapping[str, Plain]) -> str:
     """Return what the board does, by its agent's answer. Agents before 0.8.0 do not tell."""
     if answer.get("companion") is None:
-        why = "its companion does not report" if "companion" in answer else "its agent is too old to tell"
-        return f"{name} was told to blink for {seconds:g} s. This is unconfirmed: {why}"
+        why = "its companion is not reporting" if "companion" in answer else "its agent is too old to report it"
+        return f"{name} was asked to blink for {seconds:g} s, but has not confirmed: {why}"
     companion = from_plain(CompanionStatus, answer["companion"])
     failure = next((failure for failure in companion.failures if failure.part == LEDS_PART), None)
     if LEDS_PART in companion.working:
-        return f"{name} blinks for {seconds:g} s"
+        return f"{name} is blinking for {seconds:g} s"
     if failure is None:
-        return f"{name} cannot blink: it has no LEDs, or they are switched off. See: picluster docs lights"
+        return f"{name} cannot blink: it has no LEDs, or they are disabled. See: picluster docs lights"
     if FALLBACK_PART in companion.working:
-        return f"{name} blinks for {seconds:g} s with its built-in LEDs. Its wired {failure}"
+        return f"{name} is blinking for {seconds:g} s with its built-in LEDs. Its wired {failure}"
     return f"{name} cannot blink. Its {failure}"
 
 

@@ -36,7 +36,7 @@ REDRAW_S = 0.125
 
 class LightsOptions(ObserverOptions):
     inventory: Path | None = inventory_option("the cluster's inventory", also_word=True)
-    show: bool = flag("--show", exclusive="how", help="draw the boards of the cluster as they are lit now")
+    show: bool = flag("--show", exclusive="how", help="show the current LEDs of all boards")
     watch: bool = flag("--watch", exclusive="how", help="show the LEDs of all boards live, until you press q")
     wiring: bool = flag("--wiring", exclusive="how", help="show which GPIO pins each node's LEDs and button use")
 
@@ -85,8 +85,8 @@ def describe_lights_and_button() -> Iterator[str]:
         for name, light in lights.items()
     )
     yield ""
-    yield "Red in the pattern of a state: a sensor reading of the board is bad; `picluster watch` shows which."
-    yield "Without amber, red and green are lit together; for another missing colour all are, and red blinks fast."
+    yield "Any pattern in red can also mean a bad sensor reading; `picluster watch` shows which."
+    yield "With no amber LED, red and green light together. For other missing colours, all LEDs light; red blinks fast."
     yield from ("", "Button presses, by duration:")
     yield from format_table((stage.length_label, stage.meaning) for stage in STAGES)
 

@@ -56,7 +56,7 @@ class ButtonLine:
             try:
                 time_ns, kind = EVENT.unpack(os.read(self._line, EVENT.size))
             except (OSError, struct.error) as error:
-                raise PinError(f"its pin cannot be read any more: {error}") from error
+                raise PinError(f"its pin can no longer be read: {error}") from error
             yield Edge(time_ns, is_pressed=kind == FALLING_EDGE)
 
     def interrupt(self) -> None:

@@ -50,7 +50,7 @@ def choose_header_chip(labels: Iterable[tuple[int, str]]) -> int:
         if label in HEADERS:
             return number
     chip_list = ", ".join(f"gpiochip{number} is {label}" for number, label in chips)
-    raise PinError(f"none of its GPIO chips is known to have a Raspberry Pi's header: {chip_list}")
+    raise PinError(f"none of its GPIO chips is recognised as a Raspberry Pi header: {chip_list}")
 
 
 def _read_chip_label(path: Path) -> str:

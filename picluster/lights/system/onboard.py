@@ -82,7 +82,7 @@ class OnboardLeds:
         self._inverted = find_usable_leds(run_dir, leds, tree)
         self._leds = {colour: path for colour, path in find_onboard_leds(leds).items() if colour in self._inverted}
         if not self._leds:
-            raise PinError("this machine has no onboard LEDs of a Raspberry Pi, or they are switched off")
+            raise PinError("this machine has no Raspberry Pi onboard LEDs, or they are disabled")
         self.colours = (Colours(self._leds),)
         self._run_dir = run_dir
         self._leds_dir = leds
@@ -95,7 +95,7 @@ class OnboardLeds:
         except OSError as error:
             restore_onboard_leds(run_dir, leds)
             fix = "to fix it, run: picluster up"
-            raise PinError(f"the onboard LEDs cannot be switched: {error.filename}: {error.strerror}; {fix}") from error
+            raise PinError(f"the onboard LEDs cannot be controlled: {error.filename}: {error.strerror}; {fix}") from error
 
     def show(self, lit: Sequence[Colours]) -> None:
         """Light exactly these colours."""

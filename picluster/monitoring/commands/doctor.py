@@ -39,7 +39,7 @@ COLOURS = {Verdict.BAD: 31, Verdict.WARNING: 33, Verdict.GOOD: 32, Verdict.UNKNO
 
 class DoctorOptions(InventoryOption):
     nodes: tuple[str, ...] = words("NODE", completes=Completion.NODES, help="the nodes to check (default: all)")
-    all: bool = flag("--all", help="also list what is fine")
+    all: bool = flag("--all", help="also list the checks that passed")
     json: bool = flag("--json", exclusive="output", help="print all findings as JSON")
     report: bool = flag(
         "--report", exclusive="output", help="write a file for a bug report, with versions, boards, events and crashes"

@@ -88,7 +88,7 @@ def examine_nodes(
         try:
             examined = replace(parse_examined_node(node.name, facts, signs), asked_s=asked_s)
         except (TypeError, ValueError) as error:
-            raise ProvisionError(f"its answer cannot be read: {error}") from error
+            raise ProvisionError(f"its response cannot be read: {error}") from error
         return replace(examined, gathered=tuple(part.look_at_node(inventory, examined, shell) for part in gatherers))
 
     with open_session(inventory_path, inventory, choose_watcher(nodes, quiet=quiet)) as session:

@@ -71,10 +71,12 @@ def write_report(inventory_path: Path, evidence: Evidence, diagnoses: Sequence[D
     )
     file = Path(time.strftime("picluster-report-%Y-%m-%d-%H%M%S.txt"))
     show_lines(report, verbatim=True)
-    show_message("It has no secrets, commands or logs of your services. It does have names and addresses in your network.")
+    show_message(
+        "It contains no secrets, service commands or service logs, but does include names and addresses on your network."
+    )
     if confirm(f"Save this as {file}?", yes=yes):
         create_file(file, f"{report}\n", 0o600)
-        show_message(f"✓ {file} is saved, and was not sent anywhere. Attach it to your bug report")
+        show_message(f"✓ {file} was saved and has not been sent anywhere. Attach it to your bug report")
 
 
 def build_report_text(
@@ -117,7 +119,7 @@ def _is_valid_inventory(path: Path) -> bool:
 
 def _omit_sentence(_sentence: str) -> str:
     """Return a note that replaces the whole sentence, since the secrets of an app that cannot be read are unknown."""
-    return "omitted, since the inventory has an error"
+    return "omitted because the inventory has an error"
 
 
 def _describe_node(examined: ExaminedNode) -> str:

@@ -186,7 +186,7 @@ class EventPrinter(QuietWatcher):
                 f"{name} {format_local_time(at_us)}" for name, at_us in self._first_us.items() if at_us > self._since_us
             ]
             if late_starts:
-                yield f"older events are not stored; the first ones: {', '.join(late_starts)}"
+                yield f"older events are not stored; the earliest are from: {', '.join(late_starts)}"
         yield from (
             f"{name}: {count} events could not be stored, as there were too many"
             for name, count in self._missed.items()

@@ -41,10 +41,11 @@ def check_sensors(examined: ExaminedNode, evidence: Evidence) -> Iterator[Findin
     """Check that a companion reads the node's sensors."""
     if not examined.sensed:
         yield unknown(
-            "no companion reads them, so heat, voltage and memory could not be checked", command=evidence.build_up_command()
+            "the companion is not reading them, so heat, voltage and memory could not be checked",
+            command=evidence.build_up_command(),
         )
     else:
-        yield good("are read")
+        yield good("are being read")
 
 
 @for_each_node
@@ -55,7 +56,7 @@ def check_companion(examined: ExaminedNode, _evidence: Evidence) -> Iterator[Fin
     failures = examined.own_view.failed_parts
     if examined.sensed and not failures:
         yield good("reports no failure")
-    fix = "The companion tries again every 30 s. On the node, journalctl -u picluster-companion has the details"
+    fix = "The companion tries again every 30 s. For details, run on the node: journalctl -u picluster-companion"
     yield from (warning(str(failure), fix) for failure in failures)
 
 

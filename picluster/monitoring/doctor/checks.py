@@ -64,7 +64,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "load",
         "boards",
-        "programs that wait for a CPU or a disk answer late",
+        "programs that wait for a CPU or a disk respond slowly",
         make_readings_check("load", "processor pressure", "disk pressure"),
     ),
     Check("watchdog", "boards", "it restarts a Pi whose kernel hangs", system_checks.check_watchdog),
@@ -87,7 +87,7 @@ CHECKS: Sequence[Check] = (
         "certificates, logs and backups need the right time; leases do not",
         make_readings_check("time"),
     ),
-    Check("clock", "time", "logs of two nodes cannot be compared if their clocks differ", system_checks.check_clock),
+    Check("clock", "time", "logs from two nodes cannot be compared if their clocks differ", system_checks.check_clock),
     Check(
         "punctuality",
         "time",
@@ -98,13 +98,13 @@ CHECKS: Sequence[Check] = (
     Check(
         "link",
         "network",
-        "at 10 or 100 Mbit/s, or half duplex, a cable or a port is broken",
+        "10 or 100 Mbit/s, or half duplex, indicates a faulty cable or port",
         make_readings_check("link", "link errors"),
     ),
     Check(
         "Wi-Fi power saving",
         "network",
-        "with power saving, a Pi misses multicast, and answers late",
+        "with power saving, a Pi misses multicast packets and responds slowly",
         system_checks.check_wifi_power_saving,
     ),
     Check(
@@ -116,7 +116,7 @@ CHECKS: Sequence[Check] = (
     Check(
         "names",
         "network",
-        "a Pi is found by its name, and two with one name or one identity usually come from a copied card",
+        "Pis are found by name, and a duplicate name or identity usually means a copied card",
         network_checks.check_duplicate_names,
     ),
     Check(
@@ -136,7 +136,7 @@ CHECKS: Sequence[Check] = (
         "NetworkManager", "network", "some of its settings remove floating addresses", system_checks.check_network_manager
     ),
     # ── floating addresses ──────────────────────────────────────────────────────────────────────────────────────────────
-    Check("held", "floating addresses", "an address that nobody holds does not answer", cluster_checks.check_addresses_held),
+    Check("held", "floating addresses", "an address without a holder is unreachable", cluster_checks.check_addresses_held),
     Check(
         "nftables",
         "floating addresses",
@@ -152,20 +152,20 @@ CHECKS: Sequence[Check] = (
     Check(
         "fixed by hand",
         "floating addresses",
-        "a node with the floating address in its configuration answers as well as the holder",
+        "a node with the floating address in its network configuration conflicts with the holder",
         system_checks.check_fixed_addresses,
     ),
     # ── the cluster ─────────────────────────────────────────────────────────────────────────────────────────────────────
-    Check("epoch", "cluster", "agents of two epochs may count different voters", cluster_checks.check_epochs),
+    Check("epoch", "cluster", "agents on different epochs may count different voters", cluster_checks.check_epochs),
     Check("inventory", "cluster", "all nodes have to run with the same inventory", cluster_checks.check_inventory_copy),
     Check("common fate", "cluster", "one failed device must not break quorum", cluster_checks.check_shared_devices),
     Check(
-        "secrets closed", "cluster", "with the secrets anybody can control the cluster", secret_checks.check_secrets_private
+        "secrets closed", "cluster", "anyone with the secrets can control the cluster", secret_checks.check_secrets_private
     ),
     Check(
         "secrets copied",
         "cluster",
-        "without them you cannot log in to the nodes any more",
+        "if you lose them, you can no longer log in to the nodes",
         secret_checks.check_secrets_backup,
     ),
 )

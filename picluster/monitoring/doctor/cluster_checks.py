@@ -38,7 +38,7 @@ def check_nodes_reached(evidence: Evidence) -> Iterator[Finding]:
 def _advise_on_unreached(evidence: Evidence, name: str) -> str:
     """Blame power and cable only if neither the other nodes nor mDNS know better."""
     if evidence.unreached[name].is_offline:
-        return "Connect this computer to the network of the Pis"
+        return "Connect this computer to the same network as the Pis"
     snapshot = choose_best_snapshot(evidence)
     places = [
         node.endpoint.rpartition(":")[0]
@@ -49,10 +49,8 @@ def _advise_on_unreached(evidence: Evidence, name: str) -> str:
     hosts = evidence.network.hosts if evidence.network else ()
     places += [host.address for host in hosts if host.agent and (host.agent.cluster, host.agent.node) == (cluster, name)]
     if place := next(filter(None, places), ""):
-        return (
-            f"It has power and a network: its agent answers at {place}. Check its SSH server, and the route to it from here"
-        )
-    return "Check its power, its cable and its address: picluster discover"
+        return f"It is online: its agent responds at {place}. Check its SSH server and the route from this machine"
+    return "Check its power, cable and address: picluster discover"
 
 
 def check_host_keys(evidence: Evidence) -> Iterator[Finding]:
@@ -63,7 +61,7 @@ def check_host_keys(evidence: Evidence) -> Iterator[Finding]:
         command = f"picluster forget-host {name} -i {evidence.place}"
         yield bad(absence.why, "Only if you reflashed its card", command, name)
     if evidence.place and evidence.patients and not distrusted:
-        yield good("are the known ones")
+        yield good("match the known keys")
 
 
 @for_each_node
@@ -77,8 +75,8 @@ def check_agent(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]
     else:
         state = f"its unit is {unit.active} and {unit.enabled or 'not enabled'}"
         yield bad(
-            f"does not answer: {state}",
-            "Its log has the reason",
+            f"is not responding: {state}",
+            "Check its log",
             evidence.build_root_command("journalctl -u picluster -n 20"),
         )
 
@@ -97,11 +95,13 @@ def check_versions(evidence: Evidence) -> Iterator[Finding]:
     if set(nodes_by_version) == {__version__}:
         yield good(f"{__version__} everywhere")
     elif newer := [version for version in versions if is_older(__version__, version)]:
-        yield warning(f"{listing}, and the older {__version__} here", f"Install picluster {newer[-1]} on this machine")
+        yield warning(
+            f"{listing}, but this machine has the older {__version__}", f"Install picluster {newer[-1]} on this machine"
+        )
     elif len(nodes_by_version) > 1:
         yield warning(f"agents of different versions: {listing}", command=_build_upgrade_command(evidence))
     else:
-        yield warning(f"{listing}, and {__version__} here", command=_build_upgrade_command(evidence))
+        yield warning(f"{listing}, but this machine has {__version__}", command=_build_upgrade_command(evidence))
 
 
 def _build_upgrade_command(evidence: Evidence) -> str:
@@ -124,13 +124,13 @@ def check_epochs(evidence: Evidence) -> Iterator[Finding]:
     if ahead:
         observation = (
             f"{' and '.join(ahead)} run with epoch {max(epoch_by_node.values())}, "
-            f"and this inventory is epoch {inventory_epoch}: an older copy"
+            f"but this inventory is an older copy, at epoch {inventory_epoch}"
         )
-        yield bad(observation, "Find the newer copy of the inventory, and use that: `picluster docs nodes`, Two controllers")
+        yield bad(observation, "Use the newer copy of the inventory. See `picluster docs nodes`, Two controllers")
     if behind:
         observation = (
             f"{' and '.join(behind)} run with epoch {min(epoch_by_node.values())}, "
-            f"and this inventory is epoch {inventory_epoch}"
+            f"but this inventory is at epoch {inventory_epoch}"
         )
         yield bad(observation, command=evidence.build_up_command(nodes=",".join(behind)))
     if not ahead and not behind:
@@ -149,7 +149,7 @@ def check_inventory_copy(examined: ExaminedNode, evidence: Evidence) -> Iterator
         yield warning("its copy of the inventory differs from this one", command=evidence.build_up_command())
     elif examined.facts.agent.configuration != hashlib.sha256("".join(digests).encode()).hexdigest():
         command = evidence.build_root_command("picluster reload")
-        yield warning("its agent runs with outdated files", "Reload them; the command reports errors", command)
+        yield warning("its agent runs with outdated files", "Reload them, and check for errors", command)
     else:
         yield good("runs with this inventory")
 
@@ -165,11 +165,11 @@ def check_addresses_held(evidence: Evidence) -> Iterator[Finding]:
     no_majority = list_conditions_of_kind(snapshot, ConditionKind.NO_MAJORITY)
     vacant = {condition.subject for condition in list_conditions_of_kind(snapshot, ConditionKind.ADDRESS_VACANT)}
     for floating in (floating for floating in snapshot.addresses if floating.name in vacant):
-        text = f"{floating.name} ({floating.address}) is held by nobody"
+        text = f"{floating.name} ({floating.address}) has no holder"
         if no_majority:
             yield condition_to_finding(no_majority[0], evidence, f"{text}: no majority of the voters is alive")
         else:
-            yield bad(f"{text}: no candidate takes it", "See the agents' logs", _build_logs_command(evidence))
+            yield bad(f"{text}: no candidate has taken it", "See the agents' logs", _build_logs_command(evidence))
     if not vacant:
         yield good(", ".join(f"{floating.name} is held by {floating.holder}" for floating in snapshot.addresses))
     yield from (
@@ -178,7 +178,7 @@ def check_addresses_held(evidence: Evidence) -> Iterator[Finding]:
     )
     for condition in list_conditions_of_kind(snapshot, ConditionKind.NODE_UNFIT):
         reason = describe_reasons(condition.reasons) or "its agent gives no reason"
-        yield warning(f"could hold no address: {reason}", "See its log", _build_logs_command(evidence), condition.subject)
+        yield warning(f"cannot hold an address: {reason}", "See its log", _build_logs_command(evidence), condition.subject)
 
 
 def _build_logs_command(evidence: Evidence) -> str:
@@ -212,8 +212,8 @@ def check_shared_devices(evidence: Evidence) -> Iterator[Finding]:
     }
     for device, node_names in critical_devices.items():
         observation = (
-            f"{', '.join(node_names)} depend on {device}: if it fails, no majority is left, and no floating address answers"
+            f"{', '.join(node_names)} depend on {device}: if it fails, quorum is lost and all floating addresses go down"
         )
-        yield warning(observation, f"Connect {node_names[-1]} to another one, or add a voter that is")
+        yield warning(observation, f"Connect {node_names[-1]} to a different one, or add a voter that does not depend on it")
     if voters_by_device and not critical_devices:
         yield good("no single switch or power strip can break quorum")

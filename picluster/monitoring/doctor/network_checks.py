@@ -51,7 +51,9 @@ def check_duplicate_addresses(evidence: Evidence) -> Iterator[Finding]:
 def _report_missing_arp_rights(evidence: Evidence) -> Iterator[Finding]:
     """Yield a "could not be checked" finding if a node lacked the right to send ARP."""
     if any(examined.signs.answers is None for examined in evidence.patients):
-        yield unknown("this user may not send ARP on any node", "Run it as root", f"sudo {evidence.program} doctor")
+        yield unknown(
+            "this user is not permitted to send ARP on any node", "Run it as root", f"sudo {evidence.program} doctor"
+        )
 
 
 def _collect_macs_by_address(evidence: Evidence) -> Mapping[str, set[str]]:
@@ -81,7 +83,7 @@ def _report_duplicate_address(evidence: Evidence, address: str, macs: set[str]) 
         return warning(observation, command=evidence.build_up_command("--only", "network", nodes=nodes[0]))
     observation = f"{' and '.join(nodes)} answer for {address}"
     if _is_floating_address(evidence, address):
-        fix = "If it has not just moved, one of them has it permanently: find out which (ip address), and remove it there"
+        fix = "Unless it has just moved, one of them has it as a static address: find it with `ip address` and remove it"
     else:
         fix = "Give each of them its own address"
     return bad(observation, fix)
@@ -106,7 +108,7 @@ def check_own_address(examined: ExaminedNode, evidence: Evidence) -> Iterator[Fi
     elif present and (port := _find_unplugged_port(examined, present[0])):
         yield warning(f"it is on Wi-Fi, at {present[0]} instead of {node.address}: {port} has no link", "Check its cable")
     elif present:
-        fix = f'Reserve that in your router, and write address = "{present[0]}" in [nodes.{node.name}]. Or delete that key'
+        fix = f'Reserve it in your router and set address = "{present[0]}" in [nodes.{node.name}], or remove that key'
         yield warning(f"it now has {present[0]} instead of {node.address}", fix)
 
 
@@ -123,10 +125,12 @@ def check_dhcp_range(evidence: Evidence) -> Iterator[Finding]:
     a good one, also if no server answers. The finding is unknown if no node was allowed to ask."""
     probes_per_node = [examined.signs.wishes for examined in evidence.patients]
     if probes_per_node and not any(probes_per_node) and None in probes_per_node:
-        yield unknown("this user may not query DHCP on any node", "Run it as root", f"sudo {evidence.program} doctor")
+        yield unknown(
+            "this user is not permitted to query DHCP on any node", "Run it as root", f"sudo {evidence.program} doctor"
+        )
     for probe in (probe for probes in probes_per_node for probe in probes or ()):
         if not any(probe.offered):
-            yield good(f"no DHCP server answers in the network of {probe.address}")
+            yield good(f"no DHCP server responds on the network of {probe.address}")
         elif probe.offered == probe.wished:
             observation = f"{probe.address} is in the DHCP range: the server offered {' and '.join(probe.offered)}"
             fix = "Exclude it from your router's DHCP range, or choose another floating address"
@@ -154,10 +158,10 @@ def check_client_isolation(evidence: Evidence) -> Iterator[Finding]:
     ]
     for node, other, interface in isolated_pairs:
         observation = f"{node} gets no answer from {other} on {interface}, though this machine reaches both"
-        fix = "Switch off client isolation (AP isolation, guest network) at the access point, or use cables"
+        fix = "Turn off client isolation (AP isolation, guest network) at the access point, or use cables"
         yield bad(observation, fix)
     if pairs and not isolated_pairs:
-        yield good("all nodes answer each other")
+        yield good("all nodes can reach each other")
 
 
 def check_mdns(evidence: Evidence) -> Iterator[Finding]:
@@ -177,7 +181,7 @@ def check_mdns(evidence: Evidence) -> Iterator[Finding]:
     missed = sorted(running_agents - discovered_agents)
     if missed and not obstacles:
         observation = (
-            f"the agents of {' and '.join(missed)} run, but mDNS does not find them; "
+            f"the agents of {' and '.join(missed)} are running, but mDNS does not find them; "
             f"it finds {len(discovered_agents & running_agents)} others"
         )
         yield warning(observation, fix)
@@ -193,7 +197,7 @@ def _report_renamed_nodes(evidence: Evidence) -> Iterator[Finding]:
         if node and name not in ("", node.name) and (node.role is not Role.WITNESS or is_raspberry_pi(examined.facts)):
             command = evidence.build_up_command("--only", "system", nodes=node.name)
             observation = f"its host name is {name}, so {node.name}.local does not point to it"
-            yield warning(observation, "To set it back", command, node.name)
+            yield warning(observation, "To restore it", command, node.name)
 
 
 def check_duplicate_names(evidence: Evidence) -> Iterator[Finding]:
@@ -241,7 +245,7 @@ def check_packet_loss(examined: ExaminedNode, _evidence: Evidence) -> Iterator[F
         return
     if lost_percent >= LOSSY_PERCENT:
         fix = "Use a cable instead of Wi-Fi, or try another cable; picluster tune recommends a lease for this loss"
-        yield warning(f"{lost_percent} % of the datagrams from one of the nodes to it are lost", fix)
+        yield warning(f"{lost_percent} % of the datagrams sent to it by one node are lost", fix)
     else:
         yield good("almost no datagrams to it are lost")
 
@@ -281,7 +285,7 @@ def _report_unheard_peers(evidence: Evidence, examined: ExaminedNode, others: li
         else list_rules
     )
     return bad(
-        observation, f"{' and '.join(firewalls)} runs there, and has to allow UDP port {port}", command, examined.node
+        observation, f"{' and '.join(firewalls)} is running there and must allow UDP port {port}", command, examined.node
     )
 
 
@@ -294,9 +298,9 @@ def check_client_ways(evidence: Evidence) -> Iterator[Finding]:
         if names := [name for name, report in reports.items() if report and report.find_reason(Code.UNREACHABLE)]:
             firewall = " and ".join(_list_active_firewalls(examined)) or "Its firewall"
             numbers = dict.fromkeys(str(port) for name in names for port in ports.get(name) or (80, 443) * (name == DOOR))
-            opening = f"allow TCP port {', '.join(numbers)}, and to " if numbers else ""
-            advice = f'{firewall} has to {opening}forward from and to the interfaces "podman*". See picluster docs firewalls'
-            observation = f"clients would not reach {', '.join(names)} on {examined.node}"
+            opening = f"allow TCP port {', '.join(numbers)}, and " if numbers else ""
+            advice = f'{firewall} must {opening}forward to and from the interfaces "podman*". See picluster docs firewalls'
+            observation = f"clients would be unable to reach {', '.join(names)} on {examined.node}"
             yield bad(observation, advice, evidence.build_root_command("nft list ruleset"), examined.node)
         elif any(reports.values()):
             yield replace(good("no other node reports a blocked path"), about=examined.node)

@@ -46,7 +46,7 @@ def check_secrets_backup(evidence: Evidence) -> Iterator[Finding]:
     observation = (
         f"{secrets_state.newest} has changed since the last backup"
         if secrets_state.copied_s is not None
-        else "no backup of them was recorded"
+        else "no backup has been recorded"
     )
     fix = "Save an encrypted copy elsewhere; the command also records the backup"
     directory = secrets_state.directory

@@ -42,7 +42,7 @@ def check_clock(examined: ExaminedNode, evidence: Evidence) -> Iterator[Finding]
         yield good("agrees with this machine's")
     elif facts.synchronised:
         yield warning(
-            f"is {describe_time_span(error_s)} {side} this machine's, and is synchronised", "Set the clock of this machine"
+            f"is {describe_time_span(error_s)} {side} this machine's, but is synchronised", "Set this machine's clock"
         )
     else:
         yield warning(
@@ -61,17 +61,17 @@ def check_security_updates(examined: ExaminedNode, evidence: Evidence) -> Iterat
     if updates is None:
         return
     if updates.count:
-        observation = "one waits" if updates.count == 1 else f"{updates.count} wait"
+        observation = "one is pending" if updates.count == 1 else f"{updates.count} are pending"
         yield warning(observation, command=f"picluster system-update{inventory_option}")
     elif updates.age_s > OLD_LISTS_S:
         observation = f"its package lists were last refreshed {format_duration(updates.age_s)} ago"
         yield warning(
             observation,
-            "This command refreshes them, or shows why not",
+            "This command refreshes them, or shows why it cannot",
             f"picluster system-update{inventory_option} --dry-run",
         )
     else:
-        yield good("none waits")
+        yield good("none are pending")
 
 
 @for_each_node
@@ -90,7 +90,7 @@ def check_watchdog(examined: ExaminedNode, evidence: Evidence) -> Iterator[Findi
         )
         yield warning(f"is not armed{remark}", command=evidence.build_up_command("--only", "system"))
     elif is_raspberry_pi(examined.facts):
-        yield warning("no hardware watchdog was found", "Put dtparam=watchdog=on into /boot/firmware/config.txt, and reboot")
+        yield warning("no hardware watchdog was found", "Add dtparam=watchdog=on to /boot/firmware/config.txt and reboot")
 
 
 @for_each_node
@@ -100,10 +100,10 @@ def check_memory_cgroups(examined: ExaminedNode, evidence: Evidence) -> Iterator
     if not is_raspberry_pi(examined.facts):
         return
     if has_memory_accounting(examined.facts):
-        yield good("limit memory")
+        yield good("can limit memory")
     elif set(MEMORY_WORDS) <= set(examined.facts.command_line.split()):
         yield warning(
-            "cannot limit memory, though the kernel's command line asks for it", "Update the kernel: picluster system-update"
+            "cannot limit memory, though enabled on the kernel command line", "Update the kernel: picluster system-update"
         )
     else:
         yield warning("cannot limit memory", command=evidence.build_up_command("--only", "system", "--reboot"))
@@ -131,7 +131,7 @@ def check_boot_on_power(examined: ExaminedNode, evidence: Evidence) -> Iterator[
     powers_off_on_halt = settings.get("POWER_OFF_ON_HALT", str(int(model.startswith(OFF_ON_HALT)))) == "1"
     if powers_off_on_halt and settings.get("WAIT_FOR_POWER_BUTTON") == "1":
         observation = "WAIT_FOR_POWER_BUTTON=1: when its power returns, it stays off until its button is pressed"
-        yield bad(observation, "Change that setting, and reboot", evidence.build_root_command(BOOT_ON_POWER))
+        yield bad(observation, "Change that setting and reboot", evidence.build_root_command(BOOT_ON_POWER))
     else:
         yield good("boots as soon as it has power")
 
@@ -146,7 +146,7 @@ def check_kernel_gate(examined: ExaminedNode, evidence: Evidence) -> Iterator[Fi
     gaps = filter_notices(Code.NO_GATE, notices)
     if examined.snapshot is None:
         if examined.gaps is None:
-            yield unknown("no agent runs there to test its kernel")
+            yield unknown("no agent is running there to test its kernel")
             return
         gaps = [*examined.gaps]
     command = evidence.build_root_command("modprobe -a nf_tables nft_fib_inet")
@@ -162,13 +162,13 @@ def check_wifi_power_saving(examined: ExaminedNode, evidence: Evidence) -> Itera
     for setting in examined.signs.power_saving:
         if setting.on is None:
             yield unknown(
-                f"whether {setting.interface} saves power is unknown: iw is not installed there",
+                f"cannot check power saving on {setting.interface}: iw is not installed",
                 command=evidence.build_up_command("--only", "packages"),
             )
         elif setting.on:
-            yield warning(f"{setting.interface} saves power", command=evidence.build_up_command("--only", "network"))
+            yield warning(f"{setting.interface} has power saving on", command=evidence.build_up_command("--only", "network"))
         else:
-            yield good(f"{setting.interface} does not save power")
+            yield good(f"{setting.interface} has power saving off")
 
 
 @for_each_node
@@ -180,13 +180,13 @@ def check_network_manager(examined: ExaminedNode, _evidence: Evidence) -> Iterat
         return  # not installed
     pairs = [line.partition("=") for line in examined.signs.network_manager.splitlines()]
     settings = [(name.strip(), value.strip().lower()) for name, _, value in pairs]
-    fix = "Delete that line in /etc/NetworkManager, and reload: systemctl reload NetworkManager"
+    fix = "Delete that line in /etc/NetworkManager and run: systemctl reload NetworkManager"
     problems = []
     for name, value in settings:
         if name == "keep-configuration" and value in {"no", "false", "0"}:
             problems.append(f"{name}={value}: each restart of NetworkManager removes the floating address")
         if name == "carrier-wait-timeout" and value.isdigit() and int(value) < DEFAULT_CARRIER_WAIT_MS:
-            problems.append(f"{name}={value}: a cable that is unplugged for {int(value) / 1_000:g} s removes all addresses")
+            problems.append(f"{name}={value}: unplugging the cable for {int(value) / 1_000:g} s removes all addresses")
     yield from (warning(problem, fix) for problem in problems)
     if not problems:
         yield good("leaves floating addresses alone")

@@ -70,9 +70,9 @@ def summarise_availability(availability: Availability) -> Iterator[str]:
         totals = (
             ""
             if len(outages) == 1
-            else f", {_format_duration(dark_us)} together, {_format_duration(availability.median_outage_us)} in the median"
+            else f", {_format_duration(dark_us)} in total, median {_format_duration(availability.median_outage_us)}"
         )
-        yield f"unavailable {count}{totals}, at most {_format_duration(worst.length_us)}, on {when}"
+        yield f"unavailable {count}{totals}, longest {_format_duration(worst.length_us)}, on {when}"
     if availability.moves:
         causes = ", ".join(f"{cause} {count}" for cause, count in availability.moves.items())
         yield f"moved {sum(availability.moves.values())}×: {causes}"

@@ -27,7 +27,7 @@ def fetch_json(host: str, port: int, path: str, timeout_s: float) -> dict[str, A
         while chunk := connection.recv(MAX_PAGE_BYTES):
             received += chunk
             if len(received) > MAX_PAGE_BYTES:
-                raise ValueError("the answer is too long")
+                raise ValueError("the response is too long")
             if (left_s := end_s - time.monotonic()) <= 0:
                 raise TimeoutError
             connection.settimeout(left_s)
@@ -35,4 +35,4 @@ def fetch_json(host: str, port: int, path: str, timeout_s: float) -> dict[str, A
     page = json.loads(body) if head.split()[1:2] == [b"200"] else None
     if isinstance(page, dict):
         return page
-    raise ValueError("the answer is not a JSON object")
+    raise ValueError("the response is not a JSON object")

@@ -38,7 +38,7 @@ class Count:
 
     def __post_init__(self) -> None:
         if not 0 <= self.moves < COUNT_LIMIT or not 0 <= self.outage_s < COUNT_LIMIT:
-            raise ValueError("this cannot have been counted")
+            raise ValueError("invalid counter value")
 
 
 @frozen_dataclass
@@ -51,7 +51,7 @@ class ServiceCount:
 
     def __post_init__(self) -> None:
         if not 0 <= self.moves < COUNT_LIMIT:
-            raise ValueError("this cannot have been counted")
+            raise ValueError("invalid counter value")
 
 
 class MoveCounters:

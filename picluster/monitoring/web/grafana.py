@@ -49,7 +49,7 @@ PANELS = (
     ),
     Panel("Last outage", "stat", 8, 4, [(_max_by("address", "picluster_address_last_outage_seconds"), ADDRESS)], "s"),
     Panel(
-        "Held, of the time shown",
+        "Availability in this period",
         "stat",
         8,
         4,
@@ -64,7 +64,7 @@ PANELS = (
         more={"decimals": 4, "max": 1},
     ),
     Panel(
-        "Who holds it",
+        "Address holders",
         "state-timeline",
         24,
         8,
@@ -89,7 +89,7 @@ PANELS = (
         8,
         [(f"{_max_by('node, reading', 'picluster_board_verdict')} > 0", "{{node}}: {{reading}}")],
     ),
-    Panel("Load by core", "timeseries", 8, 7, [(_max_by("node", "picluster_board_load_ratio"), NODE)], "percentunit"),
+    Panel("Load per core", "timeseries", 8, 7, [(_max_by("node", "picluster_board_load_ratio"), NODE)], "percentunit"),
     Panel(
         "Memory in use", "timeseries", 8, 7, [(_max_by("node", "picluster_board_memory_used_ratio"), NODE)], "percentunit"
     ),

@@ -40,10 +40,10 @@ ADDRESSES: Mapping[str, tuple[str, Callable[[FloatingView], float | None]]] = {
 }
 QUORUM: Mapping[str, tuple[str, Callable[[QuorumView], float]]] = {
     "voters": ("How many nodes vote.", lambda quorum: len(quorum.voters)),
-    "voters_alive": ("From how many voters datagrams arrive.", lambda quorum: len(quorum.alive)),
+    "voters_alive": ("How many voters are reachable.", lambda quorum: len(quorum.alive)),
     "voters_needed": ("How many votes are a majority.", lambda quorum: quorum.needed),
     "voters_may_fail": ("How many more voters can fail without losing the majority.", lambda quorum: quorum.spare_votes),
-    "quorum": ("Whether datagrams arrive from a majority of the voters.", lambda quorum: quorum.is_held),
+    "quorum": ("Whether a majority of the voters is reachable.", lambda quorum: quorum.is_held),
 }
 
 
@@ -51,12 +51,14 @@ def build_cluster_metrics(snapshot: ClusterSnapshot, counters: MoveCounters) -> 
     """Yield all metrics that `/metrics` serves for this snapshot."""
     make_labels = partial(_make_labels, snapshot.cluster)
     cluster_labels = make_labels()
-    yield _make_gauge("healthy", "Whether nothing is missing.", [(cluster_labels, snapshot.health is Health.HEALTHY)])
+    yield _make_gauge(
+        "healthy", "Whether the cluster is fully healthy.", [(cluster_labels, snapshot.health is Health.HEALTHY)]
+    )
     condition_samples = {
         make_labels(kind=condition.kind.value, subject=condition.subject, severity=condition.severity.value): 1
         for condition in list_conditions(snapshot)
     }
-    yield _make_gauge("condition", "What is wrong now.", condition_samples.items())
+    yield _make_gauge("condition", "Current problems.", condition_samples.items())
     for suffix, (help_text, read_value) in QUORUM.items():
         yield _make_gauge(suffix, help_text, [(cluster_labels, read_value(snapshot.quorum))])
     yield from _build_address_metrics(snapshot, counters, make_labels)
@@ -109,7 +111,7 @@ def _build_service_metrics(
     ]
     yield _make_gauge("service_up", "Whether this service runs on this node, and is healthy there.", up)
     copies = [(make_labels(service=service.name), len(service.runs_on)) for service in services]
-    yield _make_gauge("service_copies", "On how many nodes this service runs.", copies)
+    yield _make_gauge("service_copies", "How many nodes run this service.", copies)
     stopped = [(make_labels(service=service.name), service.stopped) for service in services]
     yield _make_gauge("service_stopped", "Whether this service was stopped by hand.", stopped)
     moves = tuple((make_labels(service=name), float(count)) for name, count in counters.service_moves.items())
@@ -139,7 +141,7 @@ def _build_takeover_metrics(snapshot: ClusterSnapshot, make_labels: Callable[...
     ages = [(labels, rehearsal.age_s) for labels, rehearsal in rehearsals.items()]
     yield _make_gauge("takeover_tried_seconds", "How long ago the successor started this app in a rehearsal.", ages)
     times = [(labels, _scale(rehearsal.ready_ms, MILLI)) for labels, rehearsal in rehearsals.items()]
-    yield _make_gauge("takeover_start_seconds", "How long the app took to answer in that rehearsal.", times)
+    yield _make_gauge("takeover_start_seconds", "How long the app took to respond in that rehearsal.", times)
 
 
 def _build_node_metrics(nodes: tuple[NodeView, ...], make_labels: Callable[..., Labels]) -> Iterator[Family]:
@@ -158,9 +160,7 @@ def _build_node_metrics(nodes: tuple[NodeView, ...], make_labels: Callable[..., 
         for node in nodes
         for direction, percent in (("to", node.loss_to_percent), ("from", node.loss_from_percent))
     ]
-    yield _make_gauge(
-        "node_loss_ratio", "Share of the datagrams that get lost to or from this node, on its worst link.", losses
-    )
+    yield _make_gauge("node_loss_ratio", "Share of the datagrams lost to or from this node, on its worst link.", losses)
 
 
 def _count_unheard_peers(links: Sequence[PathState]) -> int:

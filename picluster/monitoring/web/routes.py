@@ -59,7 +59,7 @@ class Routes:
         except ControlError as error:
             return Page(f"unknown: {error}\n", status=HTTPStatus.SERVICE_UNAVAILABLE)
         known_paths = " ".join([*self._pages, f"{HOLDER}NAME"])
-        return Page(f"there is no {path}; there are: {known_paths}\n", status=HTTPStatus.NOT_FOUND)
+        return Page(f"there is no {path}; available: {known_paths}\n", status=HTTPStatus.NOT_FOUND)
 
     def update_counters(self) -> None:
         """Update the move counters from a new snapshot, unless the agent does not answer."""

@@ -20,7 +20,7 @@ from picluster.notifications.settings import Kind, Receiver, check_receiver
 
 PUBLIC_SERVER = "https://ntfy.sh"
 QUESTIONS = {
-    Kind.WEBHOOK: "The URL that gets each message as JSON (not shown): ",
+    Kind.WEBHOOK: "The URL that receives each message as JSON (not shown): ",
     Kind.APPRISE: "The URL for Apprise, such as tgram://TOKEN/CHAT (not shown): ",
     Kind.PING: "The URL to ping every minute (not shown): ",
 }
@@ -46,7 +46,7 @@ def create_receiver(kind: Kind, cluster: str, taken_names: Collection[str], opti
     Raises PiclusterError if the options or answers are invalid.
     """
     if options.server and (kind is not Kind.NTFY or options.secret_file):
-        raise PiclusterError("--server is for a new ntfy topic. Omit it, or give neither a kind nor --secret-file")
+        raise PiclusterError("--server is for a new ntfy topic. Omit it, or omit both the kind and --secret-file")
     if options.name and (options.name in taken_names or not NAME.fullmatch(options.name)):
         raise PiclusterError(f"the name {options.name!r} is taken or invalid. Use only letters a-z, digits and -")
     default_names = (f"{kind.value}-{number}" if number > 1 else kind.value for number in itertools.count(1))
@@ -55,7 +55,7 @@ def create_receiver(kind: Kind, cluster: str, taken_names: Collection[str], opti
         _read_url_and_token(options.secret_file) if options.secret_file else _ask_url_and_token(kind, cluster, options)
     )
     if token and kind is Kind.APPRISE:
-        raise PiclusterError("Apprise takes its tokens in the URL. Remove the second line of the file")
+        raise PiclusterError("Apprise expects its tokens in the URL. Remove the second line of the file")
     receiver = Receiver(name, kind, os.urandom(4).hex(), url, token)
     check_receiver(receiver)
     return receiver
@@ -66,7 +66,7 @@ def _read_url_and_token(file: str) -> tuple[str, str]:
     content = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
     lines = [unquote_secret_value(line) for _, line in list_significant_lines(decode(content, file).text)]
     if len(lines) not in (1, 2):
-        raise PiclusterError(f"{file} has {len(lines)} lines. Put the URL on the first, and a token on the second")
+        raise PiclusterError(f"{file} has {len(lines)} lines. Put the URL on the first line and any token on the second")
     return lines[0], "".join(lines[1:])
 
 
@@ -88,7 +88,7 @@ def _ask_url_and_token(kind: Kind, cluster: str, options: ReceiverOptions) -> tu
             token = ask_at_terminal("Its access token, if it needs one (not shown): ", secret=True).strip() if server else ""
     except AccessError as error:
         hint = "--server URL" if kind is Kind.NTFY else "--secret-file FILE"
-        raise PiclusterError(f"there is no terminal to ask for the receiver's URL. Give it with {hint}") from error
+        raise PiclusterError(f"there is no terminal to ask for the receiver's URL. Specify it with {hint}") from error
     # Whoever knows a topic can read it, so its name is the password.
     return f"{(server or PUBLIC_SERVER).rstrip('/')}/{cluster}-{os.urandom(10).hex()}", token
 

@@ -30,14 +30,14 @@ class NotifierOptions(Options):
         parse=Path,
         default=Path(SETTINGS),
         metavar="FILE",
-        help="the file with the receivers (default: %(default)s)",
+        help="the file that lists the receivers (default: %(default)s)",
     )
     state_dir: Path = option(
         "--state-dir",
         parse=Path,
         default=Path(STATE),
         metavar="DIR",
-        help="the folder in which queued messages survive a reboot (default: %(default)s)",
+        help="the folder that stores queued messages across reboots (default: %(default)s)",
     )
     run_dir: Path = option(
         "--run-dir",

@@ -44,11 +44,11 @@ ADD_HELP = f"""\
 The kinds of receivers are:
 
     ntfy       a topic of ntfy, with a QR code for your phone (default)
-    webhook    any URL that takes JSON
-    apprise    mail, Telegram and a hundred more
+    webhook    any URL that accepts JSON
+    apprise    email, Telegram and a hundred more
     ping       a URL that raises an alarm when all Pis are silent
 
-The command saves the receiver among the secrets, updates the nodes, and sends a test message.
+The command saves the receiver with the cluster's secrets, updates the nodes, and sends a test message.
 {GUIDE}"""
 TEST_HELP = f"""\
     picluster notify test    send a test from a node, and show which receivers have accepted it
@@ -142,7 +142,7 @@ class VersionsOptions(ChangeOptions):
         "on|off",
         choices=("on", "off"),
         if_missing="on or off?",
-        help="whether the weekly message about new image versions is sent",
+        help="whether to send the weekly message about new image versions",
     )
 
 
@@ -199,14 +199,14 @@ def run_add(options: AddOptions) -> int:
     """
     path, inventory = open_inventory(options.inventory)
     if options.kind not in KINDS:
-        raise PiclusterError(f"a receiver's kind must be one of {', '.join(KINDS)}. Its address is asked for afterwards")
+        raise PiclusterError(f"a receiver's kind must be one of {', '.join(KINDS)}. You are prompted for its URL afterwards")
     with lock_cluster(path, "notify add"):
         settings = load_notify_settings(path) or Settings(os.urandom(32).hex())
         taken_names = [receiver.name for receiver in settings.receivers]
         receiver = create_receiver(Kind(options.kind), inventory.cluster, taken_names, options)
         if duplicate := next((other for other in settings.receivers if other.url == receiver.url), None):
             raise PiclusterError(
-                f"{duplicate.name} has this address already. To change it, run: picluster notify remove {duplicate.name}"
+                f"{duplicate.name} already uses this URL. To change it, run: picluster notify remove {duplicate.name}"
             )
         settings = replace(settings, receivers=(*settings.receivers, receiver))
         save_notify_settings(path, settings)
@@ -214,7 +214,7 @@ def run_add(options: AddOptions) -> int:
     if receiver.kind is Kind.NTFY:
         show_subscription(receiver)
     if options.no_up or code == 2:
-        show_lines(f"{receiver.name} is saved, and gets messages after: picluster up")
+        show_lines(f"{receiver.name} was saved. To start sending it messages, run: picluster up")
         return code
     return max(code, check_notifiers(path, inventory, settings, test=True, as_json=False))
 
@@ -229,7 +229,9 @@ def run_remove(options: RemoveOptions) -> int:
                 path, replace(settings, receivers=tuple(other for other in settings.receivers if other != receiver))
             )
     code = 0 if options.no_up else update_nodes(path, yes=options.yes)
-    show_lines(f"{receiver.name} is removed from the secrets. Nodes that were not updated use it until: picluster up")
+    show_lines(
+        f"{receiver.name} was removed from the secrets. Nodes that were not updated use it until you run: picluster up"
+    )
     return code
 
 
@@ -241,7 +243,7 @@ def run_versions(options: VersionsOptions) -> int:
         if settings := load_notify_settings(path):
             save_notify_settings(path, replace(settings, new_versions=options.switch == "on"))
     code = 0 if options.no_up else update_nodes(path, yes=options.yes)
-    show_lines(f"the weekly message is {options.switch}{' after: picluster up' if options.no_up or code else ''}")
+    show_lines(f"the weekly message is {options.switch}{' once you run: picluster up' if options.no_up or code else ''}")
     return code
 
 
@@ -258,7 +260,7 @@ def check_notifiers(path: Path, inventory: Inventory, settings: Settings, *, tes
     """Ask all notifiers, after a test message if `test` is set, and print their state. Return 0 if all is well,
     otherwise 1."""
     if test and not as_json:
-        show_progress("the cluster sends a test")
+        show_progress("sending a test from the cluster")
     answers, tester = ask_notifiers(path, inventory, test=test)
     state = build_overview(settings, answers, tester, test=test)
     if as_json:
@@ -270,9 +272,9 @@ def check_notifiers(path: Path, inventory: Inventory, settings: Settings, *, tes
 
 COMMAND = CommandGroup(
     Subcommand(
-        "", "list the receivers, and check that the nodes reach them", Command(CheckOptions, run_list, only_looks=True)
+        "", "list the receivers and check that the nodes can reach them", Command(CheckOptions, run_list, only_looks=True)
     ),
-    Subcommand("add", "add a receiver of notifications, such as your phone", Command(AddOptions, run_add), ADD_HELP),
+    Subcommand("add", "add a notification receiver, such as your phone", Command(AddOptions, run_add), ADD_HELP),
     Subcommand("test", "send a test message from the cluster to all receivers", Command(CheckOptions, run_test), TEST_HELP),
     Subcommand(
         "show",
@@ -282,11 +284,11 @@ COMMAND = CommandGroup(
     ),
     Subcommand(
         "versions",
-        "switch the weekly message about new image versions on or off",
+        "turn the weekly message about new image versions on or off",
         Command(VersionsOptions, run_versions),
         VERSIONS_HELP,
     ),
     Subcommand(
-        "remove", "remove a receiver of notifications, and update the nodes", Command(RemoveOptions, run_remove), REMOVE_HELP
+        "remove", "remove a notification receiver and update the nodes", Command(RemoveOptions, run_remove), REMOVE_HELP
     ),
 )

@@ -67,7 +67,7 @@ class Announcer:
         """Close these problems with one message, since the inventory no longer has what they are about."""
         if keys:
             names = join_with_and(dict.fromkeys(subject_of(key) or key for key in keys))
-            title = f"The fault of {names} is no longer monitored"
+            title = f"The problem with {names} is no longer monitored"
             text = "The inventory has changed."
             self._queue_message(
                 keys[0], Message(keys[0], title, text, Severity.INFO, self._moment.wall_s, tuple(keys), resolved=True)
@@ -116,10 +116,10 @@ class Announcer:
         title = f"{first.title}, and {len(siblings)} more" if siblings else first.title
         details = [f"{alert.title}. {alert.text}" if siblings else alert.text for alert in alerts]
         if times:
-            title = f"{title}, again and again"
+            title = f"{title} (repeatedly)"
             details.insert(
                 0,
-                f"{times} times within an hour. The next message comes once it has stopped for {format_duration(STABLE_S)}",
+                f"{times} times within an hour. The next message follows once it is stable for {format_duration(STABLE_S)}",
             )
         new_entries = self._make_open_entries([timed, *siblings, *explained])
         new_entries[0] = replace(new_entries[0], begins_s=begins_s[-FLAPPING_TIMES:], flapping=bool(times))
@@ -265,4 +265,4 @@ def _can_share_message(first: Alert, other: Alert) -> bool:
 
 def _describe_ongoing(alerts: Sequence[TimedAlert]) -> str:
     titles = [timed.alert.title for timed in alerts]
-    return f"Not over yet: {join_with_and(titles)}" if titles else ""
+    return f"Still unresolved: {join_with_and(titles)}" if titles else ""

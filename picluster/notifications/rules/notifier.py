@@ -49,7 +49,7 @@ INCIDENTS = {
     # by the event: topic, title, severity, advice
     EventKind.UPDATE_UNDONE: (
         Topic.UPDATE,
-        "The update of {} was undone",
+        "The update of {} was rolled back",
         Severity.WARNING,
         "See its log: picluster services logs {}",
     ),
@@ -63,11 +63,11 @@ INCIDENTS = {
         Topic.RESTART,
         "{} was restarted",
         Severity.WARNING,
-        "The network or a daemon was down. See which: picluster events",
+        "The network or a daemon was down. For details: picluster events",
     ),
     EventKind.DATA_KEPT: (Topic.DATA, "Data was set aside on {}", Severity.INFO, "See all: picluster events"),
     EventKind.DATA_DAMAGED: (Topic.DAMAGE, "Damaged data on {}", Severity.BAD, ""),
-    EventKind.STORAGE_FAILED: (Topic.STORAGE, "The storage of {} has failed", Severity.BAD, ""),
+    EventKind.STORAGE_FAILED: (Topic.STORAGE, "Storage has failed on {}", Severity.BAD, ""),
 }
 """Events that are told at once, and have no end. Their subject is a service or else this node."""
 POWER = Topic.POWER.key()
@@ -256,7 +256,7 @@ class Notifier:
     def queue_test_message(self, message_id: str, wall_s: float) -> None:
         """Queue a test message with this ID for all receivers, and end their pauses between retries. `wall_s` dates the
         message, in seconds since 1970."""
-        text = f"This is a test from {self._start.node}. You get one message when something fails, and when it recovers."
+        text = f"This is a test from {self._start.node}. You will get a message when something fails and when it recovers."
         message = Message(message_id, "Notifications work", text, Severity.INFO, wall_s, ("test",))
         self.ledger = self.ledger.with_message(message, self._receivers)
         for outbox in self.outboxes.values():
@@ -362,7 +362,7 @@ class Notifier:
             subject = (
                 "All Pis" if len(crashed_nodes) == len(self._inventory.nodes) > 1 else join_with_and(sorted(crashed_nodes))
             )
-            text = f"The power failed after {self._start.last_sign}, and is back" if self._start.last_sign else ""
+            text = f"The power failed after {self._start.last_sign}, and has been restored" if self._start.last_sign else ""
             announcer.announce_power_cut(f"{subject} lost power", text, running_s)
         else:
             announcer.forget(

@@ -61,7 +61,7 @@ def describe_protection(snapshot: ClusterSnapshot) -> str:
         return ""
     unprotected = _conditions_by_app(snapshot, ConditionKind.NO_SUCCESSOR)
     return (
-        f"All services run, {join_with_and(unprotected)} without a successor"
+        f"All services are running, but there is no successor for {join_with_and(unprotected)}"
         if unprotected
         else "All services have a successor again"
     )
@@ -74,7 +74,7 @@ def _conditions_by_app(snapshot: ClusterSnapshot, *kinds: ConditionKind) -> dict
 
 def make_no_agent_alert(node: str) -> Alert:
     advice = "See why: picluster logs"
-    return Alert(Topic.MAJORITY.key(), f"The agent of {node} does not run", NO_AGENT_S, Severity.BAD, advice=advice)
+    return Alert(Topic.MAJORITY.key(), f"The agent on {node} is not running", NO_AGENT_S, Severity.BAD, advice=advice)
 
 
 class Outages:
@@ -123,8 +123,8 @@ class Outages:
             f"No majority, {join_with_and(alive)} cannot reach {join_with_and(missing)}",
             excused_s or DOWN_S,
             Severity.BAD,
-            "Unless the others still reach each other, no floating address answers and no service runs",
-            f"Check the power and the cables of the Pis, and the switch. {lost.cure}",
+            "Unless the others can still reach each other, all floating addresses and services are down",
+            f"Check the switch and the Pis' power and cables. {lost.cure}",
         )
 
     def generate_alerts(self, with_notifier: Collection[str], wall_s: float) -> Iterator[Alert]:
@@ -167,11 +167,11 @@ class Outages:
         down_conditions = [condition for condition in idle_conditions if condition.kind is ConditionKind.SERVICE_DOWN]
         consequences = [*self._describe_moves(node), *(condition.text for condition in idle_conditions)]
         if has_power:
-            advice = f"It has power and network, but its agent does not run. See why: picluster logs {name}"
+            advice = f"It has power and network, but its agent is not running. See why: picluster logs {name}"
         elif excused_s >= PLANNED_S:
             advice = "It was stopped on purpose, or is not set up yet. Start it, or remove it: picluster node remove " + name
         else:
-            advice = "Check its power supply and its cable"
+            advice = "Check its power supply and network cable"
         cures = [
             condition.cure
             for condition in down_conditions
@@ -234,10 +234,10 @@ class Outages:
         degraded = _conditions_by_app(self._snapshot, ConditionKind.SERVICE_DEGRADED).get(name)
         failing = [(part, report) for part in parts for report in part.nodes if report.state.is_trouble]
         if degraded and failing and not (parts[0].run is RunMode.ONCE and self._was_announced_down(key, degraded, wall_s)):
-            title = f"{name} fails on {join_with_and(dict.fromkeys(report.node for _, report in failing))}"
+            title = f"{name} is failing on {join_with_and(dict.fromkeys(report.node for _, report in failing))}"
             text = join_sentences(*(f"{part.name} {report}" for part, report in failing), f"It runs on {runs_on}")
             return Alert(key, title, max(DEGRADED_S, self._planned_work_delay_s()), Severity.WARNING, text, degraded.cure)
-        return Alert(key, f"{name} runs again on {runs_on}", BACK_S)
+        return Alert(key, f"{name} is running again on {runs_on}", BACK_S)
 
     def _was_announced_down(self, key: str, failure: Condition, wall_s: float) -> bool:
         """Return whether the owner was told that the service is down since this failure began.
@@ -283,7 +283,7 @@ class Outages:
             delay_s = max(PLANNED_S if is_under_way else DEGRADED_S, self._planned_work_delay_s())
         part = next(part for part in parts if part.name in condition.services)
         hindrance = predict_service_succession(self._snapshot, part).hindrance
-        text = f"{name} would run nowhere if {part.runs_on[0]} failed: {hindrance}"
+        text = f"{name} would go down if {part.runs_on[0]} failed: {hindrance}"
         advice = condition.cure or "See why: picluster doctor"
         return Alert(Topic.FAILOVER.key(name), f"No failover for {name}", delay_s, Severity.WARNING, text, advice)
 
@@ -302,7 +302,7 @@ class Outages:
             condition = conditions_by_address.get(floating.name)
             delay_s = max(SERVICE_DOWN_S, self._planned_work_delay_s())
             if condition is None:
-                yield Alert(key, f"{floating.holder} answers for {name} again", BACK_S)
+                yield Alert(key, f"{name} is reachable again on {floating.holder}", BACK_S)
             elif condition.kind is ConditionKind.ADDRESS_OUTSIDE:
                 yield Alert(
                     key, f"{name} lies outside the network", delay_s, condition.severity, condition.text, condition.cure
@@ -310,4 +310,4 @@ class Outages:
             elif not condition.explained:
                 text = f"No node holds {floating.address}"
                 advice = "See why: picluster status"
-                yield Alert(key, f"Nobody answers for {name}", delay_s, condition.severity, text, advice)
+                yield Alert(key, f"{name} is unreachable", delay_s, condition.severity, text, advice)

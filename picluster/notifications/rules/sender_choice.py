@@ -130,5 +130,5 @@ def combine_messages(messages: Sequence[Message], times: Sequence[str]) -> Messa
     dropped = ["Earlier ones may have been dropped."] if len(messages) >= MOST_MESSAGES else []
     severity = max((message.severity for message in messages), key=list(Severity).index)
     about = tuple(dict.fromkeys(key for message in messages for key in message.about))
-    text = "\n".join([*dropped, *lines, "The current state: picluster status"])
-    return Message(messages[-1].id, f"{len(messages)} messages had to wait", text, severity, messages[-1].at_s, about)
+    text = "\n".join([*dropped, *lines, "For the current state: picluster status"])
+    return Message(messages[-1].id, f"{len(messages)} delayed messages", text, severity, messages[-1].at_s, about)

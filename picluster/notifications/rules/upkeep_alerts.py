@@ -33,9 +33,9 @@ LOW_S = 300.0
 FREED_S = 20.0
 READINGS = {
     # by the reading's name: the topic, the title, and the delays of a bad verdict, of a warning, and of the end
-    "disk": (Topic.CARD, "The card of {node} is {value}", FULL_S, LOW_S, FREED_S),
-    "file system": (Topic.FILE_SYSTEM, "The file system of {node}: {value}", FULL_S, LOW_S, FREED_S),
-    "voltage": (Topic.VOLTAGE, "The voltage of {node}: {value}", 10.0, 10.0, 600.0),
+    "disk": (Topic.CARD, "The card in {node} is {value}", FULL_S, LOW_S, FREED_S),
+    "file system": (Topic.FILE_SYSTEM, "File system on {node}: {value}", FULL_S, LOW_S, FREED_S),
+    "voltage": (Topic.VOLTAGE, "Voltage on {node}: {value}", 10.0, 10.0, 600.0),
     "temperature": (Topic.HEAT, "{node} is at {value}", 60.0, 300.0, 600.0),
 }
 BACKUPS_S = 1_200.0
@@ -92,10 +92,10 @@ def judge_links(snapshot: ClusterSnapshot) -> Iterator[Alert]:
         key = Topic.LINK.key(node.name)
         if node.has_reason(Code.LINK_LOSSY):
             text = f"On {node.name}, {node.note}"
-            advice = "Try another cable, then another port of the switch"
-            yield Alert(key, f"The link of {node.name} loses packets", LOSSY_S, Severity.WARNING, text, advice)
+            advice = "Try another cable, then another switch port"
+            yield Alert(key, f"The link to {node.name} is losing packets", LOSSY_S, Severity.WARNING, text, advice)
         else:
-            yield Alert(key, f"The link of {node.name} works again", LOSSY_S)
+            yield Alert(key, f"The link to {node.name} has recovered", LOSSY_S)
 
 
 def judge_volume_space(snapshot: ClusterSnapshot, inventory: Inventory) -> Iterator[Alert]:
@@ -132,7 +132,7 @@ def judge_backups(snapshot: ClusterSnapshot) -> Iterator[Alert]:
             if condition.kind is ConditionKind.BACKUP_FAILED:
                 text += ". The last attempt failed, or the repository is damaged or gone"
             verb, delay_s = BAD_BACKUPS[condition.kind]
-            advice = "Try again, and see why: picluster backup"
+            advice = "To retry and see the error: picluster backup"
             severity = pick_worst(condition.severity, Severity.WARNING)  # by then, a first backup is overdue too
             yield Alert(key, f"The backup of {name} {verb}", delay_s, severity, text, advice)
         elif any(view.backup is BackupState.FRESH for view in views):
@@ -183,14 +183,13 @@ def judge_certificate_expiries(expiries: Iterable[Expiry], wall_s: float) -> Ite
         key = Topic.CERTIFICATE.key(expiry.site)
         left_s = expiry.ends_s - wall_s
         if ends_soon(expiry.begins_s, expiry.ends_s, wall_s):
-            title = (
-                f"The certificate of {expiry.site} {'ends' if left_s > 0 else 'ended'} on {format_utc_date(expiry.ends_s)}"
-            )
+            verb = "expires" if left_s > 0 else "expired"
+            title = f"The certificate for {expiry.site} {verb} on {format_utc_date(expiry.ends_s)}"
             severity = Severity.BAD if left_s < URGENT_S else Severity.WARNING
             advice = "If it is your own, first put a new one in the secrets folder. Renew it: picluster up"
             yield Alert(key, title, CLOCK_S, severity, "Browsers reject a site whose certificate has expired", advice)
         else:
-            yield Alert(key, f"The certificate of {expiry.site} is valid until {format_utc_date(expiry.ends_s)}", CLOCK_S)
+            yield Alert(key, f"The certificate for {expiry.site} is valid until {format_utc_date(expiry.ends_s)}", CLOCK_S)
 
 
 def judge_certificate_renewals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
@@ -206,7 +205,7 @@ def judge_certificate_renewals(snapshot: ClusterSnapshot) -> Iterator[Alert]:
             title,
             RENEWAL_S,
             severity,
-            f"The Pis keep trying, and report: {problem}",
+            f"The Pis keep retrying. Last error: {problem}",
             f"See why: {CERTIFICATE_LOGS_COMMAND}",
         )
     elif notes is not None:

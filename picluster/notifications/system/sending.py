@@ -29,7 +29,12 @@ ANSWER_S = 15.0
 APPRISE_S = 90.0
 MOST_ADDRESSES = 4
 APPRISE_TYPES = {Severity.INFO: "success", Severity.WARNING: "warning", Severity.BAD: "failure"}
-ADVICE = {401: "Check the token", 403: "Check the token", 404: "Check the address", 429: "It limits the number of requests"}
+ADVICE = {
+    401: "Check the token",
+    403: "Check the token",
+    404: "Check the address",
+    429: "The server is rate-limiting requests",
+}
 
 
 def format_message_time(wall_s: float) -> str:
@@ -66,22 +71,22 @@ class Sender:
         self.resolve_hosts([receiver])
         request = build_receiver_request(receiver, self._cluster, message)
         if request.host not in self.addresses:
-            return f"no DNS server knows {request.host}"
+            return f"cannot resolve {request.host}"
         try:
             with _connect_to_first(self.addresses[request.host], request.port) as connection:
                 status = http.client.OK if attempt.action is Action.CONNECT else self._send_request(connection, request)
         except ssl.SSLCertVerificationError as error:
-            return f"the certificate of {request.host} is refused ({error.verify_message})"
+            return f"the certificate of {request.host} was rejected ({error.verify_message})"
         except TimeoutError:
-            return f"{request.host} does not answer"
+            return f"{request.host} did not respond"
         except OSError as error:
-            return f"the connection to {request.host} failed ({error.strerror or 'closed without an answer'})"
+            return f"the connection to {request.host} failed ({error.strerror or 'closed without a response'})"
         except http.client.HTTPException:
-            return f"{request.host} does not answer in HTTP"
+            return f"{request.host} did not send a valid HTTP response"
         if status // 100 == 2:
             return ""
         advice = "Use the address that it redirects to" if status // 100 == 3 else ADVICE.get(status, "See its log")
-        return f"{request.host} answers with HTTP status {status}. {advice}"
+        return f"{request.host} returned HTTP status {status}. {advice}"
 
     def _send_request(self, connection: socket.socket, request: Request) -> int:
         """Send the HTTP request over the open connection, with TLS if needed, and return the status code.
@@ -131,7 +136,7 @@ def _send_by_apprise(receiver: Receiver, message: Message) -> str:
         environment = {**os.environ, "APPRISE_URLS": receiver.url, "LC_ALL": "C.UTF-8"}
         process = capture(["apprise", *options], APPRISE_S, text=message.text, environment=environment)
     except TimeoutError:
-        return f"apprise did not end within {APPRISE_S:.0f} s"
+        return f"apprise did not finish within {APPRISE_S:.0f} s"
     except OSError as error:
         return f"apprise cannot be started ({error.strerror}). Install it: picluster up"
-    return f"apprise exited with {process.code}. Check the URL, and the internet connection" if process.code else ""
+    return f"apprise exited with {process.code}. Check the URL and the internet connection" if process.code else ""

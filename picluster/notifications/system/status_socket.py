@@ -18,7 +18,7 @@ SOCKET = "notifier.sock"
 ANSWER_S = 10.0
 START_S = 20.0
 """A test waits so long for a notifier that `up` has started a moment ago."""
-NO_REACTION = "the notifier does not respond. See why: journalctl -u picluster-notifier"
+NO_REACTION = "the notifier is not responding. See why: journalctl -u picluster-notifier"
 
 
 class GetStatus(Request, do="status"):

@@ -44,7 +44,7 @@ def test_modules_in_the_home_of_the_login_are_not_imported(tmp_path: Path) -> No
 @pytest.mark.parametrize(
     ("lines", "said"),
     [
-        ((), "its agent does not answer: nothing, and exit code 1"),
+        ((), "its agent does not answer: no output, exit code 1"),
         (("",), "its agent does not answer: "),
         (("ConnectionRefusedError: [Errno 111]",), "its agent does not answer: ConnectionRefusedError"),
         (("[]",), "its agent does not answer: []"),

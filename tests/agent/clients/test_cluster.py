@@ -86,8 +86,8 @@ def test_the_address_leaves_first_and_the_next_node_begins_when_the_last_one_ans
 def test_a_program_that_does_not_come_back_keeps_running_on_the_other_nodes(pis, cluster):
     pis.failing.add("pi2")
     assert [str(outcome.failure) for outcome in cluster.run_one_by_one(INVENTORY.nodes, pis.reboot, 60.0, "").values()] == [
-        "names is not back: failed on pi2. See picluster services logs names",
-        *["left as it was: pi2 did not recover"] * 2,
+        "names has not recovered: failed on pi2. See picluster services logs names",
+        *["left unchanged: pi2 did not recover"] * 2,
     ]
 
 

@@ -58,7 +58,7 @@ def test_one_node_may_be_missing_where_a_majority_hears_the_rest() -> None:
 def test_an_address_is_held_only_by_whom_a_majority_agrees_on(told: tuple[AgentReport, ...]) -> None:
     standing = judge_cluster_health(PIS, accounts(*told))
     assert standing.holders == {"web": None}
-    assert "web is held by nobody" in standing.describe_problems()
+    assert "web has no holder" in standing.describe_problems()
 
 
 def test_a_witness_or_another_that_does_not_vote_is_heard_by_voters() -> None:

@@ -51,10 +51,7 @@ def test_all_is_well_where_the_interface_is_there_and_one_where_it_is_not() -> N
         assert code == 1
         scene.pi.remove("eth0")
         code, said = check(place, 'node = "pi1"\n')
-        assert (
-            "✗ interface for web: no interface of this machine has an address of its own in the subnet of 10.77.0.100"
-            in said
-        )
+        assert "✗ interface for web: no interface on this machine has its own address in the subnet of 10.77.0.100" in said
         assert code == 1
 
 

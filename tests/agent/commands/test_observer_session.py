@@ -51,7 +51,7 @@ def test_a_feed_follows_the_inventory_and_outlasts_a_mistake_in_it(tmp_path, mon
     table.observer.use_inventory(*files.read())
     write("[nodes")
     with closing(SnapshotFeed(table.observer, lambda: files.reload(table.observer))) as feed:
-        until(lambda: any("earlier inventory stays" in event.text for event in feed.latest().events), "a warning")
+        until(lambda: any("previous inventory stays" in event.text for event in feed.latest().events), "a warning")
         write(TWO_ADDRESSES)
         until(lambda: feed.latest().find_address("dns") is not None, "the new address")
     assert len(table.beacon.left_out) == 2

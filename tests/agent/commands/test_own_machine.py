@@ -63,7 +63,7 @@ def test_it_is_spared_even_with_yes_until_its_name_is_given():
         for words in (["reboot"], ["shutdown"], ["reset", "pi2", "--force"], ["power", "pi2", "cycle", "--force"]):
             with redirect_stderr(io.StringIO()) as told:
                 assert main([*words, "-i", str(home), "--yes"]) == 2, words
-            assert "pi2 is this machine. Leave it out, or add --own-machine pi2" in told.getvalue(), words
+            assert "pi2 is this machine. Omit it, or add --own-machine pi2" in told.getvalue(), words
 
 
 @pytest.mark.parametrize("verb", ["reboot", "shutdown", "reset", "power", "up"])

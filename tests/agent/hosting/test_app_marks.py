@@ -18,10 +18,10 @@ from tests.agent.support.workbench import inventory
 from tests.patience import until
 
 ABSENT = {
-    AppPlace.AWAITED: "waits for its data from Docker",
-    AppPlace.LEAVING: "is being given away to me@old",
-    AppPlace.UNPROVED_THERE: "is being given away to me@old",
-    AppPlace.GIVEN_AWAY: "was given away to me@old",
+    AppPlace.AWAITED: "is waiting for its data from Docker",
+    AppPlace.LEAVING: "is being exported to me@old",
+    AppPlace.UNPROVED_THERE: "is being exported to me@old",
+    AppPlace.GIVEN_AWAY: "was exported to me@old",
 }
 
 

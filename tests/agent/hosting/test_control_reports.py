@@ -37,7 +37,7 @@ def test_a_service_is_stopped_started_and_restarted(hosting):
 
 def test_a_restart_of_our_own_is_an_event_also_before_the_first_answer(hosting):
     after(hosting, do="restart-service", service="home", reason="its port leads nowhere")
-    assert "home is restarted on pi1: its port leads nowhere" in [one.event.text for one in hosting.bench.agent.events]
+    assert "home is being restarted on pi1: its port leads nowhere" in [one.event.text for one in hosting.bench.agent.events]
 
 
 def test_maintenance_begins_and_ends_for_the_named_nodes(hosting):
@@ -72,7 +72,7 @@ def test_a_report_becomes_an_event(served, request_, kind, severity):
 
 def test_a_plug_that_did_not_switch_is_told(served):
     assert served.asked({"do": "power-is-off", "node": "pi2", "problem": "no answer"}) == {"ok": True}
-    assert [event.text for event in served.bench.told(EventKind.FENCED)] == ["pi2 could not be switched off: no answer"]
+    assert [event.text for event in served.bench.told(EventKind.FENCED)] == ["pi2 could not be powered off: no answer"]
 
 
 def test_only_who_asked_for_it_hears_that_services_have_changed(served):

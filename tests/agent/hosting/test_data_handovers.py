@@ -99,7 +99,7 @@ def test_a_node_without_the_volume_is_refused_and_one_with_an_old_copy_gets_it_f
 def test_without_a_replicator_nothing_moves(bench):
     bench.agent.move("web", "pi2")
     bench.run(18_000)
-    assert "replicator does not answer" in bench.told(EventKind.STAYED)[0].text
+    assert "replicator is not responding" in bench.told(EventKind.STAYED)[0].text
     assert not requests(bench, Leave)
 
 

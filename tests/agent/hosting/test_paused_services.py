@@ -65,15 +65,15 @@ def stand_still(bench):
 @pytest.mark.parametrize(
     ("cause", "words"),
     [
-        (lambda bench: bench.run(4_500), "no majority of the voters answers"),
+        (lambda bench: bench.run(4_500), "a majority of the voters is not responding"),
         (lose_link, "eth0 has no link"),
-        (stand_still, "the agent stood still for 4."),
+        (stand_still, "the agent stalled for 4."),
     ],
 )
 def test_a_pause_is_told_once_with_its_cause_and_nothing_is_stopped(cause, words):
     bench = pause(cause)
     [event] = bench.told(EventKind.SERVICE_DOWN)
-    assert event.text.startswith(f"home is paused on pi1, since its lease is late: {words}")
+    assert event.text.startswith(f"home is paused on pi1 because its lease renewal is late: {words}")
     assert (bench.keeper.held, requests(bench, Leave)) == (set(), [])
 
 
@@ -90,7 +90,7 @@ def test_a_pause_fails_no_check():
 
     services.record_check(bench.clock.ns, "home", "no answer", passed=False)
     assert state_after_a_failed_check(180) is ServiceState.RUNNING
-    assert bench.told(EventKind.SERVICE_UP)[-1].text.startswith("home resumes after a pause of 3 min")
+    assert bench.told(EventKind.SERVICE_UP)[-1].text.startswith("home resumed after a pause of 3 min")
     assert len(bench.told(EventKind.SERVICE_DOWN)) == 1
     assert state_after_a_failed_check(20) is ServiceState.UNWELL
 
@@ -139,7 +139,7 @@ def test_the_phone_hears_of_a_kill_that_no_move_explains(has_moved):
     bench.agent.services.record_check(bench.clock.ns, "home", "")
     bench.step()
     told = [event.text for event in bench.told(EventKind.SERVICE_UP) if is_incident(event.kind, event.reason)]
-    assert told == ([] if has_moved else ["home runs again. It was killed by picluster, since it was late"])
+    assert told == ([] if has_moved else ["home is running again. It was killed by picluster, since it was late"])
 
 
 def test_a_paused_service_that_gets_another_address_is_ended():

@@ -20,14 +20,14 @@ def test_each_gap_of_a_service_has_its_reason():
         return bench.told(EventKind.SERVICE_DOWN)[-1].text.partition(": ")[2]
 
     log = "See its log: picluster services logs home"
-    assert after(ServiceState.STARTING) == f"its program exited, or was restarted. {log}"
+    assert after(ServiceState.STARTING) == f"its program exited or was restarted. {log}"
     assert after(ServiceState.FAILED, Reason(Code.KEEPS_CRASHING)) == f"keeps crashing. {log}"
     bench.executor.say(ServiceReport("home", ServiceState.RUNNING, 60))
     bench.step()
     bench.agent.services.orders.restart("home")
-    assert after(ServiceState.STOPPING) == "its restart was ordered"
+    assert after(ServiceState.STOPPING) == "a restart was requested"
     bench.agent.services.leases.stop_services("web")
-    assert after(ServiceState.STOPPING) == "its address web leaves this node"
+    assert after(ServiceState.STOPPING) == "its address web is leaving this node"
 
 
 def test_a_move_is_timed_until_its_service_answers():

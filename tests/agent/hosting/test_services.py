@@ -314,7 +314,7 @@ def test_an_agent_that_begins_anew_remembers_what_was_stopped():
 
 def test_only_services_of_the_inventory_take_orders():
     bench = holding()
-    with pytest.raises(ValueError, match="no service 'hmoe'; there are: home"):
+    with pytest.raises(ValueError, match="no service 'hmoe'; available: home"):
         bench.agent.services.orders.give_order("hmoe", stopped=True)
 
 

@@ -162,17 +162,17 @@ def watch(table, duration_s, speakers=()):
 
 
 ALL = ("pi1", "pi2", "pi3")
-GAP = "this computer gets no heartbeats. To see the missed events: picluster events"
+GAP = "this computer is not receiving heartbeats. To see the missed events: picluster events"
 
 
 @pytest.mark.parametrize(
     ("sleep_s", "subnets", "silent_s", "sentence"),
     [
         (0, set(), 30, "has no network"),
-        (0, {ip_network("100.64.0.7/32")}, 30, "has left the network of the Pis"),
+        (0, {ip_network("100.64.0.7/32")}, 30, "is no longer on the Pis' network"),
         (3_600, set(), 30, "has no network"),
-        (3_600, {ip_network("192.168.7.0/24")}, 30, "has left the network of the Pis"),
-        (3_600, {HOME}, 5, "has slept"),
+        (3_600, {ip_network("192.168.7.0/24")}, 30, "is no longer on the Pis' network"),
+        (3_600, {HOME}, 5, "was asleep"),
     ],
 )
 def test_a_gap_of_the_observer_is_no_fault_of_the_nodes(sleep_s, subnets, silent_s, sentence):

@@ -60,4 +60,4 @@ def test_a_node_that_cannot_run_the_database_does_not_count(version):
 def test_backups_on_a_node_that_is_down_are_out_of_reach():
     assert not list_conditions_of_kind(seen(), ConditionKind.BACKUP_UNREACHABLE)
     [found] = list_conditions_of_kind(seen(silent=True), ConditionKind.BACKUP_UNREACHABLE)
-    assert found.text == "The backups are unreachable, since they are on pi3"
+    assert found.text == "The backups are unreachable because they are on pi3"

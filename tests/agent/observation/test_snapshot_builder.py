@@ -271,7 +271,7 @@ def test_a_change_of_state_is_one_sentence(before: Testimonies, after: Testimoni
 def test_who_comes_back_is_told_of_once_and_when_it_is_here() -> None:
     starting = changed("pi2", hearings=(), uptime_us=1_000)
     assert len(story(well(), silent("pi2"), starting, starting, well())) == 2
-    assert story(well(), starting, well()) == ["pi2 is here"]
+    assert story(well(), starting, well()) == ["pi2 is online"]
 
 
 def test_what_is_noticed_late_is_told_with_its_time() -> None:
@@ -289,20 +289,20 @@ def test_a_long_outage_is_told_in_seconds() -> None:
 
 
 def test_quorum_lost_and_found() -> None:
-    lost = "no quorum: 1 of 3 voters are here, 2 are needed"
+    lost = "no quorum: 1 of 3 voters online, 2 needed"
     assert lost in story(well(), silent("pi2", "nas"))
-    assert "quorum again: 3 of 3 voters are here, 2 are needed" in story(well(), silent("pi2", "nas"), well())
+    assert "quorum restored: 3 of 3 voters online, 2 needed" in story(well(), silent("pi2", "nas"), well())
 
 
 def test_who_arrives_late_takes_what_it_finds_for_granted() -> None:
     assert story({}, well(), arriving=True) == []
-    assert {"pi2 is here", "web → pi1: no earlier holder is known"} <= set(story({}, well()))
+    assert {"pi2 is online", "web → pi1: no previous holder is known"} <= set(story({}, well()))
 
 
 def test_what_happens_just_as_somebody_arrives_is_news() -> None:
     after = well()
     after["pi1"] = PeerReport(heartbeat("pi1", held(held_ms=200)), 50 * MS)
-    assert story({}, after, arriving=True) == ["web → pi1: no earlier holder is known"]
+    assert story({}, after, arriving=True) == ["web → pi1: no previous holder is known"]
 
 
 @pytest.mark.parametrize(
@@ -312,8 +312,8 @@ def test_what_happens_just_as_somebody_arrives_is_news() -> None:
         (Cause.STOPPED, "pi1 was stopped"),
         (Cause.STANDBY, "pi1 was put on standby"),
         (Cause.UNFIT, "pi1 could no longer hold it"),
-        (Cause.MOVED, "a command asked for it"),
-        (Cause.FAILBACK, "pi2 is preferred and back"),
+        (Cause.MOVED, "a move was requested"),
+        (Cause.FAILBACK, "the preferred node pi2 is back"),
         (Cause.EXPIRED, "the lease of pi1 ran out"),
     ],
 )
@@ -331,7 +331,7 @@ def test_every_cause_has_its_words() -> None:
         told = describe_move(seen(after).addresses[0])
         assert "{" not in told
         assert not told.endswith(f": {cause.value}")
-    assert describe_move(seen(well("nobody")).addresses[0]) == "web: nobody holds it"
+    assert describe_move(seen(well("nobody")).addresses[0]) == "web: no holder"
 
 
 def test_an_unknown_cause_is_told_as_it_came() -> None:

@@ -160,9 +160,9 @@ def test_a_file_in_the_way_is_not_removed(run_dir: Path) -> None:
 
 def test_a_run_directory_that_cannot_be_had_is_explained(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    with pytest.raises(ControlError, match="cannot be the run directory"):
+    with pytest.raises(ControlError, match="cannot be used as the run directory"):
         ControlSocket(tmp_path / "file")
-    with pytest.raises(ControlError, match="cannot listen at"):
+    with pytest.raises(ControlError, match="cannot listen on"):
         ControlSocket(tmp_path / ("long" * 50))
 
 
@@ -205,7 +205,7 @@ def test_what_is_no_good_answer_is_a_control_error(run_dir: Path, answer: bytes,
 
 
 def test_nobody_there_says_how_to_find_out(run_dir: Path) -> None:
-    with pytest.raises(ControlError, match="to see whether it runs"):
+    with pytest.raises(ControlError, match="check that it is running"):
         ask(run_dir, {"do": "status"})
 
 

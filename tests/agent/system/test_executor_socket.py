@@ -39,7 +39,7 @@ def test_every_message_arrives_as_it_was(message):
     "datagram", [b"", b"[]", b'["Hold",{}]', b'["Nothing",{}]', b"\xff", b'["Hold",{"address":1}]', b"[" * 9_000]
 )
 def test_whatever_is_no_message_is_refused(datagram):
-    with pytest.raises(ValueError, match="no message"):
+    with pytest.raises(ValueError, match="not a valid agent or executor message"):
         decode_executor_message(datagram)
 
 

@@ -119,7 +119,7 @@ def test_applying_without_an_agent_writes_and_says_who_was_not_told(house: NodeF
     assert code == 2
     assert "22 ms is the shortest lease" in out
     assert "was saved; the previous version is" in err
-    assert "no agent answers" in err
+    assert "no agent responds" in err
     timing = read_inventory(house.inventory).configuration.timing
     assert (timing.lease_ms, timing.renewal_ms, timing.retry_ms, timing.rank_step_ms) == (22, 8, 3, 3)
     assert house.inventory.read_text().startswith("# written by hand\n")
@@ -150,7 +150,7 @@ def test_measurements_of_another_cluster_and_of_nobody_are_refused(house: NodeFi
     other = house.kept("other.json", replace(measured(), cluster="attic"))
     assert "was measured in another cluster, attic" in house.tune("--from", other)[2]
     silent = house.kept("silent.json", replace(measured(), waits=measured().late.__class__()))
-    assert "no majority of the voters ever answered" in house.tune("--from", silent)[2]
+    assert "never reached a majority of the voters" in house.tune("--from", silent)[2]
     assert house.tune("--from", "missing.json")[0] == 2
 
 
@@ -166,4 +166,4 @@ def test_odd_options_are_refused(house: NodeFiles, words: list[str]) -> None:
 def test_without_an_agent_nothing_is_measured(house: NodeFiles) -> None:
     code, _, err = house.tune()
     assert code == 2
-    assert "no agent answers" in err
+    assert "no agent responds" in err

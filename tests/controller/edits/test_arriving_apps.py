@@ -49,7 +49,7 @@ def test_an_inventory_from_before_the_move_is_refused_before_docker_is_asked(tmp
 
 def test_an_exported_app_comes_only_from_the_machine_that_has_got_it(tmp_path):
     report = prepare(tmp_path, answer, AppMark("news", AppPlace.GIVEN_AWAY, "me@new", 1))
-    assert "has only older data, since news was given away to me@new" in report
+    assert "has only older data, since news was exported to me@new" in report
 
 
 def test_a_dead_machine_leaves_a_way_out_and_a_true_last_line(tmp_path):

@@ -74,7 +74,7 @@ def test_the_plan_says_that_an_app_will_not_start(moved, waiting):
     def describe(installed, place):
         return " ".join(judge_edit(with_mark(situation(moved, *[installed] * 3), place)).notices)
 
-    assert "news waits for its data from Docker, and stays stopped" in describe(waiting, AppPlace.AWAITED)
-    assert "news was given away to me@old" in describe(replace(moved, services=()), AppPlace.GIVEN_AWAY)
+    assert "news is waiting for its data from Docker, and stays stopped" in describe(waiting, AppPlace.AWAITED)
+    assert "news was exported to me@old" in describe(replace(moved, services=()), AppPlace.GIVEN_AWAY)
     assert "services export news" in describe(moved, AppPlace.LEAVING)
     assert describe(moved, AppPlace.GIVEN_AWAY) == ""

@@ -179,7 +179,7 @@ REFUSED = {
     RefusalCode.WITH_DOCKER: {
         "another name for an exported app": (
             Edit(COPIED, service="new").given(pi2={"marks": (AppMark("app", AppPlace.GIVEN_AWAY, "old", 1),)}),
-            "app was given away to old, and would run on the Pis too as new",
+            "app was exported to old, and would run on the Pis too as new",
         ),
     },
     RefusalCode.FILE_MISSING: {"no .env": (EditInClone(COPIED), "/clone/.env, which is missing here. Copy it")},

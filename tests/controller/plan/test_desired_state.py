@@ -441,7 +441,7 @@ def test_an_upgrade_that_is_cut_off_arrives_and_leaves_one_environment() -> None
         (AgentFact("1", "pi1", "home", 3, "ab"), "runs with different configuration files"),
         (
             AgentFact("1", "pi1", "home", 3, "ab", refusal="its port changed"),
-            "runs with different configuration files; it has refused a reload: its port changed",
+            "runs with different configuration files; it rejected a reload: its port changed",
         ),
         (AgentFact("1", "pi1", "home", 3, ""), ""),
     ],
@@ -522,7 +522,7 @@ def test_what_opens_a_plug_goes_only_to_those_that_may_switch_it() -> None:
     assert json.loads(written(plans["pi2"])[path]) == {"one": "sesame"}
     assert path not in written(plans["pi3"])
     (change,) = [change for change in plans["pi1"].changes if change.what == path]
-    assert change.meaning == "may switch off pi2, and gets the passwords of their plugs"
+    assert change.meaning == "can power off pi2, and gets the passwords for their plugs"
     assert not change.diff
     after = apply_steps(BOOKWORM, plans["pi1"].steps)
     without = load(FENCED.replace("fence = true\n", ""), "home.toml")

@@ -45,9 +45,9 @@ def test_a_moved_app_is_called_tried_only_if_it_was():
 
 
 def test_what_is_not_well_is_told() -> None:
-    troubles = ("web is held by nobody",)
+    troubles = ("web has no holder",)
     told = format_report(Report((CHANGED,), 12.0, ClusterHealth({}, {"web": None}, 2, 3), troubles))
-    assert told[1:] == ["✗ web is held by nobody", "done in 12.0 s, but problems remain"]
+    assert told[1:] == ["✗ web has no holder", "done in 12.0 s, but problems remain"]
 
 
 def test_words_for_one_and_for_rebooted() -> None:
@@ -71,7 +71,7 @@ def test_exit_codes_say_all_some_none() -> None:
     assert Report((NOTHING, CHANGED), 1.0, WELL).exit_code == 0
     assert Report((NOTHING, FAILED), 1.0, WELL).exit_code == 1
     assert Report((FAILED,), 1.0).exit_code == 2
-    assert Report((NOTHING,), 1.0, WELL, ("web is held by nobody",)).exit_code == 1
+    assert Report((NOTHING,), 1.0, WELL, ("web has no holder",)).exit_code == 1
 
 
 def test_json_has_it_all() -> None:

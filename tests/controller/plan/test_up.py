@@ -323,7 +323,7 @@ def test_a_stack_that_is_not_well_is_told_though_all_was_done(stage: Stage) -> N
             stage.inventory, pool, Small([motd()]), "me@here", stage.reach, lambda _seconds: None, patience_s=0.0
         )
         report = up.apply(up.survey(stage.inventory.nodes))
-    assert report.troubles == ("web is held by nobody",)
+    assert report.troubles == ("web has no holder",)
     assert report.exit_code == 1
 
 
@@ -363,7 +363,7 @@ def test_a_restart_that_fails_leaves_the_other_agents_alone(stage: Stage) -> Non
     report = stage.run(blueprint=Small([Restarted()], agents=running))
     failed = [one.text for one in report.nodes]
     assert failed[1].startswith("picluster (step 1 of 2): ")
-    assert failed[2] == failed[0] == "left as it was: pi2 did not recover"
+    assert failed[2] == failed[0] == "left unchanged: pi2 did not recover"
 
 
 # ── reboots ─────────────────────────────────────────────────────────────────────────────────────────────────────────

@@ -182,9 +182,9 @@ def test_a_node_that_has_missed_an_update_is_never_safe():
 @pytest.mark.parametrize(
     ("first", "second", "told"),
     [
-        (encode_copy_age(71), encode_copy_age(301), "pi1 got its last copy 80 s ago"),
-        (encode_copy_age(None), encode_copy_age(301), "pi2 got its last copy 6 min ago"),
-        ((), encode_copy_age(7_200, is_by_wall_clock=True), "pi2 got its last copy 2 h ago, if its clock is right"),
+        (encode_copy_age(71), encode_copy_age(301), "pi1 received its last copy 80 s ago"),
+        (encode_copy_age(None), encode_copy_age(301), "pi2 received its last copy 6 min ago"),
+        ((), encode_copy_age(7_200, is_by_wall_clock=True), "pi2 received its last copy 2 h ago, if its clock is right"),
         ((), encode_copy_age(-50, is_by_wall_clock=True), "pi2 has an older copy, of unknown age"),
     ],
 )

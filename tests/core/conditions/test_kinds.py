@@ -66,8 +66,8 @@ KINDS = {
         (cluster(pi1={"hears": (None, 0, None)}, pi3={"hears": (None, 0, None)}), WARNING, HEALTHY, "reach each other")
     ],
     ConditionKind.NODE_SILENT: [
-        (pi3(**SILENT), BAD, DEGRADED, "pi3 does not answer. Check its power and its cable."),
-        (pi3(**SILENT, heard_s=20), BAD, DEGRADED, "pi3 has been silent for 20 s. Check its power and its cable."),
+        (pi3(**SILENT), BAD, DEGRADED, "pi3 does not answer. Check its power and network cable."),
+        (pi3(**SILENT, heard_s=20), BAD, DEGRADED, "pi3 has been silent for 20 s. Check its power and network cable."),
     ],
     ConditionKind.NODE_CUT_OFF: [(pi3(**CUT_OFF), BAD, DEGRADED, "pi3 cannot reach a majority of the voters")],
     ConditionKind.NODE_LEFT: [(pi3(state=NodeState.LEFT), WARNING, DEGRADED, "it was shut down, or its agent was stopped")],
@@ -87,7 +87,7 @@ KINDS = {
         (pi3(vitals=Vitals(temperature_c=81)), WARNING, HEALTHY, "°C"),
         (pi3(vitals=Vitals(temperature_c=86)), BAD, HEALTHY, ")"),
     ],
-    ConditionKind.ADDRESS_VACANT: [(cluster(holder=None), BAD, DOWN, "web is down: nobody answers for 192.0.2.50")],
+    ConditionKind.ADDRESS_VACANT: [(cluster(holder=None), BAD, DOWN, "web is down: no node holds 192.0.2.50")],
     ConditionKind.ADDRESS_OUTSIDE: [
         (pi3(note="web lies outside its network 10.0.0.0/24"), BAD, DEGRADED, "run: picluster up")
     ],
@@ -97,7 +97,7 @@ KINDS = {
     ConditionKind.SERVICE_DOWN: [
         (cluster(once(FAILED)), BAD, DEGRADED, LOG),
         (cluster(once(UNWELL, STARTING)), BAD, DEGRADED, LOG),
-        (cluster(once(STOPPED), holder=None), BAD, DOWN, "wiki is down: nobody answers for 192.0.2.50"),
+        (cluster(once(STOPPED), holder=None), BAD, DOWN, "wiki is down: no node holds 192.0.2.50"),
         (cluster(once(FULL), holder=None), BAD, DOWN, "Delete files on that card."),
         (cluster(once(BEHIND, BEHIND, None), pi3=SILENT), BAD, DEGRADED, "If pi3 is permanently lost: picluster recover"),
         (cluster(once(BEHIND, BEHIND, None), pi3=SILENT, candidates=NAMES[:2]), BAD, DEGRADED, LOG),
@@ -105,7 +105,7 @@ KINDS = {
         (cluster(once(None, None, None), pi3=SILENT), BAD, DEGRADED, LOG),
     ],
     ConditionKind.SERVICE_CHANGING: [
-        (cluster(once(STARTING)), WARNING, DEGRADED, "starts on pi1"),
+        (cluster(once(STARTING)), WARNING, DEGRADED, "starting on pi1"),
         (cluster(once(STARTING, FAILED)), WARNING, DEGRADED, "failed on pi2"),
     ],
     ConditionKind.SERVICE_DEGRADED: [
@@ -136,7 +136,7 @@ KINDS = {
     ],
     ConditionKind.SUCCESSOR_DOUBTED: [
         (cluster(once(pi2=(STOPPED, Code.CARD_DAMAGED))), WARNING, HEALTHY, "on its card, which picluster up mends"),
-        (cluster(once(pi2=(STOPPED, Code.UNREACHABLE))), WARNING, HEALTHY, "To see which: picluster doctor"),
+        (cluster(once(pi2=(STOPPED, Code.UNREACHABLE))), WARNING, HEALTHY, "For details: picluster doctor"),
     ],
     ConditionKind.SUCCESSOR_MEMORY: [
         (cluster(once(memory_mb=301), pi2={"free_memory_mb": 300}), WARNING, HEALTHY, "more memory.")
@@ -145,7 +145,12 @@ KINDS = {
         (cluster(once(is_rehearsed=True, rehearsals=FAILURE)), WARNING, HEALTHY, "rehearse wiki")
     ],
     ConditionKind.BACKUP_UNREACHABLE: [
-        (backup(BackupState.FRESH, absent_repository="nas"), WARNING, HEALTHY, "also in [backup] to a second place.")
+        (
+            backup(BackupState.FRESH, absent_repository="nas"),
+            WARNING,
+            HEALTHY,
+            "a second destination with `also` in [backup].",
+        )
     ],
     ConditionKind.BACKUP_FAILED: [(backup(BackupState.FAILED), BAD, DEGRADED, "To see why: picluster backup wiki")],
     ConditionKind.BACKUP_OLD: [

@@ -37,14 +37,14 @@ def test_a_text_of_next_to_nothing(data: bytes) -> None:
 
 def test_an_old_code_page_is_refused_by_its_line_and_not_quoted() -> None:
     with pytest.raises(
-        InventoryError, match=r"^wifi:2: this line has a character in an encoding other than UTF-8.* Save the file"
+        InventoryError, match=r"^wifi:2: this line contains a character that is not valid UTF-8.* Save the file"
     ) as caught:
         decode("korrektes\nPférd 42".encode("cp1252"), "wifi")
     assert "rd" not in str(caught.value).partition("Save")[0].replace("older", "")
 
 
 def test_half_a_character_of_utf_16_is_refused() -> None:
-    with pytest.raises(InventoryError, match="not the UTF-16 text that its first bytes indicate"):
+    with pytest.raises(InventoryError, match="has a UTF-16 byte order mark, but is not valid"):
         decode("Pferd".encode("utf-16")[:-1], "wifi")
 
 

@@ -49,7 +49,7 @@ def test_a_program_gets_its_input_and_its_outputs_stay_apart():
 
 
 def test_a_program_that_hangs_is_killed_and_fails_with_the_callers_kind_of_error():
-    with pytest.raises(BackupError, match=r"sleep did not end within 0\.1 s"):
+    with pytest.raises(BackupError, match=r"sleep did not finish within 0\.1 s"):
         run("sleep", "600", most_s=0.1, kind=BackupError)
 
 

@@ -19,7 +19,7 @@ from tests.support.isolation import isolated
 def test_no_code_is_left_on_the_card() -> None:
     program = "from picluster.core.system.realtime import *; print(*enable_realtime(), open('/proc/self/smaps').read())"
     said = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
-    if "locking memory is refused (Operation not permitted)" in said:
+    if "memory locking was denied (Operation not permitted)" in said:
         pytest.skip("this machine locks no memory")
     code = re.findall(r" r-xp [^/\n]*(/[^\n]*)\nSize: +(\d+).*?Rss: +(\d+).*?VmFlags:([^\n]*)", said, re.DOTALL)
     assert code
@@ -31,6 +31,6 @@ def test_what_the_limits_do_not_grant_is_refused_and_named() -> None:
     resource.setrlimit(resource.RLIMIT_RTPRIO, (0, 0))
     resource.setrlimit(resource.RLIMIT_MEMLOCK, (65_536, 65_536))
     priority, memory = enable_realtime()
-    assert "real-time priority is refused (Operation not permitted)" in priority
-    assert "locking memory is refused" in memory
+    assert "real-time priority was denied (Operation not permitted)" in priority
+    assert "memory locking was denied" in memory
     assert os.sched_getscheduler(0) == os.SCHED_OTHER

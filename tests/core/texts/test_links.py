@@ -21,7 +21,7 @@ def test_a_fault_that_goes_one_way_is_told_apart_from_one_that_goes_both() -> No
     assert (judged[0][1], judged[1][0]) == (PathState.ONE_WAY, PathState.GOOD)
     assert (judged[2][4], judged[4][2]) == (PathState.BROKEN, PathState.BROKEN)
     assert describe_link_faults(snapshot) == (
-        "pi2 does not reach pi1, though pi1 reaches pi2",
+        "pi2 cannot reach pi1, though pi1 reaches pi2",
         "nas and pi3 cannot reach each other",
     )
 

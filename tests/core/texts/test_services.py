@@ -32,13 +32,13 @@ def once(*nodes):
         (HOME, Severity.INFO, "runs on pi3, up 2 min"),
         (NAMES, Severity.WARNING, "runs on pi2, up 3 d; unhealthy on pi4: no answer for router.lan"),
         (PHOTOS, Severity.WARNING, "stopped by hand"),
-        (replace(PHOTOS, nodes=(on("pi1", ServiceState.STOPPING),)), Severity.WARNING, "stopped by hand, ends on pi1"),
+        (replace(PHOTOS, nodes=(on("pi1", ServiceState.STOPPING),)), Severity.WARNING, "stopped by hand, stopping on pi1"),
         (
             once(on("pi1", ServiceState.RUNNING, "one copy of its data")),
             Severity.INFO,
             "runs on pi1, up 60 s; one copy of its data",
         ),
-        (once(on("pi1", ServiceState.STARTING), on("pi2", ServiceState.STOPPED)), Severity.WARNING, "starts on pi1"),
+        (once(on("pi1", ServiceState.STARTING), on("pi2", ServiceState.STOPPED)), Severity.WARNING, "starting on pi1"),
         (once(on("pi1", ServiceState.FAILED, "exit 1")), Severity.BAD, "failed on pi1: exit 1"),
         (once(on("pi1", ServiceState.UNWELL, "no answer")), Severity.BAD, "unhealthy on pi1: no answer"),
         (once(on("pi1", ServiceState.MISSING, "no /dev/x")), Severity.BAD, "runs nowhere: pi1 has no /dev/x"),
@@ -58,7 +58,7 @@ def test_why_it_runs_there():
     assert describe_reason(SCENE, HOME) == "web moved to pi3 2 min ago because pi1 fell silent"
     assert describe_reason(SCENE, NAMES) == "dns is held by pi2"
     nobody = replace(SCENE, addresses=tuple(replace(one, holder=None) for one in SCENE.addresses))
-    assert describe_reason(nobody, HOME) == "nobody holds its address web"
+    assert describe_reason(nobody, HOME) == "no node holds its address web"
     assert (describe_reason(SCENE, PHOTOS), describe_successor(SCENE, PHOTOS), describe_successor(nobody, HOME)) == (
         "",
         "",

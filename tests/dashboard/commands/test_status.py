@@ -33,7 +33,7 @@ def test_programs_get_every_reading() -> None:
 
 def test_where_no_node_answers_the_next_command_is_told() -> None:
     nobody = replace(SNAPSHOT, nodes=tuple(NodeView(name, Role.MEMBER, True, NodeState.STARTING) for name in NODES))
-    assert "no node of home answered" in advise_if_no_node_answered(nobody)
+    assert "no node of home responded" in advise_if_no_node_answered(nobody)
     assert "picluster up" in advise_if_no_node_answered(nobody)
     alone = (replace(nobody.nodes[0], version="0.2.0"), *nobody.nodes[1:])
     assert advise_if_no_node_answered(replace(nobody, nodes=alone)) == "", "the agent that was asked has just started"

@@ -44,11 +44,11 @@ def test_what_is_as_it_should_be_raises_no_doubt() -> None:
         ),
         (
             [fresh("pi4", 24, "pi4", "4"), fresh("raspberrypi", 25, "pi4", "5")],
-            "pi4 (192.168.1.24) and raspberrypi (192.168.1.25) both claim to be pi4, by its card: unplug the wrong one",
+            "pi4 (192.168.1.24) and raspberrypi (192.168.1.25) both match pi4 by its card: unplug the wrong one",
         ),
         (
             [agent("home", "pi1", "192.168.1.21", run=1), agent("home", "pi1", "192.168.1.22", run=2)],
-            "pi1 (192.168.1.21) and pi1 (192.168.1.22) both claim to be pi1, by its agent: unplug the wrong one",
+            "pi1 (192.168.1.21) and pi1 (192.168.1.22) both match pi1 by its agent: unplug the wrong one",
         ),
         (
             [workstation("attic", "192.168.1.29", "dc:a6:32:00:00:01"), heard("raspberrypi", "192.168.1.29")],
@@ -65,8 +65,8 @@ def test_what_is_as_it_should_be_raises_no_doubt() -> None:
         ),
         (
             [fresh("pi3", 23, "pi3", "10000000abcdef99")],
-            "pi3 (192.168.1.23) is pi3 by its card, and a board with the serial number 10000000abcdef99; the inventory has "
-            "10000000abcdef03 for pi3, and its agent will not start there. If the board is new: picluster node replace pi3",
+            "pi3 (192.168.1.23) matches pi3 by its card, but its serial number is 10000000abcdef99; the inventory has "
+            "10000000abcdef03 for pi3, so its agent will not start there. If the board is new: picluster node replace pi3",
         ),
     ],
     ids=["serial", "card", "agent", "address", "renamed", "name", "board"],

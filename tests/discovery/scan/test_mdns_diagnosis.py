@@ -18,25 +18,25 @@ DOOR = frozenset({"192.168.1.23", "192.168.1.9"})
 @pytest.mark.parametrize(
     ("ears", "hosts", "doors", "said"),
     [
-        ((), (HEARD,), (), "no interface of this machine has a carrier"),
+        ((), (HEARD,), (), "no interface on this machine has a link"),
         (
             (MdnsReception("eth0", Echo.HELD, "Address already in use"),),
             (),
             (),
-            "another program uses UDP port 5353 exclusively",
+            "another program has exclusive use of UDP port 5353",
         ),
         (
             (MdnsReception("eth0", Echo.UNSENT, "Network is unreachable"),),
             (),
             (),
-            "cannot be sent there (Network is unreachable)",
+            "sending a query to 224.0.0.251 failed (Network is unreachable)",
         ),
         ((MdnsReception("eth0", Echo.LOST),), (SILENT,), DOOR, "a query sent on eth0 was not looped back to this machine"),
         (
             WELL,
             (SILENT, BOX),
             DOOR,
-            "192.168.1.23 answers ARP with a Pi's MAC and accepts SSH, but no mDNS arrives from any machine",
+            "192.168.1.23 answers ARP with a Pi's MAC and accepts SSH, but no mDNS arrives from any other machine",
         ),
         (WELL, (SILENT, HEARD), DOOR, "only from other machines: avahi-daemon is stopped"),
     ],

@@ -43,13 +43,13 @@ Pis without an agent
   a-rather-long-host-name-in-the-attic 192.168.100.131 b8:27:eb:00:00:66 - -
     next: picluster node add pi6 home.toml --address 192.168.100.131
   raspberrypi   192.168.1.22     -                  Pi 4 B    -
-    pi2 of the inventory, by its address
+    pi2 in the inventory, matched by its address
     next: picluster up home.toml --limit pi2
   raspberrypi-2 192.168.1.67     -                  -         -
     next: picluster node add pi7 home.toml --address 192.168.1.67
-of other clusters
+members of other clusters
   pi2           192.168.1.32     -                  -         -
-    fresh card of pi2 of cluster office
+    fresh card for pi2 of cluster office
   -             192.168.1.31     -                  -         -
     pi1 of cluster office, member, version 0.1.0
 """

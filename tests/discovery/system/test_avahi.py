@@ -112,7 +112,7 @@ def test_a_fresh_card_is_found_recognised_and_written_down() -> None:
     assert "picluster discover home.toml --write" in table.stderr
     assert told["offers"] == [{"node": "pi4", "by": "its card", "serial": CARD.serial, "mac": PI}]
     assert told["hindrances"] == told["doubts"] == []
-    question = f"Write serial {CARD.serial}, mac {PI} of pi4, recognised by its card, into home.toml? [y/N]"
+    question = f"Save serial {CARD.serial}, mac {PI} for pi4 (recognised by its card) in home.toml? [y/N]"
     assert question in " ".join(asked.text.split())
     assert (asked.code, untouched, text) == (0, INVENTORY, WRITTEN)
     assert prompts, "the avahi of this machine is answered for"
@@ -131,7 +131,7 @@ def test_a_copied_card_is_noticed_by_the_name_that_avahi_gives_it() -> None:
             told = json.loads(discover("--json", directory=place).stdout)
     doubts = "\n".join(told["doubts"])
     assert f"announce the same serial number, {CARD.serial}" in doubts
-    assert "both claim to be pi4, by its card" in doubts
+    assert "both match pi4 by its card" in doubts
     assert re.search(
         r"pi4-2 \(10\.77\.0\.1[12]\) was renamed by avahi: another machine is called pi4$", doubts, re.MULTILINE
     )
@@ -158,7 +158,7 @@ def test_an_avahi_that_wants_the_port_to_itself_is_told_of() -> None:
         assert [ear.echo for ear in check_mdns_reception(0.5)] == [Echo.HELD]
         done = discover()
     assert done.returncode == 2
-    assert "another program uses UDP port 5353 exclusively" in " ".join(done.stdout.split())
+    assert "another program has exclusive use of UDP port 5353" in " ".join(done.stdout.split())
 
 
 @pytest.mark.timed

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import signal
 import socket
 import subprocess
@@ -87,7 +88,7 @@ def test_the_command_tells_the_fresh_from_ours_and_theirs() -> None:
     assert rows[2].strip() == "member, version 0.1.0"
     assert rows[4].split() == ["raspberrypi", PLACES[BOARD], BOARD, "-", "-"]
     assert "other machines, which do not seem to be Pis: box" in rows
-    assert rows[-1].endswith(f"lacks for pi1: mac {PI}")
+    assert re.search(f"missing from .* for pi1: mac {PI}$", " ".join(" ".join(rows).split()))
     told = json.loads(theirs.stdout)
     assert [(one["name"], one["standing"], one["cluster"], one["mac"]) for one in told["found"]] == [
         ("pi1", "foreign", "home", PI),

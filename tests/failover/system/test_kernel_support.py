@@ -82,7 +82,7 @@ def test_the_page_about_the_kernels_lease_has_the_figures_of_the_code() -> None:
 def test_a_line_says_what_is_covered_or_what_to_do() -> None:
     assert Finding("part", "it works").line == "✓ part: it works"
     missing = Finding("part", "it works", "is missing", "Get one")
-    assert missing.line == "✗ part: is missing. Get one. Without it, this fails: it works"
+    assert missing.line == "✗ part: is missing. Get one. Needed so that it works"
 
 
 def test_a_kernel_that_cannot_reset_connections_gets_a_note_and_passes():

@@ -157,14 +157,14 @@ def test_what_no_lease_can_mend_is_said() -> None:
     slow = advise(measured(slowness=2_000))
     assert (slow.recommended, slow.longest) == (None, None)
     assert "leaves time for four retries" in describe_advice(slow)
-    with pytest.raises(ValueError, match="no majority of the voters ever answered"):
+    with pytest.raises(ValueError, match="never reached a majority of the voters"):
         advise(replace(measured(), waits=distribution([]), failed=ROUNDS))
 
 
 def test_the_report_has_the_formula_with_its_values() -> None:
     report = describe_advice(advise(measured(lost=30, tick_ns=4_000_000)))
     lines = report.splitlines()
-    assert lines[0] == "pi1: 1,500 rounds in 60 s, 30 of them lost (milliseconds below)"
+    assert lines[0] == "pi1: 1,500 rounds in 60 s, 30 of them lost (times in ms)"
     assert any(
         line.split() == ["failover.lease_ms", "160", str(lease_ms(measured(lost=30, tick_ns=4_000_000)))] for line in lines
     )
@@ -177,7 +177,7 @@ def test_the_report_has_the_formula_with_its_values() -> None:
 def test_a_voter_that_hardly_answers_is_named() -> None:
     good = measured()
     silent = VoterPath("pi3", ROUNDS, 0, distribution([]), ((ROUNDS, 1),))
-    assert "pi3 rarely answers" in describe_advice(advise(replace(good, paths=(*good.paths, silent))))
+    assert "pi3 rarely responds" in describe_advice(advise(replace(good, paths=(*good.paths, silent))))
     assert "hardly answers" not in describe_advice(advise(good))
 
 

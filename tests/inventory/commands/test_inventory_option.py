@@ -137,7 +137,7 @@ def test_verbs_that_ask_the_agent_of_this_machine_find_the_only_inventory_where_
     monkeypatch.setattr(agent_access, "RUN_DIR", Path("run"))
     for words in (["status"], ["move", "web", "--to", "pi2"]):
         assert main([*words, "--run-dir=run"]) == 2
-        assert "no agent runs on this machine. To ask another one: no inventory is here" in capsys.readouterr().err
+        assert "no agent is running on this machine. To query another node: no inventory is here" in capsys.readouterr().err
     put("inventory/home.toml")
     for words in (["status"], ["move", "web", "--to", "pi2"], ["standby", "pi1"]):
         assert main([*words, "--run-dir=run"]) == 2
@@ -147,7 +147,7 @@ def test_verbs_that_ask_the_agent_of_this_machine_find_the_only_inventory_where_
     Path("run").mkdir()
     for words in (["status"], ["move", "web", "--to", "pi2"], ["standby"]):
         assert main([*words, "--run-dir=run"]) == 2
-        assert "no agent answers at run/agent.sock" in capsys.readouterr().err
+        assert "no agent is responding at run/agent.sock" in capsys.readouterr().err
 
 
 @pytest.mark.slow

@@ -16,15 +16,15 @@ def answer(*working, failures=()):
 @pytest.mark.parametrize(
     ("told", "text"),
     [
-        (answer("LEDs"), "pi3 blinks for 10 s"),
-        (answer("button"), "pi3 cannot blink: it has no LEDs, or they are switched off. See: picluster docs lights"),
+        (answer("LEDs"), "pi3 is blinking for 10 s"),
+        (answer("button"), "pi3 cannot blink: it has no LEDs, or they are disabled. See: picluster docs lights"),
         (answer(failures=TAKEN), "pi3 cannot blink. Its LEDs failed: GPIO 17 is in use"),
         (
             answer("built-in LEDs", failures=TAKEN),
-            "pi3 blinks for 10 s with its built-in LEDs. Its wired LEDs failed: GPIO 17 is in use",
+            "pi3 is blinking for 10 s with its built-in LEDs. Its wired LEDs failed: GPIO 17 is in use",
         ),
-        ({"companion": None}, "pi3 was told to blink for 10 s. This is unconfirmed: its companion does not report"),
-        ({}, "pi3 was told to blink for 10 s. This is unconfirmed: its agent is too old to tell"),
+        ({"companion": None}, "pi3 was asked to blink for 10 s, but has not confirmed: its companion is not reporting"),
+        ({}, "pi3 was asked to blink for 10 s, but has not confirmed: its agent is too old to report it"),
     ],
 )
 def test_what_it_says(told, text):

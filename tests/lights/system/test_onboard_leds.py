@@ -78,7 +78,7 @@ def test_a_machine_that_is_no_pi_has_none(tmp_path: Path) -> None:
     kernel = Kernel(tmp_path)
     kernel.add("input3::capslock", "none")
     assert find_onboard_leds(kernel.leds) == {}
-    with pytest.raises(PinError, match="no onboard LEDs of a Raspberry Pi"):
+    with pytest.raises(PinError, match="no Raspberry Pi onboard LEDs"):
         OnboardLeds(kernel.run_dir, kernel.leds)
 
 

@@ -17,7 +17,7 @@ services:
 volumes:
   photos:
 """
-AGE = r"got its last copy \d+ (s|min) ago"
+AGE = r"received its last copy \d+ (s|min) ago"
 COMMAND = "services accept album"
 
 

@@ -74,8 +74,8 @@ def outlives_the_switch(album):
         assert len(answer.read().partition("\n\n")[2].splitlines()) == 1
     album.stage.settled("album", nodes=PIS, most_s=120.0)
     events = " ".join(album.owner.asks("events", 0).split())
-    assert f"album is paused on {holder}, since its lease is late: eth0 has no link" in events
-    assert "album resumes after a pause" in events
+    assert f"album is paused on {holder} because its lease renewal is late: eth0 has no link" in events
+    assert "album resumed after a pause" in events
     assert "unhealthy" not in events
 
 

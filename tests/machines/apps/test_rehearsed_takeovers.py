@@ -95,7 +95,7 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
         assert "! photos: no failover: pi2: the share /mnt/nas/photos is not mounted" in said
         assert 'pi2 could not start it in a rehearsal: unifi-db ends with "Illegal instruction"' in said
         assert "The CPU of pi2 cannot run that image" in said
-        assert "! tunnel: pi2 takes over: not tried, since an offline copy also fails on pi1" in said
+        assert "! tunnel: pi2 takes over: not tried because an offline copy also fails on pi1" in said
         assert "AT RISK" in owner.asks("status")
         assert "| cannot reach /hooks/t0ken" in owner.asks("services rehearse tunnel", 1)
         page = status_page(stage)

@@ -40,7 +40,7 @@ def test_what_is_broken_is_found(stage: FreshStage) -> None:
     assert "pi1 and pi3" in found["firewall"]["seen"]
     assert (found["firewall"]["node"], found["disk space"]["node"]) == ("pi2", "pi3")
     assert "a machine with the MAC" in found["one machine for each address"]["seen"]
-    assert "epoch 1, and this inventory is epoch 2" in found["epoch"]["seen"]
+    assert "epoch 1, but this inventory is at epoch 2" in found["epoch"]["seen"]
 
     pi3 = stage.pi("pi3")
     pi3.run("systemctl", "stop", "picluster")
@@ -48,4 +48,4 @@ def test_what_is_broken_is_found(stage: FreshStage) -> None:
     with stage.unplugged("pi3"):
         alone = troubles(pi3.run("picluster", "doctor", "--json", check=False))
     assert "its unit is inactive" in alone["agent"]["seen"]
-    assert "no interface of this machine has a carrier" in alone["mDNS"]["seen"]
+    assert "no interface on this machine has a link" in alone["mDNS"]["seen"]

@@ -130,7 +130,7 @@ def test_the_holder_loses_its_power_by_the_device_that_the_inventory_names_and_g
     assert (remembered["cut"], remembered["by"], remembered["holder"] in before["heirs"]) == (cut, "power", True), said
     code, said = finished(stage, "power", "pi1,pi2", "off", "--yes", meanwhile=plugs.tend)
     assert (code, len(plugs.orders)) == (2, 2)
-    assert "no majority of the voters is left" in said
+    assert "there is no majority: " in said
 
 
 def check_events(stage: FreshStage, cut: str, holder: str) -> None:

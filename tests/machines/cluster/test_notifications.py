@@ -37,7 +37,7 @@ def test_the_owner_hears_of_a_dead_pi_and_of_a_power_cut(stage):
 
         # The receiver is out of reach, and the message waits while all Pis lose their power.
         inbox.status = 503
-        assert "1 message waits" in stage.picluster("notify", "test", code=1, most_s=150).text
+        assert "1 message queued" in stage.picluster("notify", "test", code=1, most_s=150).text
         world.cut_all()
         inbox.status = 200
         world.boot_all()

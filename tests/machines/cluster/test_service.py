@@ -43,7 +43,7 @@ def the_unit_as_it_is_confines_the_agent(stage: MachineStage) -> None:
     assert pi.run("stat", "--format=%U", f"/proc/{pid}") == "picluster"
     assert capabilities(stage, name, pid) == {"CapPrm": 0x3000, "CapEff": 0x3000, "CapBnd": 0x3000}
     said = pi.run("journalctl", "--unit=picluster", f"_PID={pid}")
-    assert ("real-time priority is refused" in said) is could_not_raise
+    assert ("real-time priority was denied" in said) is could_not_raise
     exposed = pi.run("systemd-analyze", "security", "--no-pager", "picluster").splitlines()[-1]
     assert float(re.findall(r"service: ([\d.]+)", exposed)[0]) <= MOST_EXPOSED, exposed
 

@@ -86,7 +86,7 @@ def test_the_next_run_finishes_or_undoes_a_move(stage):
         owner.asks("exec notes sh -c 'echo summer >>/pages/index.html'", 0)
 
         kill_at(stage, EXPORT, "stopping notes on the Pis")
-        assert "is being given away to me@oldpi" in owner.asks("ps")
+        assert "is being exported to me@oldpi" in owner.asks("ps")
         kill_at(stage, EXPORT, "starting notes on me@oldpi")
         assert "! notes runs on me@oldpi" in owner.asks(EXPORT, 0)
         assert list_sides(stage, docker) == ["docker"]

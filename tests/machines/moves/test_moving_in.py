@@ -187,7 +187,7 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         assert "migrated 2 of 3 apps" in said
         for line in ("ps", "doctor", "start notes"):
             said = " ".join(owner.asks(line).split())
-            assert ("waits for its data from Docker" in said, "stopped by hand" in said) == (True, False)
+            assert ("is waiting for its data from Docker" in said, "stopped by hand" in said) == (True, False)
         states = lab.states()
         assert (states["gitea"], states["wordpress-db-1"], states["notes-web-1"]) == (
             *["false no"] * 2,
@@ -265,11 +265,11 @@ def move_back(owner, lab, written):
 
 def take_again(owner, lab, path):
     """One exported app moves in again. Another one starts on the Pis' copy, as if the old machine had died."""
-    assert "notes was given away to me@oldpi" in owner.asks("start notes", 2)
+    assert "notes was exported to me@oldpi" in owner.asks("start notes", 2)
     lab.docker.run("echo winter >/home/me/notes/note.db")
     path.write_text(path.read_text().replace("[apps.notes]\n", '[apps.notes]\nfrom = "me@oldpi"\n'))
     assert "✓ notes migrated" in owner.asks("up --yes --no-rehearsal", 0)
     assert "winter" in owner.asks("exec notes cat /note.db", 0)
-    assert "was given away to me@oldpi" in owner.asks("ps gitea")
+    assert "was exported to me@oldpi" in owner.asks("ps gitea")
     lab.docker.run("cd /home/me/gitea && docker compose kill")
     assert "✓ gitea runs on" in owner.asks("services accept gitea --yes", 0)

@@ -126,7 +126,7 @@ def test_secrets_that_others_may_read_are_refused(pc):
     (pc.desk / "shared").chmod(0o644)
     (pc.desk / "shared").replace(pc.desk / "home.secrets/cluster.key")
     said = pc.picluster("up", "--yes", code=2)
-    assert re.search(r"others may read home.secrets.cluster.key; run: icacls .* /remove:g \*S-1-1-0", said)
+    assert re.search(r"other users can read home.secrets.cluster.key; run: icacls .* /remove:g \*S-1-1-0", said)
 
 
 def test_one_controller_at_a_time_has_the_lock(pc):

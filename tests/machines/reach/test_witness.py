@@ -53,7 +53,7 @@ def a_pi_mends_its_rules(home):
 
 def a_closed_pi_is_a_doubted_successor(home):
     home.run("pi1", NO_FORWARDING)
-    until_said(home, "doctor", "clients would not reach wiki on pi1")
+    until_said(home, "doctor", "clients would be unable to reach wiki on pi1")
     home.run("pi3", NO_FORWARDING)
     until_said(home, "ps wiki", "takes over, but may fail")
     until_said(home, "ps wiki", "a firewall keeps clients")

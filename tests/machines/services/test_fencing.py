@@ -134,7 +134,7 @@ def test_up_brings_all_that_it_takes(stage):
     fenced = inventory.read_text().replace("[addresses.web]\n", "[addresses.web]\nfence = true\n")
     inventory.write_text(fenced + SERVICE + plugs)
     said = stage.picluster("up", "--yes", "--diff", most_s=180.0).text
-    assert "may switch off pi2 and pi3, and gets the passwords of their plugs" in said
+    assert "can power off pi2 and pi3, and gets the passwords for their plugs" in said
     assert "sesame" not in said
     stage.world.set_client_running(going=True)
     held = holding(stage)

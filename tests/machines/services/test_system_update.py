@@ -66,7 +66,7 @@ def check_waiting_updates(stage):
     assert not listed["installed"]
     waiting = "security updates are pending: 2 on pi1, 2 on pi2, 1 on pi3"
     stage.until(lambda: waiting in stage.picluster("status", code=None).text, "status shows them")
-    assert troubles(stage.picluster("doctor", "--json", code=None).text)["security updates"]["seen"] == "one waits"
+    assert troubles(stage.picluster("doctor", "--json", code=None).text)["security updates"]["seen"] == "one is pending"
 
 
 @fresh(3, powered=False, most_s=560.0)

@@ -63,7 +63,7 @@ def test_what_is_missing_of_the_time_that_was_asked_for_is_told(capsys: pytest.C
     told = capsys.readouterr()
     assert len(told.out.splitlines()) == 2, "the oldest is from before"
     older, missed = told.err.splitlines()
-    assert older.startswith("older events are not stored; the first ones: pi2 2023-11-1")
+    assert older.startswith("older events are not stored; the earliest are from: pi2 2023-11-1")
     assert missed == "pi2: 3 events could not be stored, as there were too many"
 
 

@@ -60,7 +60,7 @@ def test_agents_of_one_version_that_is_not_the_one_here():
     assert finding.seen == f"0.0.1 on pi1, pi2, pi3, and {__version__} here"
 
 
-@pytest.mark.parametrize(("alive", "why"), [(("pi1",), "no majority"), (("pi1", "pi2"), "no candidate takes it")])
+@pytest.mark.parametrize(("alive", "why"), [(("pi1",), "no majority"), (("pi1", "pi2"), "no candidate has taken it")])
 def test_why_nobody_holds_an_address(alive, why):
     quorum = replace(HEALTHY.patients[0].snapshot.quorum, alive=alive)
     spoil = snapshot(addresses=(FREE,), quorum=quorum)
@@ -76,7 +76,7 @@ def test_a_node_that_could_hold_nothing_says_why():
 
     evidence = replace(HEALTHY, patients=[spoil(one) for one in HEALTHY.patients])
     told = [(one.about, one.seen) for one in findings(evidence, "held") if one.verdict is WARNING]
-    assert told == [("pi2", "could hold no address: eth0 is down")]
+    assert told == [("pi2", "cannot hold an address: eth0 is down")]
 
 
 def test_a_node_with_a_switch_of_its_own_is_no_common_fate():

@@ -21,7 +21,7 @@ def test_a_renamed_node_is_named_with_its_host_name():
 @pytest.mark.parametrize(
     ("name", "absence", "words"),
     [
-        ("pi2", Unreached("no answer"), "its agent answers at"),
+        ("pi2", Unreached("no answer"), "its agent responds at"),
         ("pi9", Unreached("no answer"), "Check its power"),
         ("pi9", Unreached("this computer has no network", is_offline=True), "Connect this computer"),
     ],

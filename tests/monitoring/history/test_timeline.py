@@ -56,7 +56,7 @@ def test_each_holder_has_a_line_and_a_short_outage_is_seen() -> None:
 def test_the_figures_are_said_in_words() -> None:
     assert list(summarise_availability(WEB)) == [
         "available 99.917 % of 20 h; another 4 h has no records",
-        "unavailable once, at most 60 s, on 2025-12-01 15:00:00",
+        "unavailable once, longest 60 s, on 2025-12-01 15:00:00",
         "moved 1×: silence 1",
         "held by pi1 10 h (50%), pi2 9 h (50%)",
     ]

@@ -81,7 +81,7 @@ def test_services_are_links_but_only_to_web_pages() -> None:
 
 
 def test_a_link_that_works_one_way_only_is_told() -> None:
-    assert "pi1 does not reach pi7, though pi7 reaches pi1" in read("ten").text
+    assert "pi1 cannot reach pi7, though pi7 reaches pi1" in read("ten").text
 
 
 def test_what_is_not_covered_is_told() -> None:

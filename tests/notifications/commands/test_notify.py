@@ -122,10 +122,10 @@ def test_the_overview_names_waiting_messages_and_nodes_that_do_not_hear_each_oth
     found = build_overview(settings, answers, "pi1", test=True)
     assert not found.is_well
     assert [line[:70] for line in found.format_lines()] == [
-        "✗ phone  nas.test  1 message waits, pi1: nas.test does not answer",
-        "✗ pi2    its notifier cannot reach pi1, so messages come more than onc",
+        "✗ phone  nas.test  1 message queued, pi1: nas.test does not answer",
+        "✗ pi2    its notifier cannot reach pi1, so you get duplicate messages.",
         "✗ pi3    no answer on port 22",
-        "! reported faults that are unresolved: node:pi3",
+        "! unresolved faults: node:pi3",
     ]
 
 

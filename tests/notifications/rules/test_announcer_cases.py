@@ -132,7 +132,7 @@ def test_which_messages_come_and_when(looks, messages):
     ],
 )
 def test_four_faults_or_six_dropouts_within_an_hour_are_flapping(looks, is_flapping):
-    assert any(title.endswith("again and again") for _, title in told(looks)) is is_flapping
+    assert any(title.endswith("(repeatedly)") for _, title in told(looks)) is is_flapping
 
 
 @pytest.mark.parametrize(
@@ -152,7 +152,7 @@ def test_what_follows_flapping(looks, messages):
     [
         ({0: [bad("heat", text="It is hot", advice="Add a fan")]}, "It is hot. Add a fan."),
         (during((5, 15), bad("node", 10)) | during((45, 55), good("node", 10)), "All is safe. The fault lasted 40 s."),
-        ({0: [DOWN]} | during((10, 130), BACK, ALONE), "Not over yet: failover:wiki fails. The fault lasted 10 s."),
+        ({0: [DOWN]} | during((10, 130), BACK, ALONE), "Still unresolved: failover:wiki fails. The fault lasted 10 s."),
         ({0: [bad("card:a"), bad("card:b")], 1: [good("card:a"), good("card:b")]}, "card:b works. The fault lasted 1 s."),
         (flaps(replace(HOT, text="It is hot"), (0, 10, 20, 30)), "4 times within an hour."),
     ],
@@ -175,7 +175,7 @@ def test_the_fields_of_a_fault_and_its_end(has_majority):
     [
         (BACK, 30, [(WARNING, "All is safe.")]),
         (ALONE, 179, []),
-        (ALONE, 180, [(BAD, "Not over yet: failover:wiki fails.")]),
+        (ALONE, 180, [(BAD, "Still unresolved: failover:wiki fails.")]),
     ],
 )
 def test_a_power_cut_is_told_when_all_runs_or_after_three_minutes(alert, running_s, messages):
@@ -188,5 +188,5 @@ def test_the_fault_of_what_was_removed_ends():
     announcer = after({0: [DOWN]})
     announcer.forget([DOWN.key])
     last = announcer.ledger.messages[-1]
-    assert (last.id, last.title, last.resolved) == ("node:pi2#2", "The fault of pi2 is no longer monitored", True)
+    assert (last.id, last.title, last.resolved) == ("node:pi2#2", "The problem with pi2 is no longer monitored", True)
     assert not announcer.ledger.entry(DOWN.key).is_open

@@ -192,7 +192,7 @@ def test_waiting_messages_are_bounded_and_fit_one_datagram_and_one_message():
     assert [int(message.id) for message in waiting] == list(range(2 * MOST_MESSAGES, 3 * MOST_MESSAGES))
     assert len(encode_sealed_report(Report("pi1", "run", 1.0, ledger=ledger), "key")) < 65_000
     summary = prepare_outgoing_message(waiting, "home", 1.0, lambda _s: "Dec 24 03:12")
-    assert summary.title == "home: 40 messages had to wait"
+    assert summary.title == "home: 40 delayed messages"
     assert "dropped" in summary.text
     assert len(summary.text.encode()) < 4_096
 

@@ -20,7 +20,7 @@ def test_a_night_with_a_dead_pi_gives_two_messages():
     assert house.titles == ["pi2 is down", "pi2 is back"]
     assert house.texts == [
         "assistant moved to pi1 and was down for 9 s. No failover left until pi2 is back. "
-        "Check its power supply and its cable.",
+        "Check its power supply and network cable.",
         "All services have a successor again. The fault lasted 10 min.",
     ]
 
@@ -58,7 +58,7 @@ def test_a_node_that_was_cut_off_does_not_blame_the_others(name, fault, value):
     setattr(house.pis[name], fault, not value)
     house.run(60)
     assert house.titles == [f"{name} is down", f"{name} is back"]
-    assert ("its agent does not run" in house.texts[0]) == (fault == "agent")
+    assert ("its agent is not running" in house.texts[0]) == (fault == "agent")
 
 
 def test_the_last_node_tells_without_a_majority():
@@ -83,7 +83,7 @@ def test_a_node_that_stays_down_after_the_majority_is_back_has_its_own_end():
     house.plug("pi2")
     house.run(60)
     assert house.titles[1:] == ["The cluster has a majority again", "pi2 is back"]
-    assert "Not over yet: pi2 is down" in house.texts[1]
+    assert "Still unresolved: pi2 is down" in house.texts[1]
 
 
 def test_a_dead_switch_is_told_once_when_it_is_back():
@@ -115,7 +115,7 @@ def test_a_pi_that_does_not_survive_a_power_cut_is_named_in_its_message():
     house.plug("pi3")
     house.run(300)
     assert house.titles == ["pi1 and pi2 lost power", "pi3 is back"]
-    assert house.texts[0] == "Not over yet: pi3 is down."
+    assert house.texts[0] == "Still unresolved: pi3 is down."
 
 
 def test_crashes_of_one_node_after_the_other_are_no_power_cut():
@@ -181,7 +181,7 @@ def test_a_service_that_fails_is_told_with_its_reason_as_plain_text():
     house.run(300)
     house.pis["pi2"].state = None
     house.run(20)
-    assert house.titles == ["assistant is down", "assistant runs again on pi2"]
+    assert house.titles == ["assistant is down", "assistant is running again on pi2"]
     assert "failed on pi2: exited X-Priority: 5 [2J" in house.texts[0]
     assert house.texts[0].endswith("picluster services logs assistant")
 
@@ -194,7 +194,7 @@ def test_a_restart_that_ends_a_warning_is_not_told_as_an_outage():
     house.run(20)
     house.pis["pi2"].state = None
     house.run(20)
-    assert house.titles == ["assistant fails on pi3", "assistant runs again on pi2"]
+    assert house.titles == ["assistant is failing on pi3", "assistant is running again on pi2"]
 
 
 def test_a_service_that_cannot_follow_is_part_of_the_message_about_its_node():
@@ -248,7 +248,7 @@ def test_the_end_of_an_outage_does_not_promise_a_successor_that_is_missing():
         house.pis["pi1"].state = house.pis["pi3"].state = state
         house.run(300)
     assert house.titles == ["pi3 is down", "pi3 is back", "assistant has a successor again"]
-    assert house.texts[1].startswith("Not over yet: No failover for assistant")
+    assert house.texts[1].startswith("Still unresolved: No failover for assistant")
 
 
 def flap(house, times, down_s):
@@ -262,7 +262,7 @@ def flap(house, times, down_s):
 def test_flapping_is_summed_up():
     house = House()
     flap(house, 6, 20)
-    assert house.titles == [*["pi3 is down", "pi3 is back"] * 3, "pi3 is down, again and again"]
+    assert house.titles == [*["pi3 is down", "pi3 is back"] * 3, "pi3 is down (repeatedly)"]
     house.run(1800)
     assert house.titles[7:] == ["pi3 is back"]
 
@@ -270,7 +270,7 @@ def test_flapping_is_summed_up():
 def test_short_dropouts_add_up_and_a_final_death_is_still_told():
     house = House()
     flap(house, 7, 6)
-    assert house.titles == ["pi3 is down, again and again"]
+    assert house.titles == ["pi3 is down (repeatedly)"]
     house.cut("pi3")
     house.run(700)
     assert house.titles[1:] == ["pi3 is down, now for 5 min"]
@@ -289,7 +289,7 @@ def test_a_service_that_runs_again_has_its_end_although_a_node_remembers_its_fai
     )
     house.move("pi1")
     house.run(400)
-    assert house.titles == ["assistant is down", "assistant runs again on pi1"]
+    assert house.titles == ["assistant is down", "assistant is running again on pi1"]
 
 
 def test_a_fault_of_a_service_that_is_removed_has_an_end():
@@ -301,7 +301,7 @@ def test_a_fault_of_a_service_that_is_removed_has_an_end():
         start = Start(pi.name, "anew", house.now_s)
         pi.notifier = Notifier(replace(INVENTORY, services=()), house.settings, pi.notifier.memory, start)
     house.run(60)
-    assert house.titles == ["assistant is down", "The fault of assistant is no longer monitored"]
+    assert house.titles == ["assistant is down", "The problem with assistant is no longer monitored"]
     assert house.received[-1][2].resolved
 
 
@@ -320,7 +320,7 @@ def test_an_app_has_one_message_under_its_name():
         house.run(60)
     house.cut("pi2")
     house.run(60)
-    assert house.titles == ["album is down", "album runs again on pi2", "pi2 is down"]
+    assert house.titles == ["album is down", "album is running again on pi2", "pi2 is down"]
     assert house.received[0][2].about == ("service:album",)
     assert house.texts[-1].startswith("album moved to pi1 and was down for 9 s. No failover")
 

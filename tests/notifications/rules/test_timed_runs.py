@@ -27,10 +27,10 @@ def test_failures_are_told_once_and_end_with_a_success_elsewhere_or_with_the_tim
     for due_s, (node, exit_code) in enumerate((("pi3", 0), ("pi3", 7), ("pi3", 7), ("pi2", 7), ("pi1", 0), ("pi1", 1))):
         finish_run(house, node, due_s, exit_code)
     assert house.titles == [FAILED, "The timed command cron of cloud works again", FAILED]
-    assert house.texts[0].startswith("It ended with exit code 7. See its output: picluster logs cloud")
+    assert house.texts[0].startswith("It exited with code 7. See its output: picluster logs cloud")
     install_timers(house)
     finish_run(house, "pi1", 5, 1)
-    assert house.titles[3:] == ["The fault of cloud.cron is no longer monitored"]
+    assert house.titles[3:] == ["The problem with cloud.cron is no longer monitored"]
 
 
 def test_a_missed_run_is_a_problem_unless_another_node_has_made_it():

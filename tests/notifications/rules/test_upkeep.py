@@ -28,9 +28,9 @@ def test_a_volume_is_told_when_it_is_nearly_full_and_again_when_it_is_full():
 @pytest.mark.parametrize(
     ("vitals", "title"),
     [
-        (Vitals(disk_percent=100), "The card of pi3 is 100 % full"),
-        (Vitals(disk_read_only=True), "The file system of pi3: read-only"),
-        (Vitals(throttled=0x10000), "The voltage of pi3: was too low"),
+        (Vitals(disk_percent=100), "The card in pi3 is 100 % full"),
+        (Vitals(disk_read_only=True), "File system on pi3: read-only"),
+        (Vitals(throttled=0x10000), "Voltage on pi3: was too low"),
         (Vitals(temperature_c=86.0), "pi3 is at 86.0 °C"),
     ],
 )
@@ -68,7 +68,7 @@ def test_a_reading_does_not_end_because_its_node_is_down():
     house.pis["pi3"].vitals = Vitals(disk_percent=50)
     house.plug("pi3")
     house.run(40)
-    assert house.titles[1:] == ["pi3 is down", "pi3 is back", "Back to normal. The card of pi3 is 50 % full"]
+    assert house.titles[1:] == ["pi3 is down", "pi3 is back", "Back to normal. The card in pi3 is 50 % full"]
 
 
 def test_a_weak_supply_of_all_pis_is_one_message():
@@ -77,7 +77,7 @@ def test_a_weak_supply_of_all_pis_is_one_message():
         pi.vitals = Vitals(throttled=0x10001)
         house.run(2)
     house.run(30)
-    assert house.titles == ["The voltage of pi1: too low now, and 2 more"]
+    assert house.titles == ["Voltage on pi1: too low now, and 2 more"]
 
 
 def test_a_lossy_link_is_told():
@@ -85,7 +85,7 @@ def test_a_lossy_link_is_told():
     note = "its link loses about 20 % of its packets"
     house.change = lambda snapshot: replace(snapshot, nodes=(replace(snapshot.nodes[0], note=note), *snapshot.nodes[1:]))
     house.run(70)
-    assert house.titles == ["The link of pi1 loses packets"]
+    assert house.titles == ["The link to pi1 is losing packets"]
     assert note in house.texts[0]
 
 
@@ -94,7 +94,7 @@ def test_an_update_that_is_undone_on_all_nodes_is_told_once():
     for pi in house.pis.values():
         pi.notifier.announce_incident(EventKind.UPDATE_UNDONE, "assistant", "it exited with code 1", EPOCH_S + house.now_s)
         house.run(10)
-    assert house.titles == ["The update of assistant was undone"]
+    assert house.titles == ["The update of assistant was rolled back"]
     assert "it exited with code 1" in house.texts[0]
 
 
@@ -129,7 +129,7 @@ def test_a_bad_backup_is_told_and_ends_only_with_a_fresh_one(state, words):
 def test_only_a_certificate_near_its_end_is_told():
     house = House(certificates=(Expiry("a.home", EPOCH_S + 30 * 86_400), Expiry("b.home", EPOCH_S + 90 * 86_400)))
     house.run(600)
-    assert house.titles == ["The certificate of a.home ends on 2027-02-14"]
+    assert house.titles == ["The certificate for a.home expires on 2027-02-14"]
 
 
 def test_a_certificate_of_90_days_is_told_in_its_last_quarter():

@@ -79,7 +79,7 @@ def test_the_last_known_address_is_used_while_no_dns_server_answers(inbox, monke
     sender, url = Sender("home", {}), f"http://localhost:{inbox.port}/"
     sender.resolve_hosts([Receiver("phone", Kind.WEBHOOK, "a", url)])
     monkeypatch.setattr(sending, "resolve_host_names", lambda *_: {})
-    assert send(Kind.WEBHOOK, url) == "no DNS server knows localhost"
+    assert send(Kind.WEBHOOK, url) == "cannot resolve localhost"
     assert send(Kind.WEBHOOK, url, sender=sender) == ""
     assert [request.headers["Host"] for request in inbox.requests] == [f"localhost:{inbox.port}"]
 

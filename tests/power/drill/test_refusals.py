@@ -29,7 +29,7 @@ def nobody_fit(stack: Stack) -> None:
 @pytest.mark.parametrize(
     ("happens", "said"),
     [
-        (voter_missing, "without pi1 no majority of the voters is left"),
+        (voter_missing, "without pi1 there is no majority"),
         (nobody_holds, "no node holds web"),
         (nobody_fit, "no node other than pi1 could hold web"),
     ],

@@ -181,7 +181,7 @@ def test_without_a_terminal_nobody_is_asked() -> None:
     done = subprocess.run(
         [sys.executable, "-c", ask], capture_output=True, text=True, timeout=60, check=False, stdin=subprocess.DEVNULL
     )
-    assert "there is no terminal for an answer: password?" in done.stderr
+    assert "there is no terminal to prompt on: password?" in done.stderr
     assert ask_at_terminal.__doc__
 
 

@@ -78,7 +78,7 @@ def test_the_cause_of_a_move_says_when_it_is_over():
         moved = replace(snapshot.addresses[0], last_move=MoveView("pi2", "pi1", Cause.UNFIT.value, 20.0, 120.0))
         return describe_reason(replace(snapshot, addresses=(moved,)), snapshot.services[0])
 
-    assert describe().endswith("because pi2 was not ready for it then; now it is")
+    assert describe().endswith("because pi2 was not ready at the time; it is now")
     assert describe(successors=(), pi2={"state": NodeState.SILENT}).endswith("because pi2 could no longer hold it")
 
 

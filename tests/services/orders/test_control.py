@@ -162,5 +162,5 @@ def test_the_agent_that_hears_most_is_asked():
         assert remote.fetch_snapshot() == SCENE
         remote.ask(None, {"do": "stop-service", "service": "home"})
         assert "stop-service" in shells["pi2"].commands[-1]
-        with pytest.raises(ControlError, match="no agent answers: pi3: no route"):
+        with pytest.raises(ControlError, match="no agent responds: pi3: no route"):
             Cluster(pool, inventory_of("pi3")).fetch_snapshot()

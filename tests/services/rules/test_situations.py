@@ -330,7 +330,7 @@ def test_a_node_that_was_off_learns_of_the_maintenance_and_of_its_end():
         assert bench.boot.maintained == (MaintenanceOrder("", number, on),)
     assert [one.text for one in bench.told(EventKind.MAINTENANCE)] == [
         "pi1 is in maintenance: its services are left alone",
-        "the maintenance of pi1 is over",
+        "pi1 is no longer in maintenance",
     ]
     bench.run(2_000)
     assert not requests(bench, Hold)[-1].maintenance
@@ -345,5 +345,5 @@ def test_in_maintenance_a_service_is_not_steered_either():
             ValueError, match=r"pi3 is in maintenance, .* home. .* home.service there, .*: picluster maintenance off"
         ):
             action()
-    with pytest.raises(ValueError, match="no node 'pi9'; there are: pi1, pi2, pi3"):
+    with pytest.raises(ValueError, match="no node 'pi9'; available: pi1, pi2, pi3"):
         services.orders.set_maintenance(bench.clock.ns, ["pi9"], on=True)

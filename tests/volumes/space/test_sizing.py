@@ -53,13 +53,13 @@ def test_a_step_down_moves_at_most_one_chunk_and_leaves_the_app_room(end, used, 
         (
             SpaceLimit.SIZE,
             370 * MB,
-            "files take 370 MB. To let it grow automatically, delete the size in [apps.camera]",
+            "files take 370 MB. To let it grow automatically, remove size from [apps.camera]",
             "Snapshots",
         ),
         (SpaceLimit.SIZE, 147 * MB, "(picluster services kept) take about 230 MB", "Delete files"),
-        (SpaceLimit.CARD, None, "Its card has little room left", "size"),
-        (SpaceLimit.DISK, None, "Its disk has little room left", "size"),
-        (SpaceLimit.MIRROR, None, "write a larger size", "grow"),
+        (SpaceLimit.CARD, None, "Its card is nearly full", "size"),
+        (SpaceLimit.DISK, None, "Its disk is nearly full", "size"),
+        (SpaceLimit.MIRROR, None, "set a larger size", "grow"),
     ],
 )
 def test_the_advice_fits_the_limit(limit, app_bytes, said, unsaid):

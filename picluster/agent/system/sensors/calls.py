@@ -95,7 +95,7 @@ def fastest_mbps(interface: str) -> int:
     for bits, speed_mbps in SPEEDS_MBPS.items():
         if modes & bits:
             return speed_mbps
-    raise LookupError(f"{interface} lists no speeds")
+    raise LookupError(f"{interface} reports no link speeds")
 
 
 @frozen_dataclass

@@ -164,7 +164,7 @@ class Addresses:
         if configured.interface.network.prefixlen != address.max_prefixlen:
             raise KernelError(
                 f"{configured.interface} is configured on this machine as its own address, but the inventory has {address} "
-                f"as a floating one. Remove it from this machine's network settings, or use another floating address"
+                f"as a floating address. Remove it from this machine's network settings, or use another floating address"
             )
         self._delete(configured.index, address)
 
@@ -183,7 +183,7 @@ class Addresses:
         except PermissionError as error:
             raise KernelError(f"cannot add {floating.address} to {floating.interface}: needs CAP_NET_ADMIN") from error
         except OSError as error:
-            raise KernelError(f"the kernel refuses {floating.address} on {floating.interface}: {error.strerror}") from error
+            raise KernelError(f"the kernel rejected {floating.address} on {floating.interface}: {error.strerror}") from error
         self._configured[floating.name] = AddedAddress(floating, index, now_ns + valid_s * NS_PER_S)
 
     def remove(self, floating: FloatingAddress) -> None:
@@ -396,7 +396,7 @@ class Addresses:
         except OSError as error:
             # It expired, another program removed it, or the interface is gone.
             if error.errno not in (errno.EADDRNOTAVAIL, errno.ENODEV):
-                raise KernelError(f"the kernel refuses to remove {address}: {error.strerror}") from error
+                raise KernelError(f"the kernel refused to remove {address}: {error.strerror}") from error
 
     def _read_link(self, interface: str) -> Link:
         """Return the interface's index and whether it is up. A missing or unreadable interface counts as down."""

@@ -57,7 +57,7 @@ def listen(port: int, host: str = "") -> Listener:
     try:
         return socket.create_server((host, port), family=family, dualstack_ipv6=is_dual_stack)
     except OSError as error:
-        fix = "another program uses it; set another port" if error.errno == errno.EADDRINUSE else "set another port"
+        fix = "another program is using it; set another port" if error.errno == errno.EADDRINUSE else "set another port"
         raise KernelError(f"cannot listen on TCP port {port} ({error.strerror}): {fix}") from error
 
 

@@ -163,7 +163,7 @@ def test_an_interface_is_asked_for_its_speeds() -> None:
     """The kernel knows the question: a cable between network namespaces answers it, and has no speeds to name."""
     with Links() as links:
         links.add_veth("one", "two")
-    with pytest.raises(LookupError, match="one lists no speeds"):
+    with pytest.raises(LookupError, match="one reports no link speeds"):
         calls.fastest_mbps("one")
     with pytest.raises(OSError, match="No such device"):
         calls.fastest_mbps("three")
