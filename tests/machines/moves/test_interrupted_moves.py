@@ -78,7 +78,7 @@ def test_the_next_run_finishes_or_undoes_a_move(stage):
         owner.asks("services add --from me@oldpi:notes --yes", 0)
         refuse_a_difference(stage, owner, docker)
 
-        kill_at(stage, f"{UP} --yes", "copying the last changes")
+        kill_at(stage, f"{UP} --yes", "copying the final changes")
         docker.run("cd /home/me/notes && docker compose up --no-start --force-recreate")
         kill_at(stage, f"{UP} --yes", "starting notes on the Pis")
         assert "! notes migrated" in owner.asks(f"{UP} --yes", 0)

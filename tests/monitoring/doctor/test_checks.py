@@ -130,7 +130,7 @@ CASES = [
     Case("power supply", UNKNOWN, "voltage: unknown", vitals(throttled=None), "pi2"),
     Case("heat", UNKNOWN, "temperature: unknown", vitals(temperature_c=None), "pi2"),
     Case(
-        *("old address", WARNING, "used by 192.168.1.40 at port 53"),
+        *("old address", WARNING, "192.168.1.40 at port 53 used it"),
         with_moved_dns(with_old_side(clients=("192.168.1.40 at port 53",))),
         command="picluster float 192.168.1.11",
     ),
@@ -139,7 +139,7 @@ CASES = [
         with_moved_dns(HEALTHY, OwnFile("dns", "dns/dnsmasq.conf", frozenset({"192.168.1.11"}))),
     ),
     Case("own address", WARNING, "it now has 192.168.1.77", spoiled("pi2", renumber), "pi2"),
-    Case("old Docker", BAD, "web runs under Docker too", with_old_side(running=("web",)), "pi1", "docker stop web"),
+    Case("old Docker", BAD, "web is also running under Docker", with_old_side(running=("web",)), "pi1", "docker stop web"),
     Case("old Docker", WARNING, "can still start web", with_old_side(startable=("web",)), "pi1", "network connect"),
     Case("old Docker", WARNING, "would start", with_old_side(lines=(("line 1 would start it", "Comment it out"),)), "pi1"),
     Case("DNS devices", Verdict.GOOD, "no device asked", nobody_asks()),
