@@ -41,8 +41,8 @@ def warn_of_services(_root: Table, sections: Mapping[str, Table], services: Sequ
     for service in services:
         section = sections[service.name]
         if service.container and any((port.number, port.protocol) == (SSH_PORT, "tcp") for port in service.ports):
-            text = "port 22 is that of the node's SSH server, which picluster needs"
-            section.warn("ports", text, 'Choose another, such as "2222:22"')
+            text = "port 22 is used by the node's SSH server, which picluster needs"
+            section.warn("ports", text, 'Choose another port, such as "2222:22"')
         for doubt in find_option_problems(service.container) if service.container else ():
             section.warn(*doubt)
         if problem := explain_unusable_address(inventory, service):
@@ -57,7 +57,7 @@ def _warn_of_useless_copies(section: Table, service: Service, services: Sequence
     copied = [volume.name for volume in service.mounted_volumes if volume.name in service.moving_volumes]
     if copied and (pinned := next((volume for volume in volumes_at_address if len(volume.nodes) == 1), None)):
         problem = f"{copied[0]} is copied, but {pinned.name} keeps {service.name} on {pinned.nodes[0]}"
-        section.warn("volumes", problem, f'Give [volumes.{pinned.name}] the same nodes, and keep = "10 s"')
+        section.warn("volumes", problem, f'Give [volumes.{pinned.name}] the same nodes and set keep = "10 s"')
 
 
 def _warn_of_order(section: Table, service: Service, earlier: Sequence[Service]) -> None:
@@ -68,7 +68,7 @@ def _warn_of_order(section: Table, service: Service, earlier: Sequence[Service])
     for other in earlier if service.container else ():
         if {service.run, other.run} != {RunMode.ONCE} or other.address != service.address:
             problem = f"{service.name} does not wait for {other.name}"
-            section.warn("after", problem, "Only services that run once, with the same address, start in order")
+            section.warn("after", problem, "Only services that run once and share an address start in order")
 
 
 def _resolve_services(
@@ -110,7 +110,7 @@ def _check_services(
     check_placement(sections, {service: candidates[service.address] if service.address else members for service in services})
     for service in services:
         if configuration.tie_breaker and service.run is RunMode.ONCE:
-            problem = 'two_node = "gateway" cannot prevent two copies: the gateway may answer both Pis'
+            problem = 'two_node = "gateway" cannot prevent two running instances: the gateway may answer both Pis'
             fix = 'Add a witness as the third voter ([nodes.NAME] with role = "witness") and delete two_node'
             sections[service.name].add("run", problem, fix)
 
@@ -183,7 +183,9 @@ def _read_address_timing(
     )
     if runs_once and lease_ms < SHORTEST_ONCE_LEASE_MS:
         problem = f"{lease_ms} ms is too short to stop a service that must not run twice"
-        section.add("lease_ms", problem, f"Write {SHORTEST_ONCE_LEASE_MS} or more, or delete it: default {ONCE_LEASE_MS}")
+        section.add(
+            "lease_ms", problem, f"Use {SHORTEST_ONCE_LEASE_MS} or more, or omit it for the default of {ONCE_LEASE_MS}"
+        )
     return derive_address_timing(timing, lease_ms) if lease_ms != timing.lease_ms else None
 
 
@@ -199,7 +201,7 @@ def _check_networks(sections: Mapping[str, Table], services: Sequence[Service]) 
             service.run is not RunMode.ONCE or (network_owner, service.address, RunMode.ONCE) not in containers
         ):
             problem = f"{quote_value(network_owner)} is not a container that moves with {service.name}"
-            sections[service.name].add("network", problem, "List one with the same address; both have to run once")
+            sections[service.name].add("network", problem, "Choose a container with the same address; both must run once")
 
 
 def _check_units(sections: Mapping[str, Table], services: Sequence[Service]) -> None:

@@ -153,7 +153,7 @@ def _report_lost_ports(
     if state.lost_s is not None and time.monotonic() >= state.lost_s + LOST_S:
         if time.monotonic() < state.lost_s + RESTORING_S:
             watch.ask(Updating(service.name, PORTS_S))
-        problem = f"its port {lost_port} leads nowhere, since Podman's firewall rules are gone"
+        problem = f"its port {lost_port} is unreachable because Podman's firewall rules are gone"
         watch.ask(CheckResult(service.name, problem, passed=False))
     return lost_port is not None
 

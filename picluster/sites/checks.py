@@ -27,11 +27,11 @@ def check_site_names(evidence: Evidence) -> Iterator[Finding]:
         if correct_names := [name for name, addresses in lookups.addresses.items() if set(addresses) == {right}]:
             yield good(f"{' and '.join(correct_names)} → {right}")
     if unresolved_names := [name for name, addresses in lookups.addresses.items() if not addresses]:
-        fix = OWN_DNS_ADVICE if lookups.own_dns else f"Enter in your router, or your DNS server: → {lookups.address}"
+        fix = OWN_DNS_ADVICE if lookups.own_dns else f"Add a DNS record in your router or DNS server: → {lookups.address}"
         yield warning(f"this machine cannot resolve {' and '.join(unresolved_names)}", fix)
     for name, addresses in lookups.addresses.items():
         if wrong_addresses := sorted({*addresses} - {*right_addresses}):
-            fix = f"Correct it in your router, or your DNS server: → {lookups.address}"
+            fix = f"Correct the record in your router or DNS server: → {lookups.address}"
             yield warning(f"{name} resolves to {' and '.join(wrong_addresses)}", fix)
 
 
@@ -41,7 +41,7 @@ def check_ports(examined_node: ExaminedNode, evidence: Evidence) -> Iterator[Fin
     node = inventory.node(examined_node.node) if inventory else None
     if not inventory or not node or not any(service.answers_at for service in list_planned_services(inventory, node)):
         if evidence.find_gathered(ResolvedSiteNames):
-            yield good("the reverse proxy does not run here")
+            yield good("the reverse proxy is not running here")
         return
     rivals = find_rivals(examined_node.facts.listeners, inventory)
     is_left_out = examined_node.facts.stamps.get(STAMP)

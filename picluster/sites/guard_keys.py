@@ -20,16 +20,18 @@ def read_path_and_guards(site: Site, section: Table) -> Site:
     """Return the site with its path split off its name, and with `users`, `allow` and `https_only` from its section."""
     name, path = split_site_key(site.name)
     if not is_site_path(path):
-        fix = f"Use one such as {quote_value(f'{name}/admin')}, of letters, digits and /._~@+-, or only the hostname"
-        section.findings.add(section.path, f"{quote_value(path)} is not a path of a site", fix)
+        fix = (
+            f"Use a path such as {quote_value(f'{name}/admin')} with only letters, digits and /._~@+-, or just the hostname"
+        )
+        section.findings.add(section.path, f"{quote_value(path)} is not a valid site path", fix)
     users = section.read_string("users", quote_value("family"))
     if users is not None and not LIST_NAME.fullmatch(users):
-        section.add("users", "this is not the name of a list of users", 'Write a name such as users = "family"')
+        section.add("users", "this is not a valid name for a user list", 'Use a name such as users = "family"')
     if site.listen is not None and (path or users):
-        section.add("listen", "plain TCP has neither paths nor a login", "Delete listen, or the path and users")
+        section.add("listen", "plain TCP does not support paths or logins", "Delete listen, or the path and users")
     https_only = section.read_flag("https_only", default=False)
     if https_only and (site.listen is not None or "." not in name):
-        section.add("https_only", "only a site with a dot in its name, and without listen, has HTTPS", "Delete the line")
+        section.add("https_only", "HTTPS requires a site with a dot in its name and no listen key", "Delete the line")
     users = None if users == EVERYONE else users
     return replace(site, name=name, path=path, users=users, allow=_read_allow(section), https_only=https_only)
 
@@ -46,7 +48,7 @@ def _read_allow(section: Table) -> tuple[str, ...] | None:
         try:
             networks.append(str(ipaddress.ip_network(entry.replace("%", "?"))))  # HAProxy knows no zones
         except ValueError:
-            fix = 'Write an address such as "192.168.1.20", or a network by its first address, "192.168.1.0/24"'
+            fix = 'Use an address such as "192.168.1.20", or a network such as "192.168.1.0/24"'
             section.add("allow", f"{quote_value(entry)} is neither an IP address nor a network", fix)
     return tuple(networks)
 
@@ -61,11 +63,11 @@ def check_guards(sites: Mapping[str, Site], sections: Mapping[str, Table], inven
         section = sections[site.key]
         if outer := sites.get(find_outer_key(site.key, keys_in_use)):
             if outer.users and "users" not in section and site.allow != ():
-                fix = f'Write users = "{outer.users}", or users = "{EVERYONE}"'
-                section.add("users", f"missing, and {outer.key} has a login", fix)
+                fix = f'Set users = "{outer.users}" or users = "{EVERYONE}"'
+                section.add("users", f"required because {outer.key} has a login", fix)
             if outer.allow is not None and "allow" not in section:
-                fix = f'Repeat its list, or write allow = ["{EVERYONE}"]'
-                section.add("allow", f"missing, and {outer.key} limits its visitors' addresses", fix)
+                fix = f'Repeat its list, or set allow = ["{EVERYONE}"]'
+                section.add("allow", f"required because {outer.key} restricts visitors by address", fix)
         if site.is_guarded:
             for problem, fix in _find_bypasses(site, sites, inventory):
                 section.warn("users" if site.users else "allow", problem, fix)
@@ -80,7 +82,7 @@ def _find_bypasses(site: Site, sites: Mapping[str, Site], inventory: Inventory) 
         if _is_port_open(service, site.port):
             fix = "Delete the port from ports in its Compose file" if service.app else "Use the program's own login as well"
             yield (
-                f"visitors bypass this access rule at port {site.port} of {service.name}, which is open to your network",
+                f"visitors can bypass this access rule at port {site.port} of {service.name}, which is open to your network",
                 fix,
             )
     for twin in sites.values():
@@ -89,7 +91,7 @@ def _find_bypasses(site: Site, sites: Mapping[str, Site], inventory: Inventory) 
             continue
         path = max(site.path, twin.path, key=len)
         if all(_find_serving_site(one.name, path, sites) is one for one in (site, twin)):
-            yield f"visitors bypass this access rule via {twin.key}, which uses the same port", "Restrict that site too"
+            yield f"visitors can bypass this access rule via {twin.key}, which uses the same port", "Restrict that site too"
 
 
 def _find_serving_site(name: str, path: str, sites: Mapping[str, Site]) -> Site | None:

@@ -62,7 +62,7 @@ def _add_sites(root: Table, inventory: Inventory) -> Inventory:
     if not sections:
         if "address" in sites_table:
             sites_table.add(
-                "address", "there is no site", f"Add a section [sites.{quote_value(EXAMPLE)}], or delete the line"
+                "address", "no sites are defined", f"Add a section [sites.{quote_value(EXAMPLE)}], or delete the line"
             )
         return inventory
     floating = _choose_door_address(sites_table, inventory)
@@ -156,7 +156,7 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
     listen = section.read_integer("listen", 1, HIGHEST_PORT, 5432) if "listen" in section else None
     visitor_address, https = (_read_http_flag(section, key) for key in ("visitor_address", "https"))
     if "service" in section and "to" in section:
-        section.add("to", "the site has a service already", "Delete `service` or `to`: a site takes only one")
+        section.add("to", "the site already has a service", "Delete `service` or `to`: a site can have only one")
     elif "to" in section:
         if "holder" in section:
             section.add("holder", "only a service has a holder", "Delete the line")
@@ -168,7 +168,9 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
         )
         if (host.startswith("127.") or host == "[::1]" or any(possible_door_addresses)) and port in (*HTTP_PORTS, listen):
             section.warn(
-                "to", "the reverse proxy may answer there itself, which would cause a loop", "Write the other machine"
+                "to",
+                "the reverse proxy may answer there itself, which would cause a loop",
+                "Use the other machine's address",
             )
         return Site(name, port, None, host, sticky, listen, visitor_address, https) if host else None
     elif service is None:
@@ -178,7 +180,7 @@ def _read_site(name: str, section: Table, inventory: Inventory) -> Site | None:
         names = [service.name for service in inventory.services]
         fix = suggest_option(service, names) if names else f"Add a section [services.{service}]"
         if parts := [f"{service}/{part.name.removeprefix(f'{service}-')}" for part in services_named(inventory, service)]:
-            section.add("service", "it is not clear which container has the port", f"Write one of {', '.join(parts)}")
+            section.add("service", "it is not clear which container serves the port", f"Use one of {', '.join(parts)}")
         else:
             section.add("service", f"{quote_value(service)} is not a service", fix)
     elif port := _read_port(section, target_service):
@@ -247,7 +249,9 @@ def _read_port(section: Table, service: Service) -> int:
         return number
     if len(ports) != 1:
         example = f"port = {ports[0] if ports else 8080}"
-        section.add("port", f"missing, and {service.name} has {len(ports) or 'no'} ports", f"Add a line such as {example}")
+        section.add(
+            "port", f"required because {service.name} has {len(ports) or 'no'} ports", f"Add a line such as {example}"
+        )
         return 0
     return ports[0]
 
@@ -270,10 +274,10 @@ def _parse_external_target(section: Table, to: str) -> tuple[str, int]:
     """Split a site's `to` into (IP address, port). Return ("", 0), with a mistake recorded, if it is invalid."""
     host, _, port = to.rpartition(":")
     if not _is_ip_literal(host) or not re.fullmatch(r"[1-9]\d{0,4}", port, re.ASCII) or int(port) > HIGHEST_PORT:
-        section.add("to", f"{quote_value(to)} is not an IP address with a port", 'Write to = "192.168.1.20:5000"')
+        section.add("to", f"{quote_value(to)} is not an IP address with a port", 'For example: to = "192.168.1.20:5000"')
         return "", 0
     if "port" in section:
-        section.add("port", "to has the port already", "Delete the line")
+        section.add("port", "`to` already includes the port", "Delete the line")
     return host, int(port)
 
 
@@ -314,7 +318,9 @@ def _choose_door_address(sites_table: Table, inventory: Inventory) -> FloatingAd
     if "address" not in sites_table:
         choices = " or ".join(f"address = {quote_value(floating.name)}" for floating in eligible)
         problem = (
-            "missing, and several addresses are possible" if eligible else "the sites need a floating address of their own"
+            "required because several addresses are possible"
+            if eligible
+            else "the sites need a floating address of their own"
         )
         fix = f"Add a section [sites] with {choices}" if eligible else "Add a section [addresses.web]"
         sites_table.add("address", problem, fix)
@@ -357,7 +363,7 @@ def _check_ports(
             if shared_nodes:
                 problem = f"the reverse proxy and {service.name} both need port {port} on {shared_nodes[0]}"
                 table = table_by_door_port[port]
-                fix = f"Choose another port for {service.name}, or candidates that the two do not share"
+                fix = f"Choose another port for {service.name}, or run the two on different candidate nodes"
                 if table is sites_table:
                     sites_table.findings.add(sites_table.path, problem, fix)
                 else:

@@ -67,8 +67,8 @@ def describe_rivals(rivals: Iterable[ListenerFact]) -> str:
 def advise_on_rivals(rivals: Iterable[ListenerFact]) -> str:
     """Return advice on how to stop the programs or Docker containers that occupy the front door's ports."""
     names = " ".join(sorted({rival.container for rival in rivals if rival.container}))
-    action = f"run docker update --restart=no {names} && docker stop {names} there" if names else "switch that program off"
-    return f"When nothing needs it any more, {action}. Then run picluster up"
+    action = f"run docker update --restart=no {names} && docker stop {names} there" if names else "stop that program"
+    return f"Once you no longer need it, {action}. Then run picluster up"
 
 
 def list_resources(context: NodeContext) -> Iterator[Resource]:
@@ -86,7 +86,7 @@ def runs_front_door(context: NodeContext) -> bool:
 def list_notes(context: NodeContext) -> Iterator[str]:
     """Yield a note for the plan if the front door already leaves this node out, and its ports are still taken."""
     if context.facts.stamps.get(STAMP) and (rivals := _find_node_rivals(context)):
-        yield f"the reverse proxy skips it, since {describe_rivals(rivals)}"
+        yield f"the reverse proxy skips it because {describe_rivals(rivals)}"
 
 
 def keep_door_stopped(context: NodeContext, handlers: Iterable[Resource]) -> Iterator[Resource]:
@@ -129,10 +129,12 @@ class TakenPorts:
             return
         stamp = (steps.Stamp(STAMP, self.conflict),)
         if self.conflict:
-            meaning = f"{self.conflict}. It keeps serving; while it does, the reverse proxy and its address skip this Pi"
-            yield Change(PART, "front door", "its ports are taken", stamp, meaning=meaning)
+            meaning = (
+                f"{self.conflict}. It keeps running, and until it stops, the reverse proxy and its address skip this Pi"
+            )
+            yield Change(PART, "reverse proxy", "its ports are taken", stamp, meaning=meaning)
         else:
-            yield Change(PART, "front door", "its ports are free now", stamp, meaning="the reverse proxy answers here too")
+            yield Change(PART, "reverse proxy", "its ports are free now", stamp, meaning="the reverse proxy runs here too")
 
 
 @frozen_dataclass
@@ -147,7 +149,7 @@ class ConfirmedGuards:
         drop_in = facts.files.get(DROP_IN)
         if GUARDS_CONFIRMED.encode() not in ((drop_in and drop_in.content) or b""):
             step = steps.Run("install", "-D", "--mode=644", "/dev/null", GUARDS_CONFIRMED)
-            yield Change(PART, "front door", "may start with these access rules", (step,))
+            yield Change(PART, "reverse proxy", "may start with these access rules", (step,))
 
 
 @frozen_dataclass

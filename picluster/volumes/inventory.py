@@ -40,18 +40,18 @@ def read_volumes(sections: Mapping[str, Table], members: Sequence[str]) -> dict[
         size_mb = _read_size(section) if copy_s or mirrored else 0
         for key in ("size", "size_mb"):
             if key in section and not size_mb:
-                section.warn(key, "it is ignored, since only copied volumes have a size", 'Add keep = "10 s", or delete it')
+                section.warn(key, "it is ignored because only copied volumes have a size", 'Add keep = "10 s", or delete it')
         grows = copy_s > 0 and "size" not in section and "size_mb" not in section
         path = _read_path(name, section)
         volume = Volume(name, path, nodes, copy_s, size_mb, mirrored, disks, section.read_string("was", '"old-name"'), grows)
         if volume.was and volume.was in sections:
-            section.add("was", f"{quote_value(volume.was)} is still a volume", "Delete this key, or that volume")
+            section.add("was", f"{quote_value(volume.was)} is still a volume", "Delete either this key or that volume")
         if mirrored:
             _check_mirrored(section, volume, volumes)
         for other in volumes.values():
             if other.path == volume.path and set(other.nodes) & set(volume.nodes):
                 section.add(
-                    "path", f"{quote_value(volume.path)} is already the path of {other.name}", "Write another directory"
+                    "path", f"{quote_value(volume.path)} is already the path of {other.name}", "Choose another directory"
                 )
         volumes[name] = volume
     return volumes
@@ -72,7 +72,7 @@ def _read_path(name: str, section: Table) -> str:
         section.add(
             "path",
             f"{quote_value(path)} is not an absolute directory path",
-            f'Use one such as "{DEFAULT_PARENT}/{name}"',
+            f'Use a path such as "{DEFAULT_PARENT}/{name}"',
         )
     return path.rstrip("/")
 
@@ -84,8 +84,8 @@ def _read_keep(section: Table) -> tuple[int, bool]:
     match = DURATION.fullmatch(text)
     seconds = int(match[1]) * SECONDS[match[2]] if match else 0
     if text not in (HERE, EVERY_WRITE) and not SHORTEST_S <= seconds <= LONGEST_S:
-        fix = f'Write how much may be lost, such as "10 s" (from {SHORTEST_S} s to 24 h); "{EVERY_WRITE}"; or "{HERE}"'
-        section.add("keep", f"{quote_value(text)} is not a valid time", fix)
+        fix = f'Set how much data may be lost, such as "10 s" (from {SHORTEST_S} s to 24 h); "{EVERY_WRITE}"; or "{HERE}"'
+        section.add("keep", f"{quote_value(text)} is not a valid duration", fix)
     return seconds, text == EVERY_WRITE
 
 
@@ -101,7 +101,7 @@ def _read_size(section: Table) -> int:
     if SMALLEST_MB <= size_mb <= LARGEST_MB:
         return size_mb
     section.add(
-        "size", f"{quote_value(text)} is not a volume size", f'Use one such as "20 GB", from {SMALLEST_MB} MB to 16 TB'
+        "size", f"{quote_value(text)} is not a volume size", f'Use a size such as "20 GB", from {SMALLEST_MB} MB to 16 TB'
     )
     return DEFAULT_MB
 
@@ -118,7 +118,7 @@ def _read_disks(section: Table, nodes: Sequence[str], *, copied: bool) -> tuple[
             section.add("disks", f"{quote_value(node)} is not a node of this volume", suggest_option(node, nodes))
         elif not SERIAL.fullmatch(serial):
             problem = f"{quote_value(serial)} is not a disk's serial number"
-            section.add("disks", problem, "Write it as lsblk shows it: picluster run -- lsblk -do SIZE,MODEL,SERIAL")
+            section.add("disks", problem, "Use the serial number from lsblk: picluster run -- lsblk -do SIZE,MODEL,SERIAL")
     if serial_by_node and not copied and len(nodes) > 1:
         problem = "without copies, a volume on a disk can have only one node"
         section.add("disks", problem, 'List one node, or add keep = "10 s"')
@@ -131,11 +131,11 @@ def _check_mirrored(section: Table, volume: Volume, others: Mapping[str, Volume]
     `others` has the other volumes, by name. Only the mirrors among them can collide.
     """
     if volume.nodes and len(volume.nodes) != 2:
-        problem = f"{quote_value(EVERY_WRITE)} needs two nodes, and this volume has {len(volume.nodes)}"
-        section.add("nodes", problem, 'List two nodes, or set how much may be lost, such as keep = "10 s"')
+        problem = f"{quote_value(EVERY_WRITE)} needs two nodes, but this volume has {len(volume.nodes)}"
+        section.add("nodes", problem, 'List two nodes, or set how much data may be lost, such as keep = "10 s"')
     for other in others.values():
         if other.mirrored and derive_mirror_number(other.name) == derive_mirror_number(volume.name):
-            section.add("keep", f"DRBD would have the same device for {volume.name} and {other.name}", "Rename one of them")
+            section.add("keep", f"DRBD would use the same device for {volume.name} and {other.name}", "Rename one of them")
 
 
 def _read_nodes(section: Table, members: Sequence[str]) -> tuple[str, ...]:

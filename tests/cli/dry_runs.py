@@ -48,7 +48,7 @@ ON_RUNNING_PIS = [
     ("system-update", "--yes", "pi3"),
 ]
 AFTER_AN_EDIT = [("up", "--yes", "album"), ("up", "album --yes", "album"), ("upgrade", "--yes", "pi3")]
-AFTER_A_LOSS = [("services accept", "album --yes", "It lacks all later changes"), ("recover", "--yes", "album")]
+AFTER_A_LOSS = [("services accept", "album --yes", "It is missing all later changes"), ("recover", "--yes", "album")]
 RUNNING = [*AT_THE_DESK, *WITH_A_CARD, *ON_NEW_PIS, *ON_RUNNING_PIS, *AFTER_AN_EDIT, *AFTER_A_LOSS]
 NOT_COMPARED = {".cache", "known_hosts", "known_hosts.old"}
 

@@ -88,7 +88,12 @@ check = { dns = "router.lan", every_s = 2 }
         ("[services.x]\nunit = 'x'\naddress = 'dns'\nfiles = { 'a' = 'b' }\n", "services.x.files", 13, "such as"),
         ("[services.x]\nunit = 'x'\naddress = 'dns'\ndevices = ['/tmp/x']\n", "services.x.devices", 13, "/dev"),
         ("[services.x]\nunit = 'x'\naddress = 'dns'\ncheck = { }\n", "services.x.check", 13, "one of"),
-        ("[services.x]\nunit = 'x'\naddress = 'dns'\ncheck = { http = 'x:y' }\n", "services.x.check.http", 13, "Write http"),
+        (
+            "[services.x]\nunit = 'x'\naddress = 'dns'\ncheck = { http = 'x:y' }\n",
+            "services.x.check.http",
+            13,
+            "For example: http",
+        ),
     ],
 )
 def test_a_mistake_has_its_line_and_its_mend(text, key, line, helps):

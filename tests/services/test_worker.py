@@ -59,7 +59,7 @@ def test_a_published_port_that_leads_nowhere_is_reported_and_restarts_nothing(mo
     watch.wait = lambda _time_s: len(heard) > 3 and watch.end()
     service = replace(DNS, container=Container("dns"), ports=(Port(53, 53),))
     check_services([service], lambda _check: "", watch, leads_nowhere=lambda _port: True)
-    assert "port 53 leads nowhere" in heard[0]
+    assert "port 53 is unreachable" in heard[0]
     assert "restart" not in heard
 
 

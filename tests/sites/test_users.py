@@ -26,13 +26,16 @@ LOGIN = 'users = "family"\n'
     {
         "a path drops the login": (f'{LOGIN}[sites."a.home/x"]\n{TO}', "a.home has a login"),
         "a path drops the addresses": (f'allow = ["::1"]\n[sites."a.home/x"]\n{TO}', "a.home limits"),
-        "a login for TCP": (f"{LOGIN}listen = 5432", "neither paths nor a login"),
-        **{f"users {name}": (f'users = "{name}"', "not the name of a list") for name in ("", "../x", "a b", "me:word")},
+        "a login for TCP": (f"{LOGIN}listen = 5432", "does not support paths or logins"),
+        **{
+            f"users {name}": (f'users = "{name}"', "not a valid name for a user list")
+            for name in ("", "../x", "a b", "me:word")
+        },
         **{
             f"allow {entry}": (f'allow = ["{entry}"]', "nor a network") for entry in ("", "nas", "10.0.0.1/8", "fe80::1%a b")
         },
         **{
-            path: (f'[sites."a.home{path}"]\n{TO}', "not a path")
+            path: (f'[sites."a.home{path}"]\n{TO}', "not a valid site path")
             for path in ("/", "/a b", "//a", "/a/..", "/%61", "/a$b", "/*")
         },
     },
@@ -111,7 +114,7 @@ def test_a_new_password_changes_one_user(path):
     assert messages == ["! cleo has no password for a.home yet. Run: picluster services password cleo@a.home"]
     assert [secret for secret in file.parent.rglob("*") if secret.stat().st_mode & 0o077] == []
     file.chmod(0o644)
-    with pytest.raises(PiclusterError, match="others may read"):
+    with pytest.raises(PiclusterError, match="readable by other users"):
         prepare_userlists(path, read_inventory(path), print)
 
 
@@ -137,5 +140,5 @@ def test_each_user_whom_traefik_lets_in_has_the_way_in_that_the_plan_names(path,
     file.write_bytes(b"word\r\n")
     assert bcrypt.checkpw(b"word", install_hash())
     file.write_text("\n")
-    with pytest.raises(PiclusterError, match="needs one line"):
+    with pytest.raises(PiclusterError, match="must contain one line"):
         install_hash()

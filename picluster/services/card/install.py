@@ -40,7 +40,7 @@ class DamagedCard:
     def plan_changes(self, facts: Facts) -> Iterator[Change]:
         if paths := sorted(facts.damaged - {f"{IMAGES}/{service}" for service in self.without_image}):
             services = tuple(path.rpartition("/")[2] for path in paths if path.startswith(f"{IMAGES}/"))
-            reason = f"has lost or corrupted {join_with_and(paths[:3])}{' and more' * (len(paths) > 3)}"
+            reason = f"has missing or corrupt files: {join_with_and(paths[:3])}{' and more' * (len(paths) > 3)}"
             meaning = "the card may be failing; see picluster docs card-problems"
             yield Change(self.part, "card", reason, (steps.DiscardDamage(services),), meaning=meaning)
 

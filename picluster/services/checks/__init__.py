@@ -6,7 +6,7 @@ from picluster.services.checks import layers, name_servers, running, shared_fold
 
 PART = Checks(
     (
-        Check("running", "services", "clients of the address need its service", running.check_services_run),
+        Check("running", "services", "clients depend on the service behind each address", running.check_services_run),
         Check(
             "second node",
             "services",
@@ -18,13 +18,13 @@ PART = Checks(
         Check(
             "container files",
             "services",
-            "what a container writes outside its mounts takes room in its volume, and is copied to other Pis",
+            "what a container writes outside its mounts takes up space in its volume and is copied to other Pis",
             for_each_node(layers.check_layers),
         ),
         Check(
             "kernel modules",
             "services",
-            "the data of a service cannot move to a node without them",
+            "a service's data cannot move to a node without them",
             running.check_kernel_modules,
         ),
         Check(
@@ -33,21 +33,21 @@ PART = Checks(
         Check(
             "DNS by IPv6",
             "services",
-            "devices that know another DNS server may use it, and bypass your names and filters",
+            "devices that know another DNS server may use it and bypass your names and filters",
             name_servers.check_ipv6_dns_servers,
         ),
         Check(
             "DNS of the nodes",
             "services",
-            "while your own DNS server is down, a node without a second one cannot install packages or set its clock",
+            "while your own DNS server is down, a node without a fallback cannot install packages or set its clock",
             name_servers.check_fallback_dns,
         ),
         Check(
             "shared databases",
             "services",
-            "SQLite needs locks and shared memory that do not work between machines: it hangs or loses data",
+            "SQLite needs locks and shared memory that do not work across machines, so it hangs or loses data",
             shared_folders.check_shared_databases,
         ),
-        Check("maintenance", "services", "during maintenance no service is started or moved", running.check_maintenance),
+        Check("maintenance", "services", "services are not started or moved during maintenance", running.check_maintenance),
     )
 )

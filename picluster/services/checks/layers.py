@@ -47,9 +47,9 @@ def _judge_layer(inventory: Inventory, service: Service, usage: Sequence[Directo
     else:
         return
     directory = make_printable(directory)
-    fix = "If that is data, mount a directory for it"
+    fix = "If you need this data, mount a directory for it"
     if directory != "/" and (app := apps_of(inventory).get(service.app)):
         pattern = "".join("?" if character in "*[" else character for character in directory)
         line = f"disposable = [{', '.join(map(format_toml_value, (*app.disposable, pattern)))}]"
-        fix = f"If that is data, mount it. If it may be deleted at each start, write in [apps.{app.name}]: {line}"
+        fix = f"If you need this data, mount it. If it can be deleted at each start, set in [apps.{app.name}]: {line}"
     yield warning(f"{observation}, most of it in {directory}", fix)

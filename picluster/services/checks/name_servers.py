@@ -36,10 +36,10 @@ def check_dns_clients(evidence: Evidence) -> Iterator[Finding]:
         return
     devices = {mac for device_list in device_lists for mac in MAC.findall(device_list) if not evidence.find_node_by_mac(mac)}
     if devices:
-        yield good(f"{dns_addresses[0]} answers {len(devices)} device{'s' if len(devices) > 1 else ''}")
+        yield good(f"{dns_addresses[0]} serves {len(devices)} device{'s' if len(devices) > 1 else ''}")
     else:
-        fix = "In your router, set it as the only DNS server that DHCP gives out; devices use it after they reconnect"
-        yield hint(f"no device asked {dns_addresses[0]} within a day", fix)
+        fix = "In your router, set it as the only DNS server that DHCP hands out; devices use it after they reconnect"
+        yield hint(f"no device has queried {dns_addresses[0]} in the last day", fix)
 
 
 def check_ipv6_dns_servers(evidence: Evidence) -> Iterator[Finding]:
@@ -59,14 +59,14 @@ def check_ipv6_dns_servers(evidence: Evidence) -> Iterator[Finding]:
             "your router announces itself" if _is_on_local_network(server, evidence) else "a router or a setting lists"
         )
         problem = (
-            f"{announcer} as a DNS server by IPv6 ({server}, seen by {' and '.join(nodes)}); "
-            f"devices ask it instead of {dns_addresses[0]}"
+            f"{announcer} as an IPv6 DNS server ({server}, seen by {' and '.join(nodes)}); "
+            f"devices query it instead of {dns_addresses[0]}"
         )
         yield warning(problem, IPV6_DNS_FIX)
     if not nodes_by_server and any(
         examined.signs.dns_by_ipv6 is not None or examined.signs.resolver for examined in evidence.patients
     ):
-        yield good("the nodes got no other DNS server by IPv6")
+        yield good("no other IPv6 DNS server was announced to the nodes")
 
 
 def check_fallback_dns(evidence: Evidence) -> Iterator[Finding]:
@@ -82,10 +82,10 @@ def check_fallback_dns(evidence: Evidence) -> Iterator[Finding]:
     for node in dependent_nodes:
         fix = "Give it a second DNS server, such as 9.9.9.9 (picluster docs doctor)"
         yield warning(
-            f"it asks only {' and '.join(servers_by_node[node])}, which the cluster itself serves", fix, about=node
+            f"it only queries {' and '.join(servers_by_node[node])}, which the cluster itself serves", fix, about=node
         )
     if not dependent_nodes:
-        yield good("every node can also ask a DNS server outside the cluster")
+        yield good("every node can also query a DNS server outside the cluster")
 
 
 def _list_dns_addresses(evidence: Evidence) -> tuple[str, ...]:

@@ -86,12 +86,12 @@ def check_successors(evidence: Evidence) -> Iterator[Finding]:
     }
     absences = list_conditions_of_kind(snapshot, ConditionKind.NODE_SILENT, ConditionKind.NODE_LEFT)
     absent = join_with_and(absence.subject for absence in absences)
-    usual_cure = f"First get {absent} running again" if absent else "Fix that, or let another Pi run it"
+    usual_cure = f"First get {absent} running again" if absent else "Fix the cause, or let another Pi run it"
     for service in snapshot.services:
         name = service.app_name
         takeover = predict_service_succession(snapshot, service)
         if takeover.hindrance:
-            text = f"{name} would run nowhere if {service.runs_on[0]} failed: {takeover.hindrance}"
+            text = f"{name} would be down if {service.runs_on[0]} failed: {takeover.hindrance}"
             findings[name] = warning(text, cures.get(name) or usual_cure)
         elif takeover.verdict:
             text = f"{name}: {describe_takeover(takeover)}"
@@ -117,6 +117,6 @@ def check_kernel_modules(evidence: Evidence) -> Iterator[Finding]:
         modules = list_needed_modules(evidence.inventory, nodes[examined.node])
         if missing_modules := [name for name in modules if name in examined.facts.missing_modules]:
             text = f"the kernel of {examined.node} has no module {' and no '.join(missing_modules)}"
-            yield bad(text, "Use a kernel that has it, as Raspberry Pi OS does, or choose other nodes for the volume")
+            yield bad(text, "Use a kernel that includes it, such as Raspberry Pi OS's, or choose other nodes for the volume")
         elif modules:
             yield good(f"{examined.node} has {', '.join(modules)}")

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from picluster.monitoring.doctor.evidence import Evidence, list_shared_folders
 from picluster.monitoring.doctor.findings import Finding, good, warning
 
-FIX = "Move it to a volume of the service that uses it ([volumes.NAME] in the inventory), on the disk of its own Pi"
+FIX = "Move it to a volume ([volumes.NAME] in the inventory) on the local disk of the Pi that runs the service"
 
 
 def check_shared_databases(evidence: Evidence) -> Iterator[Finding]:

@@ -41,7 +41,7 @@ def check_card_wear(evidence: Evidence) -> Iterator[Finding]:
             if (busiest_apps := _describe_busiest_apps(evidence, examined.node))
             else ""
         )
-        yield warning(text, "Give its volumes a longer keep, or an SSD") if is_heavy(mb_a_day) else good(text)
+        yield warning(text, "Increase keep for its volumes, or move them to an SSD") if is_heavy(mb_a_day) else good(text)
 
 
 def _find_card_writes(evidence: Evidence, examined: ExaminedNode) -> float | None:

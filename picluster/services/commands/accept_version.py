@@ -86,7 +86,7 @@ def run(options: AcceptOptions) -> int:
         if not nodes:
             return _accept_older_copy(cluster, group.services, options.service, dry_run=options.dry_run, yes=options.yes)
         question = f"Let the version of {name} on {join_with_and(node.name for node in nodes)} start without a trial?"
-        question += " A later version wrote that data." * any(report.find_reason(Code.OUTDATED) for report in reports)
+        question += " A later version wrote its current data." * any(report.find_reason(Code.OUTDATED) for report in reports)
         if options.dry_run or not confirm(f"{question} It may change the data permanently.", yes=options.yes):
             show_message("nothing was done")
             return 0
@@ -112,7 +112,7 @@ def _accept_without_docker(path: Path, cluster: Cluster, absence: AppMark, optio
     if absence.place is AppPlace.AWAITED:
         data_warning = "The Pis have only what an earlier attempt or a restore copied, so it may start empty"
     else:
-        data_warning = "The Pis have its data from before the export, without any later change"
+        data_warning = "The Pis have its data from before the export, without any later changes"
     show_message(f"{app} {describe_absence(absence)}. {data_warning}.")
     show_message("Make sure that Docker never starts it again, or it would run twice.")
     if options.dry_run or not confirm(f"Start {app} on the Pis, without Docker's data?", yes=options.yes):
@@ -134,17 +134,17 @@ def _accept_older_copy(cluster: Cluster, services: Sequence[Service], name: str,
     copy = find_acceptable_copy(cluster.fetch_snapshot(), services)
     if copy is None:
         raise PiclusterError(
-            f"there is nothing to accept, since neither a version mismatch nor an outdated copy of its data blocks {name}. "
+            f"nothing to accept: {name} is not blocked by a version mismatch or an outdated copy of its data. "
             "See picluster services"
         )
-    show_message(f"{name}: {copy}. It lacks all later changes.")
+    show_message(f"{name}: {copy}. It is missing all later changes.")
     if copy.newest_on:
         show_message(f"When {copy.newest_on} returns, its data is set aside for a week: picluster services kept {name}")
     if dry_run or not confirm(f"Start {name} with the copy on {copy.node}?", yes=yes):
         show_message("nothing was done")
         return 0
     if find_acceptable_copy(cluster.fetch_snapshot(), services) is None:
-        raise PiclusterError(f"the state of {name} has changed meanwhile, so nothing was done. See picluster services")
+        raise PiclusterError(f"the state of {name} changed in the meantime, so nothing was done. See picluster services")
     try:
         control_services(cluster, "stop", names)  # or its address would leave a node that cannot run it
         accept_older_copy(cluster, services, copy.node)

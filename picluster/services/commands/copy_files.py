@@ -35,8 +35,8 @@ from picluster.services.files.system.unpacking import unpack_tree
 CONTAINER_PATH = re.compile(r"(\w[\w.-]+(?:/[\w.-]+)?):(.*)", re.DOTALL)
 """The form APP:PATH. A name needs two characters, since one letter before the colon is a drive of Windows."""
 STREAM = "-"
-WAS_KILLED = "it was killed, probably with its container. See picluster events"
-EXAMPLES = "Write picluster cp ./theme gitea:/data, or picluster cp gitea/db:/backup.sql ."
+WAS_KILLED = "it was killed, probably along with its container. See picluster events"
+EXAMPLES = "For example: picluster cp ./theme gitea:/data, or picluster cp gitea/db:/backup.sql ."
 
 
 class CopyFilesOptions(InventoryOption, DryRunOption):
@@ -46,7 +46,7 @@ class CopyFilesOptions(InventoryOption, DryRunOption):
     destination: str = word(
         "DESTINATION", help="where to put the copy: APP:PATH, or a local path; - writes a tar file to standard output"
     )
-    archive: bool = flag("-a", "--archive", help="keep the owners that the files have at the source")
+    archive: bool = flag("-a", "--archive", help="preserve file ownership")
     follow_link: bool = flag("-L", "--follow-link", help="if SOURCE is a link, copy what it points to")
 
 
@@ -59,7 +59,7 @@ def run(options: CopyFilesOptions) -> int:
     with open_session(path, inventory, QuietWatcher(inventory.nodes)) as session:
         nodes = find_running_nodes(session, service)
         if len(nodes) > 1 and options.source == STREAM:
-            raise PiclusterError(f"{name} runs on several Pis, and the input can be read only once. Copy a folder")
+            raise PiclusterError(f"{name} runs on several Pis, and the input can be read only once. Copy a folder instead")
         try:
             if order.is_upload:
                 for node in nodes:
@@ -81,10 +81,10 @@ def parse_copy_order(options: CopyFilesOptions) -> tuple[str, CopyOrder]:
     remote = source or destination
     if source and destination:
         raise PiclusterError(
-            "both paths are in a container. Copy in two steps, or write ./ before a local name with a colon"
+            "both paths are in a container. Copy in two steps, or put ./ before a local path that contains a colon"
         )
     if remote is None or not all((remote[2], options.source, options.destination)):
-        raise PiclusterError(f"one path has to be APP:PATH, and the other one on this computer. {EXAMPLES}")
+        raise PiclusterError(f"one path must be APP:PATH and the other must be local. {EXAMPLES}")
     return remote[1], CopyOrder(
         container="",
         path=remote[2],
@@ -109,7 +109,7 @@ def _upload(session: Session, node: Node, order: CopyOrder, options: CopyFilesOp
     summary = _send_copy_request(session, node, UploadFiles(order, CopyProgress(tree.size_bytes).count_pieces(pieces)))
     show_lines(f"✓ copied {amount} to {summary.place} of {order.container} on {node.name}")
     if summary.is_temporary:
-        show_lines(f"! {summary.place} is in no volume, so the copy is gone when the container restarts or moves")
+        show_lines(f"! {summary.place} is not in a volume, so the copy will be lost when the container restarts or moves")
 
 
 def _download(session: Session, node: Node, order: CopyOrder, options: CopyFilesOptions) -> None:
@@ -164,9 +164,9 @@ def _send_copy_request(
     if outcome.value and summaries:
         return summaries[-1]
     if any("No module named 'picluster" in line for line in error_lines):
-        raise PiclusterError(f"{node.name} has an earlier release, which cannot copy files. Run picluster upgrade")
+        raise PiclusterError(f"{node.name} runs an older release that cannot copy files. Run picluster upgrade")
     reason = describe_error(outcome.failure) if outcome.failure else "".join(error_lines[-1:]) or WAS_KILLED
-    raise PiclusterError(f"the copy has failed on {node.name}: {reason}")
+    raise PiclusterError(f"the copy failed on {node.name}: {reason}")
 
 
 COMMAND = Command(CopyFilesOptions, run, only_looks=True)

@@ -79,8 +79,8 @@ def swap_data(
             volume.is_copied and len(volume.nodes) > 1
         )
         show_lines(
-            f"✓ {name} has its data on {node}{copies_hint}",
-            f"  Its previous data is in {volume.path}/{replaced_folder}, until you delete it: picluster services kept",
+            f"✓ the data of {name} is now on {node}{copies_hint}",
+            f"  Its previous data is kept in {volume.path}/{replaced_folder} until you delete it: picluster services kept",
         )
     finally:
         views = control_services(cluster, "start", running_names)

@@ -38,7 +38,7 @@ class EditOptions(InventoryOption):
         "SERVICE", completes=Completion.SERVICES, help="the service whose volume has the file, such as home-assistant"
     )
     file: str = word(
-        "PATH", help="the file: a path relative to the service's first volume, or the path that the service sees"
+        "PATH", help="the file: a path relative to the service's first volume, or the path as the service sees it"
     )
     print: bool = flag("--print", exclusive="action", help="write the file to standard output instead of editing it")
     source: Path | None = option(
@@ -46,7 +46,7 @@ class EditOptions(InventoryOption):
         exclusive="action",
         parse=Path,
         metavar="FILE",
-        help="take the new content from this local file (default: open an editor)",
+        help="read the new content from this local file (default: open an editor)",
     )
     restart: bool = flag("--restart", help="restart the service if the file has changed")
     node: str = option(
@@ -81,7 +81,7 @@ def run(options: EditOptions) -> int:
             return 0
         show_lines(f"✓ {file.volume.path}/{file.path} is saved on {files.node}")
         if not files.stopped and get_service_view(cluster.fetch_snapshot(), name).stopped:
-            show_message(f"{name} is stopped, as before. To start it: picluster services start {name}")
+            show_message(f"{name} is still stopped. To start it: picluster services start {name}")
         elif files.stopped or options.restart:
             view = change_service_state(cluster, "start" if files.stopped else "restart", name)
             show_lines(f"{'✓' if view.runs_on else '✗'} {name} {describe_place(view)}")
@@ -106,7 +106,7 @@ def read_source_file(source: Path | None) -> bytes | None:
 def check_size_limit(content: bytes) -> bytes:
     """Return the content unchanged, or raise PiclusterError if it is too large for `picluster edit`."""
     if len(content) > MOST_BYTES:
-        raise PiclusterError(f"the new content has more than {MOST_BYTES // 1024} KiB, which is the limit")
+        raise PiclusterError(f"the new content exceeds the limit of {MOST_BYTES // 1024} KiB")
     return content
 
 
@@ -115,7 +115,7 @@ def print_volume_file(files: VolumeFiles, file: VolumeFile) -> bool:
     missing."""
     content = files.read(file)
     if content is None:
-        raise PiclusterError(f"there is no {file.volume.path}/{file.path} on {files.node}")
+        raise PiclusterError(f"{file.volume.path}/{file.path} does not exist on {files.node}")
     sys.stdout.buffer.write(content)
     sys.stdout.flush()
     return False

@@ -46,7 +46,7 @@ def run(options: ExecOptions) -> int:
     """Run `picluster exec`: replace this process by the command, on this node or over SSH on the node with the container."""
     path, inventory = open_inventory(NODE_INVENTORY if is_on_node(options.inventory) else options.inventory)
     if without_value := [pair for pair in options.env if "=" not in pair]:
-        raise PiclusterError(f"-e {without_value[0]} has no value. Write -e {without_value[0]}=VALUE")
+        raise PiclusterError(f"-e {without_value[0]} has no value. Use -e {without_value[0]}=VALUE")
     service = choose_container(inventory, options.service, path)
     at_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not options.no_tty
     # The program of release 0.6.0 would look for containers in the runtime folder of root's login.
@@ -76,7 +76,7 @@ def _require_local_container(service: Service) -> None:
     """Raise PiclusterError unless the service's container is running or starting on this node."""
     if capture(["systemctl", "is-active", service.unit], None).output.strip() not in ("active", "activating"):
         raise PiclusterError(
-            f"{service.name} does not run on this node. Run this on the computer with the inventory, or on the node that "
+            f"{service.name} is not running on this node. Run this on the computer with the inventory, or on the node that "
             "picluster services shows. Instead of a cron job, use a timer; see picluster docs timers"
         )
 

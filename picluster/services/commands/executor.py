@@ -19,7 +19,7 @@ def run(_options: Options) -> int:
     try:
         run_executor()
     except OSError as error:
-        raise PiclusterError(f"the executor cannot start: {error}. It needs root and a system with systemd") from error
+        raise PiclusterError(f"the executor cannot start: {error}. It requires root and systemd") from error
     return 0
 
 

@@ -44,14 +44,14 @@ from picluster.volumes.rules.admission import Program, Source, Stamp, Verdict, a
 ANSWER_S = 600.0
 KIND_DESCRIPTIONS = {
     "before-update": "from before an update",
-    "failed-update": "what a failed update wrote",
+    "failed-update": "written by a failed update",
     "rolled-back": "from before a rollback",
-    "not-copied": "what the other Pis never got",
+    "not-copied": "never copied to the other Pis",
     "before-edit": "from before an edit",
     "in-the-way": "data displaced by an edit",
-    "replaced": "what other data has replaced",
-    "removed": "of a volume that was removed",
-    "outside-volumes": "what a container had outside its mounts",
+    "replaced": "replaced by other data",
+    "removed": "from a removed volume",
+    "outside-volumes": "from outside a container's mounts",
     "before-restore": "from before a restore",
 }
 LATER_VERSION_KINDS = ("failed-update", "rolled-back")
@@ -72,10 +72,10 @@ class KeptOptions(OptionalServiceArgument, YesOption, DryRunOption, JsonOption):
         "--into",
         metavar="VOLUME",
         help="make --restore put the data into this volume (default: the volume that it came from). "
-        "For what a container had outside its mounts, a path such as /data restores only that directory",
+        "For container files from outside the mounts, a path such as /data restores only that directory",
     )
     any_version: bool = flag(
-        "--any-version", help="let --restore restore data even if a later version of the service has written it"
+        "--any-version", help="allow --restore even if the data was written by a later version of the service"
     )
 
 
@@ -99,11 +99,11 @@ def run(options: KeptOptions) -> int:
             return 1 if warnings else 0
         if (piece := next((piece for piece in pieces if piece.id == piece_id), None)) is None:
             raise PiclusterError(
-                "\n".join([f"nothing that was set aside has the ID {piece_id}. See picluster services kept", *warnings])
+                "\n".join([f"there is no kept data with the ID {piece_id}. See picluster services kept", *warnings])
             )
         if piece.kind == "before-restore":
             raise PiclusterError(
-                f"that is a backup, which expires. To restore it: picluster restore {piece.volume} --id {piece.id}"
+                f"this backup expires automatically. To restore it: picluster restore {piece.volume} --id {piece.id}"
             )
         if piece.kind == "removed" and options.delete:
             raise PiclusterError(
@@ -172,7 +172,7 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
 
     `ask_owner` receives the question. If it returns False, nothing is deleted, and the result is 0 too.
     """
-    warning = " Without it, that update cannot be rolled back there." * (piece.kind == "before-update")
+    warning = " Without it, the update cannot be rolled back on that node." * (piece.kind == "before-update")
     question = (
         f"Permanently delete this data of {piece.volume} on {piece.node}: {_describe_piece(piece, time.time())}?{warning}"
     )
@@ -182,7 +182,7 @@ def _delete_piece(session: Session, piece: KeptPiece, ask_owner: Callable[[str],
     outcome = send_quietly(session.pool, _find_piece_node(session, piece), request)[piece.node]
     if not outcome.ok:
         raise ProvisionError(f"{piece.node}: {outcome.failure}")
-    show_lines(f"✓ {piece.place} on {piece.node} is deleted")
+    show_lines(f"✓ {piece.place} on {piece.node} was deleted")
     volumes = (volume for service in session.inventory.services for volume in service.volumes)
     for volume in {volume for volume in volumes if volume.is_copied and not volume.disk_on(piece.node)}:
         if is_within(piece.place, volume.path) or is_within(piece.place, f"{COPIES}/{volume.name}"):
@@ -208,7 +208,7 @@ def _restore_piece(
             ", ".join(candidate.name for candidate in services_by_volume if piece.node in candidate.nodes) or "it has none"
         )
         raise PiclusterError(
-            f"picluster cannot tell this data's volume on {piece.node}. Choose one with --into: {volume_names}"
+            f"cannot determine which volume on {piece.node} this data belongs to. Choose one with --into: {volume_names}"
         )
     service = services_by_volume[volume]
     stamp = stamp_name(services_by_volume[volume].name)
@@ -220,11 +220,13 @@ def _restore_piece(
     installed = Version.from_stamp_text(node_facts.stamps.get(stamp, ""))
     name = service.app_name
     if is_of_later_version(piece, installed) and not any_version:
-        raise PiclusterError(f"a later version of {name} has written this data. Install that first, or add --any-version")
+        raise PiclusterError(
+            f"this data was written by a later version of {name}. Install that version first, or add --any-version"
+        )
     paths = " and ".join(volume.path + folder for folder in piece.folders)
     description = _describe_piece(piece, time.time())
-    effect = f"{name} is stopped meanwhile; its current data is kept."
-    question = f"Replace {paths} on {piece.node} by this data: {description}? {effect}"
+    effect = f"{name} will be stopped temporarily; its current data is kept."
+    question = f"Replace {paths} on {piece.node} with this data: {description}? {effect}"
     if not ask_owner(question):
         return 0
 
@@ -239,12 +241,14 @@ def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str]
     """Copy the files of a layer to where its container sees them now: into a mount, or into its present layer."""
     service = next((service for service in session.inventory.services if service.name == piece.volume), None)
     if service is None or service.layer is None or piece.node not in service.locate_layer_files()[0].nodes:
-        problem = f"{piece.node} keeps no files for a container {piece.volume}"
-        raise PiclusterError(f"{problem}. Copy what you need from {piece.place} there")
+        problem = f"{piece.node} does not store files for a container named {piece.volume}"
+        raise PiclusterError(f"{problem}. Copy what you need from {piece.place} on that node")
     volume = service.locate_layer_files()[0]
     directory = posixpath.normpath(into) if into and into.startswith("/") else "/"
     if into and not into.startswith("/") and into not in (volume.name, service.name, service.app):
-        raise PiclusterError(f"the files of {service.name} are in the volume {volume.name}. Give that, or a directory")
+        raise PiclusterError(
+            f"the files of {service.name} are in the volume {volume.name}. Specify that volume or a directory"
+        )
     destinations = map_layer_destinations(service)
     innermost = max((target for target in destinations if is_within(directory, target)), key=len)
     wanted = {folder for target, folder in destinations.items() if target == innermost or is_within(target, directory)}
@@ -254,8 +258,8 @@ def _restore_layer(session: Session, piece: KeptPiece, ask_owner: Callable[[str]
         problem = f"it has no files in {directory} that belong in a folder of the volume {volume.name}"
         raise PiclusterError(f"{problem}. See {piece.place} on {piece.node}")
     subject = f"Copy the files in {directory} into {service.name}: {_describe_piece(piece, time.time())}?"
-    risk = " They replace files of its image too; to restore one directory, add --into /PATH." * (directory == "/")
-    if not ask_owner(f"{subject}{risk} {service.app_name} is stopped meanwhile; its current data is kept."):
+    risk = " This also overwrites files from its image; to restore one directory, add --into /PATH." * (directory == "/")
+    if not ask_owner(f"{subject}{risk} {service.app_name} will be stopped temporarily; its current data is kept."):
         return 0
     request = StageKeptLayer(identify_controller(), session.inventory, piece.node, piece.place, volume, folders, directory)
     return swap_data(session, volume, folders, lambda shell: send(shell, request), piece.node)

@@ -33,7 +33,7 @@ def delete_leftover_data(inventory_path: Path | None, name: str | None, *, dry_r
     """
     path, inventory = open_inventory(inventory_path)
     if any(name in (service.name, service.app) for service in inventory.services) or name in _list_volume_names(inventory):
-        raise PiclusterError(f"{path} still has {name}. First run picluster services remove {name}, and picluster up")
+        raise PiclusterError(f"{path} still contains {name}. First run picluster services remove {name}, then picluster up")
     with (
         lock_cluster(path, "services remove"),
         open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session,
@@ -60,8 +60,8 @@ def delete_leftover_data(inventory_path: Path | None, name: str | None, *, dry_r
         [volume] = chosen
         folder = find_deletable_folder(volume, inventory)
         if not folder and not volume.is_copied and any(describe_card_usage(volume, traces_by_node)):
-            raise PiclusterError(f"{volume.path} may have other files too, so delete it yourself. Then run this again")
-        if dry_run or not confirm(f"Permanently delete the data of {name}? Its backups stay.", yes=yes):
+            raise PiclusterError(f"{volume.path} may contain other files, so delete it manually. Then run this again")
+        if dry_run or not confirm(f"Permanently delete the data of {name}? Its backups are kept.", yes=yes):
             show_message("nothing was done")
             return 0
         for node in inventory.nodes:  # one voter at a time, since its replicator restarts
@@ -71,7 +71,7 @@ def delete_leftover_data(inventory_path: Path | None, name: str | None, *, dry_r
             outcome = send_quietly(session.pool, [node], request, ANSWER_S)[node.name]
             if not outcome.ok:
                 raise PiclusterError(f"{node.name}: {outcome.failure}\nThe deletion is not complete. Run this again")
-    show_lines(f"✓ the data of {name} is deleted")
+    show_lines(f"✓ the data of {name} was deleted")
     return 0
 
 
@@ -144,10 +144,10 @@ def _require_deletable_volume(name: str, traces_by_node: TracesByNode, leftovers
             and leftovers[name].path in traces.filled_bytes
         ):
             raise PiclusterError(
-                f"{node} mounts a disk at {leftovers[name].path}, so delete its files yourself. Then run this again"
+                f"{node} mounts a disk at {leftovers[name].path}, so delete its files manually. Then run this again"
             )
     if name not in leftovers:
-        raise PiclusterError(f"no node has data of a volume {name}. Left over: {', '.join(leftovers) or 'nothing'}")
+        raise PiclusterError(f"no node has data for a volume named {name}. Left over: {', '.join(leftovers) or 'nothing'}")
 
 
 def _fetch_volume_traces(pool: NodePool, inventory: Inventory, paths: list[str]) -> TracesByNode:

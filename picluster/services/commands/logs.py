@@ -52,7 +52,7 @@ class LogsOptions(InventoryOption, LogOptions):
 
 class ServiceLogsOptions(InventoryOption, LogOptions):
     name: str = word(
-        "NAME", completes=Completion.SERVICES, if_missing="which service?", help="the app or service whose log is shown"
+        "NAME", completes=Completion.SERVICES, if_missing="which service?", help="the app or service to show logs for"
     )
 
 
@@ -86,7 +86,7 @@ def run(options: LogsOptions) -> int:
         return show_agent_logs(path, inventory, options.names, options)
     if set(options.names) - {platform.node()}:
         raise PiclusterError(
-            f"give one app or service, or nothing for this node's agent. For other nodes, {CONTROLLER_HINT}"
+            f"specify one app or service, or none for this node's agent. For other nodes, {CONTROLLER_HINT}"
         )
     return _print_local_logs(_build_query(["picluster.service"], options))
 
@@ -109,7 +109,7 @@ def show_service_logs(inventory_path: Path, inventory: Inventory, name: str, sel
     apps = apps_of(inventory)
     for service in services:
         if service.app in apps and apps[service.app].log_allowances_mb.get(service.name) == 0:
-            show_message(f"{service.name} keeps no log, since its Compose file has the logging driver none")
+            show_message(f"{service.name} has no logs because its Compose file sets the logging driver to none")
     watcher = MergingWatcher(inventory.nodes)
     with open_session(inventory_path, inventory, watcher) as session:
         return print_merged_logs(Cluster(session.pool, inventory), watcher, query, name)
@@ -127,7 +127,7 @@ def print_merged_logs(cluster: Cluster, watcher: MergingWatcher, query: Query, n
     for node in members:
         if node.name in silent:
             advice = f"If it is on, log in to it and run: picluster logs {name}"
-            show_message(f"{node.name} does not answer, so its lines are missing. {advice}")
+            show_message(f"{node.name} is not responding, so its logs are missing. {advice}")
     watcher.log = MergedLog((node.name for node in nodes), query, watcher.show_line, _show_note)
     outcomes = send_each(cluster.pool, nodes, StreamServiceLog(query))
     for node in nodes:
@@ -150,7 +150,7 @@ def _find_silent_nodes_and_holders(cluster: Cluster, query: Query) -> tuple[set[
 
 def _print_local_logs(query: Query) -> int:
     """Print this node's log lines that match the query, and return 0. Raises PiclusterError if they cannot be read."""
-    show_message(f"This is only this node's log. For all nodes, {CONTROLLER_HINT}")
+    show_message(f"Showing logs from this node only. For all nodes, {CONTROLLER_HINT}")
     node = platform.node()
     log = MergedLog([node], query, lambda _node, text: print(clean_log_line(text), flush=True), _show_note)
     try:
@@ -160,7 +160,7 @@ def _print_local_logs(query: Query) -> int:
     except BrokenPipeError:
         raise
     except OSError as error:
-        raise PiclusterError(f"the log cannot be read ({error}). Try it with sudo") from error
+        raise PiclusterError(f"the log cannot be read ({error}). Try again with sudo") from error
     return 0
 
 

@@ -34,11 +34,9 @@ from picluster.services.orders.maintenance_switch import switch_maintenance
 class MaintenanceOptions(RunDirOption):
     switch: str = word("on|off", choices=("on", "off"), help="start or end maintenance")
     nodes: tuple[str, ...] = words(
-        "NODE", completes=Completion.NODES, help="the nodes on which maintenance starts or ends (default: all)"
+        "NODE", completes=Completion.NODES, help="the nodes to start or end maintenance on (default: all)"
     )
-    inventory: Path | None = inventory_option(
-        "the cluster's inventory", "on a node its own agent is used; elsewhere the only one"
-    )
+    inventory: Path | None = inventory_option("the cluster's inventory", "on a node, its own; elsewhere, the only one found")
     json: bool = flag("--json", help="print the maintenance state of each node as JSON")
 
 
@@ -79,15 +77,15 @@ def _describe_maintenance_states(nodes: Sequence[NodeView], *, on: bool) -> Iter
     rows = []
     for node in nodes:
         is_as_asked = (node.maintenance_s is not None) is on
-        text = "in maintenance" if node.maintenance_s is not None else "no maintenance"
+        text = "in maintenance" if node.maintenance_s is not None else "not in maintenance"
         if not _is_up(node):
-            text = f"{node.state.value}; it gets the change when it is back"
+            text = f"{node.state.value}; the change will apply when it is back"
         elif not is_as_asked:
-            text = f"does not report the change yet; see picluster logs {node.name}"
+            text = f"has not confirmed the change yet; see picluster logs {node.name}"
         rows.append((f"{'✓' if is_as_asked and _is_up(node) else '!'} {node.name}", text))
     yield from format_table(rows)
     if on:
-        yield "Services there are neither started, stopped nor moved until: picluster maintenance off"
+        yield "Services there will not be started, stopped or moved until you run picluster maintenance off"
 
 
 def _is_up(node: NodeView) -> bool:

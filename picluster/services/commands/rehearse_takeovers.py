@@ -44,7 +44,7 @@ def run(options: RehearseOptions) -> int:
     names = list(dict.fromkeys(service.app_name for service in services if service.is_rehearsed))
     if not names:
         section = f"[{'apps' if services[0].app else 'services'}.{services[0].app_name}]" if services else "its section"
-        raise PiclusterError(f"no rehearsals are enabled. Set rehearse = true in {section}, and run picluster up")
+        raise PiclusterError(f"no rehearsals are enabled. Set rehearse = true in {section} and run picluster up")
     with open_session(path, inventory, choose_watcher(inventory.nodes, quiet=True)) as session:
         return run_takeover_rehearsals(
             Cluster(session.pool, inventory), names, partial(fetch_rehearsal_lines, session), as_json=options.json
@@ -119,11 +119,11 @@ def run_takeover_rehearsals(
         print(json.dumps({name: json_by_app.get(name) for name in names}, indent=2))
     for name in () if as_json else names:
         if name in pending_apps:
-            show_lines(f"! {name}: its successor is busy, or could not set up the rehearsal. It will retry automatically")
+            show_lines(f"! {name}: its successor is busy or could not set up the rehearsal. It will retry automatically")
         elif name in takeovers_by_app:
             show_lines(*format_takeover_lines(name, *takeovers_by_app[name], app_lines.get(name, ())))
         else:
-            show_lines(f"! {name} does not run")
+            show_lines(f"! {name} is not running")
     return int(bool(pending_apps) or not all(verdict and verdict.proof is Proof.TRIED for verdict in verdicts.values()))
 
 

@@ -39,7 +39,7 @@ from picluster.services.updates.shared_data import list_data_users, list_outside
 from picluster.volumes.rules.admission import Need, Source, Stamp, Unknown, Verdict, admit
 
 MANUAL_ROLLBACK_HINT = (
-    "Write the earlier version into the inventory and run picluster up; picluster restore restores earlier data"
+    "Set the earlier version in the inventory and run picluster up. For earlier data, use picluster restore"
 )
 
 
@@ -88,11 +88,11 @@ def run(options: RollbackOptions) -> int:
             )
         )
         warnings += (
-            [f"{' and '.join(other_nodes)} is left as it is, and needs picluster up afterwards"] if other_nodes else []
+            [f"{' and '.join(other_nodes)} will be skipped and will need picluster up afterwards"] if other_nodes else []
         )
         with_data = last_update.uses_data and not options.keep_data
         if with_data and (users := list_data_users(inventory, group)):
-            warnings.append(f"whatever {' and '.join(users)} wrote to it since its update is rolled back too")
+            warnings.append(f"anything that {' and '.join(users)} wrote to it since the update is rolled back too")
         must_move = with_data and node not in active_nodes
         session.watcher.clear_display()
         if not options.json:
@@ -124,8 +124,8 @@ def run(options: RollbackOptions) -> int:
 
 def _print_result(ending: UpdateOutcome, *, as_json: bool) -> None:
     """Print whether the rollback has succeeded, with its notes."""
-    message = ending.failure or f"{ending.subject} has its earlier version again"
-    message += "" if ending.failure or ending.is_tried else ", which had no trial"
+    message = ending.failure or f"{ending.subject} is back on its earlier version"
+    message += "" if ending.failure or ending.is_tried else ", without a trial"
     if as_json:
         print(json.dumps({"well": not ending.failure, "told": message, "notes": ending.notes}, indent=2))
     else:
@@ -227,12 +227,10 @@ def _choose_rollback_node(
     admission = admit(None, Need(current=tuple(names)), [*sources, *(Source(name, Unknown("")) for name in silent_nodes)])
     if admission.source is None:
         hint = f"; {' and '.join(silent_nodes)} may have it" if admission.verdict is Verdict.WAIT else ""
-        raise PiclusterError(
-            f"no node that answers has the data of {group.name} from before its update{hint}; {alternative}"
-        )
+        raise PiclusterError(f"no reachable node has the data of {group.name} from before its update{hint}; {alternative}")
     node = admission.source.name
     if not active_nodes or (node not in active_nodes and group.run is not RunMode.ONCE):
-        raise PiclusterError(f"{group.name} does not run. Run picluster services start {group.name}; or {alternative}")
+        raise PiclusterError(f"{group.name} is not running. Run picluster services start {group.name}; or {alternative}")
     return node
 
 
@@ -280,7 +278,7 @@ def _pin_earlier_images(rollout: Rollout, path: Path, group: ServiceGroup, node:
         images.pin_earlier_image(references.get(name, ""), image_id, facts) for name, image_id in previous.images.items()
     ]
     if are_pinned and all(are_pinned) and not previous.has_files:
-        return "picluster up keeps the earlier image, until the next picluster services update"
+        return "picluster up keeps the earlier image until the next picluster services update"
     return "undo the change in the inventory too, or the next picluster up reapplies it"
 
 

@@ -33,5 +33,5 @@ def find_running_nodes(session: Session, service: Service) -> list[Node]:
     node_names = get_service_view(Cluster(session.pool, session.inventory).fetch_snapshot(), service.name).active_on
     nodes = [node for node in session.inventory.nodes if node.name in node_names]
     if not nodes:
-        raise PiclusterError(f"{service.name} runs nowhere; see the reason with picluster services")
+        raise PiclusterError(f"{service.name} is not running on any node; picluster services shows why")
     return nodes

@@ -59,7 +59,7 @@ def carry_out_order(cluster: Agents, action: str, names: Sequence[str], name: st
     for warning in storage.warnings:
         show_lines(f"! {warning}")
     for node in full_nodes:
-        show_lines(f"! the card of {node} is still full. See what uses the space: picluster doctor")
+        show_lines(f"! the card of {node} is still full. See what is using the space: picluster doctor")
     return exit_code
 
 

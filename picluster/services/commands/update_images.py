@@ -42,7 +42,7 @@ from picluster.services.system.image_registry import TAG, ImageRegistry
 
 NEWEST = "newest"
 MOST_CURRENT_LINES = 3
-DATABASE_WARNING = "A new major version may not open its data: make a dump first, as its manual describes"
+DATABASE_WARNING = "A new major version may be unable to read its data: first make a dump as described in its manual"
 
 
 @dataclass(slots=True)
@@ -88,7 +88,7 @@ class UpdateOptions(OptionalServiceArgument, YesOption, DryRunOption, JsonOption
     to: str | None = option(
         "--to",
         metavar="TAG",
-        help="change the image to this tag; `newest` takes the newest tag of each major version in use "
+        help="change the image to this tag; `newest` selects the newest tag of each major version in use "
         "(default: ask at a terminal, and otherwise keep the tags)",
     )
 
@@ -136,7 +136,7 @@ def run(options: UpdateOptions) -> int:
         )
     elif (changed_files or digests) and not options.dry_run:
         show_lines(
-            *(f"✓ {file} has the new tag" for file in changed_files),
+            *(f"✓ updated the tag in {file}" for file in changed_files),
             *format_next_steps([f"Nothing has changed on the Pis yet. To install this: {format_up_command(path)}"]),
         )
     return 1 if failures else 0
@@ -152,7 +152,7 @@ def _look_up_all(services: Sequence[Service], images: ContainerImages) -> tuple[
             if service.container:
                 findings.append(_look_up_updates(service, service.container.image, images))
         except ImageError as error:
-            failures.append(f"{service.name} was not looked up: {error}")
+            failures.append(f"{service.name} could not be checked: {error}")
     if failures and not findings:
         raise ImageError("\n".join(failures))
     return findings, failures
@@ -172,10 +172,12 @@ def _select_services(inventory: Inventory, path: Path, name: str | None, target_
     if target_tag in (None, NEWEST):
         return services
     if not TAG.fullmatch(target_tag):
-        raise PiclusterError(f"--to {quote_value(target_tag)} is not a tag. Use one such as 2.14.3, or {NEWEST}")
+        raise PiclusterError(f"--to {quote_value(target_tag)} is not a tag. Use a tag such as 2.14.3, or {NEWEST}")
     exact_matches = [service for service in services if service.name == name]
     if name is None or not (exact_matches or len(set(images.values())) == 1):
-        raise PiclusterError(f"--to {target_tag} is for one image. Choose one of these services: {', '.join(images)}")
+        raise PiclusterError(
+            f"--to {target_tag} applies to a single image. Choose one of these services: {', '.join(images)}"
+        )
     return exact_matches or services
 
 
@@ -246,7 +248,7 @@ def _describe_finding(finding: ImageUpdates, *, asks: bool) -> Iterator[str]:
         advice = DATABASE_WARNING if is_database(finding.image) else "Read that major version's release notes first"
         yield f"{prefix} → {newer.next_major}. {advice}. Then: {update_command} {newer.next_major}"
     if finding.problem:
-        yield f"! {name}: newer tags are not known, since {finding.problem}"
+        yield f"! {name}: cannot check for newer tags because {finding.problem}"
 
 
 def _choose_tag(finding: ImageUpdates, target_tag: str | None, *, asks: bool, yes: bool, dry_run: bool) -> str:
@@ -259,9 +261,9 @@ def _choose_tag(finding: ImageUpdates, target_tag: str | None, *, asks: bool, ye
     if target_tag == NEWEST:
         return newest
     if target_tag is None:
-        return newest if newest and asks and confirm(f"Take {newest} for {name}?", yes=yes) else ""
+        return newest if newest and asks and confirm(f"Update {name} to {newest}?", yes=yes) else ""
     is_risky = is_database(finding.image) and is_other_major(finding.image, finding.tag, target_tag)
-    question = f"{name} is a database. {DATABASE_WARNING}. Take {target_tag}?"
+    question = f"{name} is a database. {DATABASE_WARNING}. Update to {target_tag}?"
     return target_tag if not is_risky or dry_run or confirm(question, yes=yes) else ""
 
 
@@ -285,7 +287,7 @@ def _write_tag(path: Path, finding: ImageUpdates, images: ContainerImages) -> li
             replace_file_without_backup(file, documents[file].encode(text))
         images_after = _images_by_service(read_inventory(path))
         if images_after[name] != new_image:
-            raise PiclusterError(f"the line with the tag of {name} was not found. Write {new_image} there yourself")
+            raise PiclusterError(f"the line with the tag of {name} was not found. Change it to {new_image} manually")
         changed = {image for service, image in images_after.items() if image != images_before[service] and "@" not in image}
         digests = {image: images.fetch_latest_digest(image) for image in changed}
         undo.pop_all()

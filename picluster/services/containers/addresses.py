@@ -15,9 +15,9 @@ def explain_unusable_address(inventory: Inventory, service: Service) -> tuple[st
     if floating is None or service.container is None or not service.container.network.is_default_bridge:
         return None
     if floating.address.version == 6 and service.ports:
-        problem = f"containers publish their ports by IPv4 only, so {service.app_name} does not answer at {floating.address}"
-        return problem, "Give it an IPv4 address, and for visitors by IPv6 a site. Or use the Pi's own network (host)"
+        problem = f"containers publish their ports on IPv4 only, so {service.app_name} is unreachable at {floating.address}"
+        return problem, "Give it an IPv4 address, and add a site for IPv6 clients. Or use the Pi's own network (host)"
     if floating.address in ip_network(CONTAINERS):
-        problem = f"containers have the network {CONTAINERS}, so their answers would not reach your network"
+        problem = f"containers use the network {CONTAINERS}, so their replies would not reach your network"
         return problem, "Give your network a different subnet, or let the container use the Pi's own network (host)"
     return None

@@ -36,7 +36,7 @@ RELEASE_LINE = "# The digest of its tag was "
 OLD_BOARDS = re.compile(r"Raspberry Pi (Zero(?! 2)|Model|Compute Module Rev)")
 """Pis with an ARMv6 processor, whose distribution is called armhf as well."""
 WRONG_BOARD = "it is not built for this board"
-PAGE_SIZE_CURE = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt, and reboot it"
+PAGE_SIZE_CURE = "On each Pi 5, add kernel=kernel8.img to /boot/firmware/config.txt and reboot"
 
 
 @frozen_dataclass
@@ -72,7 +72,7 @@ def list_node_platforms(facts: Facts) -> tuple[tuple[str, str], ...]:
     Raises ProvisionError for an unknown architecture.
     """
     if facts.architecture not in ARCHITECTURES:
-        raise ProvisionError(f"no containers are known for the architecture {facts.architecture or '(unknown)'}")
+        raise ProvisionError(f"containers are not supported on the architecture {facts.architecture or '(unknown)'}")
     variants = ARCHITECTURES[facts.architecture]
     return tuple(variant for variant in variants if variant != ("arm", "v7")) if OLD_BOARDS.match(facts.model) else variants
 
@@ -96,7 +96,7 @@ def choose_manifest(document: bytes, platforms: Sequence[tuple[str, str]]) -> st
     digest = next((digests_by_platform[platform] for platform in platforms if platform in digests_by_platform), None)
     if digest is None:
         names = ", ".join(sorted({architecture for architecture, _ in digests_by_platform})) or "none"
-        raise ProvisionError(f"{WRONG_BOARD}: {platforms[0][0]} is needed, and there is {names}")
+        raise ProvisionError(f"{WRONG_BOARD}: {platforms[0][0]} is needed, but the image offers {names}")
     return digest
 
 
@@ -109,7 +109,7 @@ def read_layers(manifest: bytes) -> tuple[Layer, ...]:
     try:
         layers = [Layer(_read_digest(part), int(part["size"])) for part in (table["config"], *table["layers"])]
     except (KeyError, TypeError, ValueError):
-        raise ProvisionError("the registry has it in a format that Podman no longer reads") from None
+        raise ProvisionError("the registry serves it in a format that Podman no longer supports") from None
     return tuple(dict.fromkeys(layers))
 
 
@@ -175,7 +175,7 @@ def _parse_json_object(document: bytes) -> dict[str, Any]:
     except ValueError:
         table = None
     if not isinstance(table, dict):
-        raise ProvisionError("the registry's answer is not a manifest")
+        raise ProvisionError("the registry's response is not a manifest")
     return table
 
 

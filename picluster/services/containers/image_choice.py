@@ -120,10 +120,10 @@ def parse_image_notes(text: str, source: str) -> Notes:
     try:
         document = json.loads(text)
         if format_problem := describe_newer_format(document):
-            raise PiclusterError(f"{source}: {format_problem}. Use the picluster that wrote it, or a newer one")
+            raise PiclusterError(f"{source}: {format_problem}. Use the picluster release that wrote it, or a newer one")
         return {str(name): str(digest) for name, digest in document.items()}
     except (ValueError, AttributeError):
-        fix = "Correct it, or delete it: then the next run records the current versions"
+        fix = "Fix it, or delete it so that the next run records the current versions"
         raise PiclusterError(f"{source} is not the list of images that picluster writes. {fix}") from None
 
 
@@ -231,7 +231,7 @@ class ContainerImages:
         for image in self._find_installed_images():
             if self.holders is None or image.number != step.number:
                 continue
-            self.emit(f"its registry does not provide {step.reference}, so it is taken from {image.node}")
+            self.emit(f"its registry does not provide {step.reference}, so it is copied from {image.node}")
             try:
                 manifest = self.registry.document(Reference.read(step.reference), self.holders.download(image))
             except ImageError as error:
@@ -240,7 +240,7 @@ class ContainerImages:
             if read_layers(manifest)[0].digest == step.number:
                 self._given[step.number] = manifest
                 return
-            problems.append(f"{image.node} has given another image")
+            problems.append(f"{image.node} sent a different image")
         raise ImageError("; ".join(problems))
 
     def _find_installed_images(self) -> Iterator[InstalledImage]:
@@ -291,7 +291,7 @@ class ContainerImages:
         self.registry.fetch(reference, layer, lambda _size: None)
         configuration = b"".join(self.registry.blob(layer).pieces())
         if manifest_digest is None and (architecture := read_architecture(configuration)) not in dict(platforms):
-            raise ProvisionError(f"{WRONG_BOARD}: {platforms[0][0]} is needed, and it is for {architecture}")
+            raise ProvisionError(f"{WRONG_BOARD}: {platforms[0][0]} is needed, but the image is for {architecture}")
         return manifest, configuration
 
     def _fetch_document(self, reference: Reference, which: str) -> bytes:

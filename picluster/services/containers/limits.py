@@ -31,7 +31,7 @@ def parse_size(text: str) -> int:
     """Return a size such as `1.5g` in megabytes, rounded up. Like the other parsers here, it raises ValueError."""
     size_mb = parse_megabytes(text)
     if size_mb is None:
-        raise ValueError("this is not a size")
+        raise ValueError("this is not a valid size")
     return size_mb
 
 
@@ -63,7 +63,7 @@ def _parse_process_limit(text: str) -> int:
 def _require_match(pattern: str, text: str) -> str:
     """Return the text if all of it matches the pattern, and otherwise raise ValueError."""
     if not re.fullmatch(pattern, text):
-        raise ValueError("this is not a limit")
+        raise ValueError("this is not a valid limit")
     return text
 
 

@@ -13,8 +13,8 @@ LIMIT = re.compile(r"--(?:memory|cpu|pids-limit|blkio-|device-(?:read|write)-|oo
 CONFLICTS = {
     "--restart": ("picluster restarts the container itself", "Delete it"),
     "--name": ("the container is named after its service", "Delete it"),
-    "--pod": ("picluster makes no pods", 'Write network = "container:SERVICE"'),
-    "--link": ("Podman has no links", "Use --ip and --add-host"),
+    "--pod": ("picluster does not create pods", 'Set network = "container:SERVICE"'),
+    "--link": ("Podman does not support links", "Use --ip and --add-host"),
 }
 
 OptionProblem = tuple[str, str, str]
@@ -29,7 +29,7 @@ def find_option_problems(container: Container) -> Iterator[OptionProblem]:
         yield (
             "options",
             "the memory limit is 1 MB or less",
-            "Write a unit, as in --memory=512m, since --memory=512 means 512 bytes",
+            "Add a unit, as in --memory=512m, because --memory=512 means 512 bytes",
         )
     if container.namespaces.pid == "host":
         yield "options", "Podman refuses --pid=host for a container in the control group of its unit", "Delete it"
@@ -42,17 +42,17 @@ def find_option_problems(container: Container) -> Iterator[OptionProblem]:
     )
     for key, arguments in commands:
         if len(arguments) == 1 and " " in arguments[0]:
-            yield key, f"no program has the name {quote_value(arguments[0])}", "Write each word in its own quotes"
+            yield key, f"there is no program named {quote_value(arguments[0])}", "Quote each argument separately"
 
 
 def _check_unknown_option(option: PodmanOption) -> Iterator[tuple[str, str]]:
     """Yield the problem and its fix, if an option that picluster would pass on unread cannot work with Podman."""
     name = option.name
     if match := re.fullmatch(r"(--?[a-z-]+) +(.*)", name):
-        yield f"Podman gets {quote_value(name)} as one word", f"Write {quote_value(f'{match[1]}={match[2]}')}"
+        yield f"Podman receives {quote_value(name)} as a single argument", f"Write {quote_value(f'{match[1]}={match[2]}')}"
     elif name in CONFLICTS:
         reason, fix = CONFLICTS[name]
-        yield f"{name} does not work, since {reason}", fix
+        yield f"{name} does not work because {reason}", fix
     elif name.startswith("--") and name[2:] not in KNOWN_OPTIONS:
         similar_name = find_closest_match(name[2:], KNOWN_OPTIONS)
         yield (
@@ -60,7 +60,7 @@ def _check_unknown_option(option: PodmanOption) -> Iterator[tuple[str, str]]:
             f"Perhaps you mean --{similar_name}" if similar_name else "See man podman-run",
         )
     elif not name.startswith("-") and not SECRET_WORD.fullmatch(name):
-        yield f"Podman would take {quote_value(name)} for the image", "Move it to command, or write --OPTION=VALUE"
+        yield f"Podman would treat {quote_value(name)} as the image name", "Move it to command, or use --OPTION=VALUE"
     elif LIMIT.fullmatch(name):
-        fix = "Limits that work look like --memory=512m, --cpus=1.5 and --pids-limit=200"
+        fix = "Valid limits look like --memory=512m, --cpus=1.5 and --pids-limit=200"
         yield f"{quote_value(name)} has no effect, or its value is not valid", fix

@@ -206,7 +206,7 @@ class Executor:
                     request.address, request.number, request.until_ns, request.tasks, is_taken=request.is_taken
                 )
             case Drain():
-                self._world.emit(f"lets the requests to {request.address} end")
+                self._world.emit(f"draining requests to {request.address}")
                 self._world.systemd.stop(request.unit)
                 self._world.systemd.forget(request.unit)
                 self._draining[request.address] = request
@@ -236,7 +236,7 @@ class Executor:
 
     def _set_maintenance(self, *, on: bool) -> None:
         if on != self._maintenance:
-            self._world.emit("maintenance began: no service is started or stopped" if on else "maintenance ended")
+            self._world.emit("maintenance began: services will not be started or stopped" if on else "maintenance ended")
         self._maintenance = on
         self._monitor.is_in_maintenance = on
         self._lifecycle.set_maintenance(on=on)
@@ -249,7 +249,7 @@ class Executor:
         self._tasks.update((task.name, task) for task in tasks)
         for task in () if self._maintenance else tasks:
             if task.stopped and not task.once and self._world.systemd.state(task.unit) == "active":
-                self._world.emit(f"stops {task.name} ({task.unit}): ordered by a user")
+                self._world.emit(f"stopping {task.name} ({task.unit}): requested by a user")
                 self._world.systemd.stop(task.unit)
 
     def _finish_drains(self) -> None:
@@ -301,7 +301,7 @@ class Executor:
                 case Freeze(task=task) | Thaw(task=task):
                     self._set_frozen(task.name, frozen=isinstance(effect, Freeze))
                 case Reset():
-                    world.emit(f"resets this board: {effect.reason}")
+                    world.emit(f"resetting this board: {effect.reason}")
                     world.reset(effect.reason)
                 case Left():
                     world.agent.say(effect)
@@ -319,7 +319,7 @@ class Executor:
     def _set_frozen(self, service: str, *, frozen: bool) -> None:
         """Freeze or thaw the service, and log that. If a freeze fails, the next turn kills the service."""
         world = self._world
-        world.emit(f"pauses {service}: its lease is late" if frozen else f"ends the pause of {service}")
+        world.emit(f"pausing {service}: its lease is late" if frozen else f"resuming {service}")
         try:
             if world.freezer is not None:
                 world.freezer.set_frozen(service, frozen=frozen)

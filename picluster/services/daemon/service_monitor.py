@@ -222,7 +222,7 @@ class ServiceMonitor:
             if (code := parse_noted_exit_code(note)) is not None:
                 restarts.record_exit(now_ns, code, task.restart, serves=task.serves)
                 self._lifecycle.unblock(name)
-                self._world.emit(f"{name} has ended with code {code}")
+                self._world.emit(f"{name} exited with code {code}")
         if has_failed := restarts.has_failed(now_ns):
             is_final_exit = restarts.has_given_up or not restarts.code
             self.failure_reasons[name] = (

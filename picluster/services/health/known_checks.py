@@ -40,7 +40,7 @@ def advise_on_setup(service: Service) -> str:
     """Return where the owner has to set up a program that does not answer before that, or an empty string."""
     port = _find_node_port(service, _look_up(service).setup_port)
     place = port and (f"http://{port.at}:{port.number}" if port.at else f"its port {port.number}")
-    return f"a new {service.name} waits until you have set it up at {place}" if place else ""
+    return f"a new {service.name} is not ready until you complete its setup at {place}" if place else ""
 
 
 def _look_up(service: Service) -> KnownImage:

@@ -221,7 +221,7 @@ def list_service_notes(context: NodeContext) -> Iterator[str]:
     yield from dict.fromkeys(f"cannot run {service.app_name}: {lack}" for service, lack in lacks.items())
     for module in list_link_modules(context.inventory, services):
         if module in context.facts.missing_modules:
-            yield f"its kernel has no module {module}, so its apps reach no others by name. Raspberry Pi OS has it"
+            yield f"its kernel has no module {module}, so its apps cannot reach others by name. Raspberry Pi OS includes it"
     for service in services:
         if service not in lacks and service.container and isinstance(image := find_image(service, context), NodeImage):
             yield from _list_container_notes(service, service.container, image, context)
@@ -252,7 +252,7 @@ def list_services_left_behind(context: NodeContext) -> Iterator[Change]:
         else:
             is_left = service in services.expected and service.address in held_addresses
         if is_left:
-            unmet[service.app_name] = f"{service.app_name} differs from the inventory, since {lack}"
+            unmet[service.app_name] = f"{service.app_name} differs from the inventory because {lack}"
     return (Change(PART, name, "cannot be installed", (), unmet=text) for name, text in unmet.items())
 
 
@@ -300,7 +300,7 @@ def _list_container_notes(service: Service, container: Container, image: NodeIma
     if container.ready == IMAGE_CHECK and not image.health and image is not UNKNOWN:
         yield f"the image of {service.name} has no HEALTHCHECK, so nothing waits for it. Set a command in `ready`"
     if container.limits.memory_mb and not context.has_memory_accounting:
-        yield f"the memory limit of {service.name} has no effect until memory accounting is on. See picluster doctor"
+        yield f"the memory limit of {service.name} has no effect until memory accounting is enabled. See picluster doctor"
 
 
 def _is_started_by_systemd(service: Service) -> bool:

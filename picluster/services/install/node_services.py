@@ -99,7 +99,7 @@ def find_lack(service: Service, context: NodeContext) -> str:
     if data_problem := service.describe_missing_data(context.node.name):
         return data_problem
     if missing_modules := [name for name in list_modules(service) if name in context.facts.missing_modules]:
-        return f"its kernel has no module {missing_modules[0]}, which volumes that move need. Raspberry Pi OS has it"
+        return f"its kernel has no module {missing_modules[0]}, which is needed to move volumes. Raspberry Pi OS includes it"
     if disk_problem := disk_formatting.explain_unusable_disk(service, context):
         return disk_problem
     image = find_image(service, context)

@@ -46,13 +46,13 @@ def pack_seed_archive(source: Path, *, read_only: bool) -> bytes:
         with tarfile.open(fileobj=buffer, mode="w", pax_headers=headers) as archive:
             for number, file in enumerate(_walk_tree(top := source.resolve())):
                 if number > MOST_FILES or (size := size + file.lstat().st_size) > MOST_BYTES:
-                    raise PiclusterError(f"it has more than {MOST_FILES:,} files or {MOST_BYTES // MEGABYTE} MB")
+                    raise PiclusterError(f"it exceeds {MOST_FILES:,} files or {MOST_BYTES // MEGABYTE} MB")
                 _add_to_archive(archive, file, Path("seed", file.relative_to(top)).as_posix())
     except OSError as error:
         raise PiclusterError(f"{error.filename} cannot be read ({error.strerror})") from error
     packed = gzip.compress(buffer.getvalue(), 6, mtime=0)
     if len(packed) > MOST_PACKED_BYTES:
-        raise PiclusterError(f"it has more than {MOST_PACKED_BYTES // MEGABYTE} MB when it is packed")
+        raise PiclusterError(f"it exceeds {MOST_PACKED_BYTES // MEGABYTE} MB when packed")
     return packed[:9] + b"\xff" + packed[10:]  # that byte names the system (RFC 1952)
 
 

@@ -113,7 +113,7 @@ def _pack_seeds(inventory: Inventory, folder: Path, warn: Callable[[str], None])
             yield name, SourceFile(pack_seed_archive(folder / seed.source, read_only=seed.read_only), 0o600)
         except PiclusterError as error:
             if seed.read_only or (folder / seed.source).is_file():  # otherwise it is a folder of data
-                warn(f"! {seed.source} is not copied to the Pis, since {error}. Use picluster services copy for it")
+                warn(f"! {seed.source} is not copied to the Pis because {error}. Use picluster services copy instead")
 
 
 def seed_name(seed: Seed) -> str:
@@ -135,11 +135,11 @@ def _convert_for_node(local_content: bytes, mode: int) -> SourceFile:
 def _read_secret(secrets: Secrets, name: str) -> bytes:
     """Return the named secret. Raises _UnusableFileError if it is picluster's own, unreadable, or readable by others."""
     if name in OWN_SECRETS:
-        raise _UnusableFileError(f"{name} is a secret of picluster itself", "Give the service a file of its own")
+        raise _UnusableFileError(f"{name} is one of picluster's own secrets", "Give the service a file of its own")
     path = secrets.directory / name
     content, _ = _read_small_file(path)
     if not is_private(path):
-        raise _UnusableFileError(f"others may read {path}", f"Run: {suggest_make_private_command(path)}")
+        raise _UnusableFileError(f"{path} is readable by other users", f"Run: {suggest_make_private_command(path)}")
     return convert_text_for_linux(content) if WINDOWS else content
 
 
@@ -148,15 +148,15 @@ def _read_small_file(path: Path) -> tuple[bytes, int]:
     try:
         status = path.stat()
         if not stat.S_ISREG(status.st_mode):
-            raise _UnusableFileError(f"{path} is not a regular file", "Name each file separately")
+            raise _UnusableFileError(f"{path} is not a regular file", "List each file separately")
         if status.st_size > MAX_INLINE_BYTES:
-            limit = f"at most {MAX_INLINE_BYTES // 1024} KiB"
+            limit = f"{MAX_INLINE_BYTES // 1024} KiB"
             raise _UnusableFileError(
-                f"{path} has {status.st_size // 1024} KiB, and may have {limit}", "Install it by a package"
+                f"{path} is {status.st_size // 1024} KiB, but the limit is {limit}", "Install it from a package"
             )
         return path.read_bytes(), status.st_mode
     except OSError as error:
-        raise _UnusableFileError(f"{path} cannot be read: {error.strerror}", "Create it, or name another file") from error
+        raise _UnusableFileError(f"{path} cannot be read: {error.strerror}", "Create it, or specify another file") from error
 
 
 def _find_path_conflicts(services: tuple[Service, ...]) -> Iterator[tuple[str, str, str]]:
@@ -171,4 +171,8 @@ def _find_path_conflicts(services: tuple[Service, ...]) -> Iterator[tuple[str, s
                 yield service.name, f"{path} belongs to picluster itself", "Choose another path"
             owner, other_source = owners.setdefault(path, (service.name, source))
             if other_source != source:
-                yield service.name, f"{path} is another file of the service {owner}", "Choose another path for one of them"
+                yield (
+                    service.name,
+                    f"{path} is already used for a different file by the service {owner}",
+                    "Choose another path for one of them",
+                )

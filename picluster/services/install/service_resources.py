@@ -150,7 +150,11 @@ class DropIn(ServiceFile):
         """Yield the change that writes the drop-in and has systemd read it. A unit that ran without it is stopped."""
         is_stray = self.path not in facts.files and _is_running(self.unit, facts)
         reload_step = steps.RefreshUnit(self.unit, "stopped") if is_stray else steps.ChangeUnit(self.unit)
-        meaning = f"{self.unit} is running: it stops, and starts on the node that holds its address" if is_stray else ""
+        meaning = (
+            f"{self.unit} is running: it will be stopped, then started on the node that holds its address"
+            if is_stray
+            else ""
+        )
         for change in ServiceFile.plan_changes(self, facts):
             yield replace(change, steps=(*change.steps, reload_step), meaning=meaning)
 
@@ -206,7 +210,7 @@ class EverywhereUnit(Service):
             unit_step = steps.RefreshUnit(self.name) if is_enabled else steps.ChangeUnit(self.name, enabled=True)
             change_steps = (unit_step, *(steps.Stamp(name, digest) for name, digest in digests.items()))
             change = Change(
-                self.part, self.name.removesuffix(".service"), "has changed, but was stopped by hand", change_steps
+                self.part, self.name.removesuffix(".service"), "has changed, but was stopped manually", change_steps
             )
             yield _prepend_listing_step(change, facts, unit_entry(self.name))
 

@@ -31,9 +31,9 @@ def list_slurm_warnings(inventory: Inventory, name: str, facts: Mapping[str, Fac
         if node.name in facts
     }
     if OPEN_MPI in packages[name] and is_unavailable(OPEN_MPI, facts[name]):
-        yield "its 32-bit system has no Open MPI, so it gets Slurm without it. For MPI, write a card with a 64-bit system"
+        yield "its 32-bit system has no Open MPI, so Slurm is installed without it. For MPI, flash a 64-bit system"
     releases = {node: facts[node].release for node, node_packages in packages.items() if node_packages & DAEMONS}
     if name in releases and {"bookworm", "trixie"} <= set(releases.values()) and releases[name] == "bookworm":
         newer_nodes = ", ".join(node for node, release in releases.items() if release == "trixie")
-        problem = f"Slurm will not work between it and {newer_nodes}, since Slurm on Debian 12 and 13 is incompatible"
-        yield f"{problem}. Write cards with one release for all Pis"
+        problem = f"Slurm will not work between it and {newer_nodes} because Debian 12 and 13 ship incompatible versions"
+        yield f"{problem}. Flash all cards with the same release"

@@ -49,6 +49,6 @@ def describe_left_files(service: Service, usage: Sequence[DirectoryUsage]) -> It
     if names:
         places = ", ".join(names) + " and elsewhere" * bool(sizes)
         yield (
-            f"{service.name} is recreated, as by Compose. It leaves {format_size(total_bytes)} outside its mounts behind, "
+            f"{service.name} is recreated, as in Compose, leaving behind {format_size(total_bytes)} outside its mounts, "
             f"in {places}. To keep a directory, mount it"
         )

@@ -148,6 +148,6 @@ def warn_of_open_links(inventory: Inventory, app: str) -> list[str]:
         return []
     names = join_with_and(list(dict.fromkeys(partner.app for partner in partners)))
     return [
-        f"! What {app} exchanges with {names} crosses your network unencrypted while they run on different Pis.",
-        f'  If you want them on one Pi, write address = "{partners[0].address}" in [apps.{app}] of the inventory',
+        f"! Traffic between {app} and {names} crosses your network unencrypted while they run on different Pis.",
+        f'  To keep them on one Pi, set address = "{partners[0].address}" in [apps.{app}] of the inventory',
     ]

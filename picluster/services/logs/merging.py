@@ -76,15 +76,15 @@ class MergedLog:
         """
         beginnings = sorted(self._beginnings)
         if beginnings and beginnings[0][3] != "journal":
-            yield f"The record begins on {beginnings[0][1]}, at {_format_date(beginnings[0][0])}"
+            yield f"The oldest log entry is on {beginnings[0][1]}, from {_format_date(beginnings[0][0])}"
         for time_s, node, service, state in beginnings:
             if state == "trimmed" and time_s > wanted_from_s:
                 cure = "To keep more, see picluster docs logs"
-                yield f"{node} has dropped the lines of {service} before {_format_date(time_s)}. {cure}"
+                yield f"{node} has discarded the logs of {service} from before {_format_date(time_s)}. {cure}"
             elif state == "journal" and time_s > wanted_from_s:
-                yield f"{node} keeps this log in its journal, where the lines begin at {_format_date(time_s)}"
+                yield f"{node} keeps this log in its journal, which goes back to {_format_date(time_s)}"
         if self._has_answer and not has_lines:
-            yield "The Pis that answered have no such lines"
+            yield "No matching lines on the Pis that responded"
 
     def _show_entry(self, node: str, entry: Entry) -> None:
         """Show one log entry of a node, with its local time and its source."""

@@ -49,7 +49,7 @@ def add_dhcp_settings(inventory: Inventory, specs: Mapping[str, ServiceSpec], se
     """
     servers = [service for service in inventory.services if specs[service.name].dhcp_range is not None]
     for extra_server in servers[1:]:
-        sections[extra_server.name].add(KEY, f"{servers[0].name} serves DHCP already", "Delete one of the two")
+        sections[extra_server.name].add(KEY, f"{servers[0].name} already serves DHCP", "Delete one of the two")
     if not servers or (text := specs[servers[0].name].dhcp_range) is None:
         return inventory
     server = servers[0]
@@ -106,10 +106,10 @@ def _find_dhcp_problems(
     if address_range is None or not subnet[0] < address_range[0] <= address_range[1] < subnet[-1]:
         yield (
             f"{quote_value(range_text)} is not a range in {subnet}",
-            f"Use one such as {quote_value(propose_dhcp_range(inventory))}",
+            f"Use a range such as {quote_value(propose_dhcp_range(inventory))}",
         )
     elif isinstance(inventory.gateway, IPv4Address) and address_range[0] <= inventory.gateway <= address_range[1]:
-        yield f"the range contains the router, {inventory.gateway}", "Choose one without it"
+        yield f"the range contains the router, {inventory.gateway}", "Choose a range that excludes it"
     if dns is None:
         yield "no service in the cluster is a DNS server", "First run picluster services add dns, or pihole"
     elif server.run is not RunMode.ONCE or server.address == dns.address:

@@ -55,7 +55,7 @@ def add_node_records(service: Service, domain: str | None, section: Table, nodes
     if domain is None:
         return service
     if not DOMAIN.fullmatch(domain):
-        section.add("local_domain", f"{quote_value(domain)} is not a domain", 'Use one such as "lan", in lower case')
+        section.add("local_domain", f"{quote_value(domain)} is not a domain", 'Use a domain such as "lan", in lower case')
     records = "".join(f"host-record={node.name}.{domain},{node.name},{node.address}\n" for node in nodes if node.address)
     extended_service = add_dnsmasq_file(service, "picluster-nodes.conf", f"no-hosts\n{records}")
     if extended_service == service:

@@ -50,10 +50,10 @@ class OwnAddress:
             change = parse_record(file_text_of(facts, RECORD))
         except (ValueError, TypeError) as error:
             fix = "Delete it. To get the old address back later, set it manually"
-            raise ProvisionError(f"{RECORD}, which has its earlier network settings, is damaged. {fix}") from error
+            raise ProvisionError(f"{RECORD}, which stores its earlier network settings, is damaged. {fix}") from error
         if self.floating == change.old:
             if change.has_old:
-                yield Change(PART, change.old, "floats from now on", (Run(*PROGRAM, "drop"),))
+                yield Change(PART, change.old, "becomes a floating address", (Run(*PROGRAM, "drop"),))
         elif str(self.node.address) == change.old and self.node.new_address is None:
             steps = () if change.has_old else (Run(*PROGRAM, "share"),)
             yield AddressReturn(PART, change.old, "is its own address again", steps)

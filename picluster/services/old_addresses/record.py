@@ -12,7 +12,7 @@ RECORD = "/var/lib/picluster/own-address.json"
 PROGRAM = ("/opt/picluster/bin/python3", "-I", "-m", "picluster.services.old_addresses.system.program")
 TRIAL_S = 90
 """A Pi reverts a change of its address unless the controller confirms it within this time."""
-NOT_IN_FORCE = "its network settings have an edit that applies at the next boot. Reboot it, and run this again"
+NOT_IN_FORCE = "its network settings have a pending change that applies at the next boot. Reboot it and run this again"
 
 
 @frozen_dataclass

@@ -51,7 +51,7 @@ def read_old_addresses(root: Table) -> OldAddresses | None:
     ports: list[ListedPorts] = []
     for address, keys in root.read_table(KEY, f"Give each address a section, {example}").items():
         if not _is_ipv4_address(address) or not isinstance(keys, dict):
-            root.findings.add((KEY, address), "expected a section for an IPv4 address", f"Use one such as {example}")
+            root.findings.add((KEY, address), "expected a section for an IPv4 address", f"For example: {example}")
             continue
         addresses.append(address)
         section = Table(root.findings, keys, (KEY, address), f"{KEY}.*")
@@ -69,7 +69,7 @@ def _is_ipv4_address(text: str) -> bool:
 
 def _read_ports(section: Table, address: str) -> Iterator[ListedPorts]:
     earlier: dict[str, ListedPorts] = {}
-    for key, senders in section.read_table("ports", f"Write a line for each port, such as {EXAMPLE}").items():
+    for key, senders in section.read_table("ports", f"Add a line for each port, such as {EXAMPLE}").items():
         path = (*section.path, "ports", key)
         match = PORTS.fullmatch(key)
         if not match or not int(match[1]) <= int(match[2] or match[1]) < 65_536:
@@ -86,7 +86,7 @@ def _read_ports(section: Table, address: str) -> Iterator[ListedPorts]:
 
 def _read_senders(findings: Findings, path: KeyPath, senders: object) -> tuple[str, ...] | None:
     if not isinstance(senders, list) or not all(isinstance(sender, str) for sender in senders):
-        findings.add(path, "expected a list of sources in quotes", f"Write a line such as {EXAMPLE}")
+        findings.add(path, "expected a list of sources in quotes", f"Use a line such as {EXAMPLE}")
         return ()
     if senders == [EVERYONE]:
         return None
@@ -98,7 +98,7 @@ def _read_senders(findings: Findings, path: KeyPath, senders: object) -> tuple[s
         try:
             networks.append(IPv4Network(sender))
         except ValueError:
-            fix = f'Write an address, a network such as "192.168.1.0/24", or only "{EVERYONE}"'
+            fix = f'Use an address, a network such as "192.168.1.0/24", or only "{EVERYONE}"'
             findings.add(path, f"{quote_value(sender)} is neither an IPv4 address nor a network", fix)
     return tuple(map(str, collapse_addresses(networks)))
 

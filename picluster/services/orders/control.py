@@ -32,7 +32,7 @@ def get_service_view(snapshot: ClusterSnapshot, service: str) -> ServiceView:
     if view is None:
         known_names = ", ".join(service.name for service in snapshot.services) or "none"
         raise ControlError(
-            f"the agents have no service {service}, only: {known_names}. For a new one, run picluster up first"
+            f"the agents have no service {service}, only: {known_names}. If it is new, run picluster up first"
         )
     return view
 
@@ -73,9 +73,9 @@ def change_service_state(
     if view.absence:
         raise ControlError(describe_refusal(view.absence))
     if view.stopped:
-        raise ControlError(f"{name} was stopped by hand; start it: picluster services start {name}")
+        raise ControlError(f"{name} was stopped manually; start it: picluster services start {name}")
     if not list_service_nodes(view):
-        raise ControlError(f"{name} runs nowhere; see the reason with picluster services")
+        raise ControlError(f"{name} is not running on any node; picluster services shows why")
     holder = holder_of(snapshot, view.address)
     if view.run is RunMode.EVERYWHERE:
         return _restart_in_turn(agents, view, holder, show)

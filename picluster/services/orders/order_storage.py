@@ -59,7 +59,7 @@ def judge_storage(snapshot: ClusterSnapshot, services: Collection[str]) -> Order
     older_nodes = [node.name for node in nodes_without_order if node.order_storage is None]
     nodes_with_order = set(quorum.alive) - {node.name for node in nodes_without_order}
     warnings = [
-        f"{node.name} has not saved this request ({node.order_storage.problem or 'its card does not answer'}), and keeps "
+        f"{node.name} has not saved this request ({node.order_storage.problem or 'its card is not responding'}) and keeps "
         "trying. See picluster doctor"
         for node in nodes_without_order
         if node.order_storage
@@ -71,7 +71,7 @@ def judge_storage(snapshot: ClusterSnapshot, services: Collection[str]) -> Order
     if absent_voters and (not is_safe or quorum.tie_breaker):
         warnings.append(f"this request has not reached {join_with_and(absent_voters)}. See picluster status")
     if not is_safe:
-        warnings.append("too few Pis saved this request, so it may be lost if all Pis are off")
+        warnings.append("too few Pis saved this request, so it may be lost if all Pis are turned off")
     return OrderStorageVerdict(is_safe, not quorum.is_held_by(nodes_with_order.union(older_nodes)), tuple(warnings))
 
 

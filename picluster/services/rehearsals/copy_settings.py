@@ -98,10 +98,10 @@ def list_rehearsal_gaps(service: Service) -> Iterator[str]:
     if container.namespaces.ipc not in OWN_NAMESPACE or container.namespaces.pid not in OWN_NAMESPACE:
         yield f"{service.name} shares a namespace with other programs"
     if container.network.podman_networks:
-        yield f"{service.name} needs a network of Podman"
+        yield f"{service.name} needs a Podman network"
     for mount in container.unmanaged_mounts:
         if not _is_bind_mount(mount) and not _is_private(mount):
-            yield f"{service.name} needs what Podman mounts at {mount.target}"
+            yield f"{service.name} needs the Podman mount at {mount.target}"
     for option in container.unknown_options:
         if option.name not in (*OPTIONS, *NEUTRAL_OPTIONS):
             option_text = f"the option {option.name}" if option.name[2:] in KNOWN_OPTIONS else "an unknown option"

@@ -53,7 +53,7 @@ def judge_success(blank: Rehearsal, ending: CopyResult, works_on_holder: Mapping
     rehearsal = replace(blank, ready_ms=max(1, round(ending.ready_s * 1_000)), excused=comparison.excused[:MOST_PARTS])
     if comparison.works and not ending.gaps:
         return replace(rehearsal, outcome=RehearsalOutcome.PASSED, cause="")
-    gap = ending.gaps[0] if ending.gaps else f"{comparison.unobserved[0]} was left out"
+    gap = ending.gaps[0] if ending.gaps else f"{comparison.unobserved[0]} was skipped"
     cause = redact_line(f"{gap}; otherwise, the rehearsal passed there", ())
     return replace(rehearsal, outcome=RehearsalOutcome.SKIPPED, cause=cause, answered=ending.answered[:MOST_PARTS])
 

@@ -51,7 +51,7 @@ def wait_for_rehearsals(agents: Agents, names: Collection[str], report: Callable
 
 def _explain_wait(snapshot: ClusterSnapshot, parts: Sequence[ServiceView]) -> str:
     for node in list_nodes_without_verdict(parts):
-        return explain_delay(snapshot, parts, node) or f"{node} has not begun it"
+        return explain_delay(snapshot, parts, node) or f"{node} has not started it"
     main_part = next(part for part in parts if not part.is_side_part)
     return describe_reasons(predict_service_succession(snapshot, main_part).reasons)
 

@@ -25,10 +25,10 @@ RESULTS = {
     "core-dump": "crashed with signal {status}",
     "oom-kill": "ran out of memory",
     "timeout": "did not start or stop in time",
-    "watchdog": "stopped answering its watchdog",
+    "watchdog": "stopped responding to its watchdog",
     "start-limit-hit": "keeps crashing",
-    "resources": "lacks a file or a user that its unit needs",
-    "protocol": "ended before it was ready",
+    "resources": "is missing a file or user that its unit needs",
+    "protocol": "exited before it was ready",
 }
 """The phrase for each value of a service's property Result (man 5 systemd.exec, $SERVICE_RESULT)."""
 
@@ -39,9 +39,9 @@ def describe_result(result: str, status: str) -> str:
     `status` is the exit code or signal of the unit's main process.
     """
     if result == "exit-code" and status == "0":
-        return "a command before or after its start has failed"
+        return "a pre-start or post-start command failed"
     if result in ("signal", "core-dump") and status == "0":
-        return "a command before or after its start was killed"
+        return "a pre-start or post-start command was killed"
     return RESULTS.get(result, "").format(status=status)
 
 

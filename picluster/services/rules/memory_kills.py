@@ -75,7 +75,7 @@ class MemoryKills:
         ]
         if unexplained_count and vanished:  # only one, since the other processes of a container end with its first
             size_mb, service = max(vanished)
-            text = f"the kernel killed a process for lack of memory, most likely one of {service} that used {size_mb} MB"
+            text = f"the kernel killed a process for lack of memory, most likely one in {service} that used {size_mb} MB"
             kills.append(MemoryKill(service, "inferred", text))
             unexplained_count -= 1
         if unexplained_count > new_count:

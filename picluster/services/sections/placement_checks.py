@@ -42,18 +42,18 @@ def _check_volumes(section: Table, service: Service, candidates: Sequence[str]) 
             continue  # The volume's own section reports this.
         if not set(volume.nodes) & set(candidates):
             problem = f"{service.name} can run on {', '.join(candidates)}, but its data is on {', '.join(volume.nodes)}"
-            section.add("volumes", problem, f"List a candidate of its address in [volumes.{volume.name}]")
+            section.add("volumes", problem, f"Add one of its address's candidate nodes to [volumes.{volume.name}]")
         elif service.run is RunMode.ONCE and len(volume.nodes) > 1 and not volume.is_copied:
-            problem = f"{service.name} runs once, and would find different data on each of {', '.join(volume.nodes)}"
+            problem = f"{service.name} runs once, but would find different data on each of {', '.join(volume.nodes)}"
             section.add(
-                "volumes", problem, f'Add keep = "10 s" to [volumes.{volume.name}] for copies, or list one node there'
+                "volumes", problem, f'Add keep = "10 s" to [volumes.{volume.name}] to replicate it, or list only one node'
             )
         elif service.run is RunMode.EVERYWHERE and volume.is_copied:
             problem = f"{service.name} runs everywhere, but only one node at a time can change a copied volume"
             keys = " and ".join(
                 (["keep"] if not volume.disks or len(volume.nodes) > 1 else []) + (["disks"] if volume.disks else [])
             )
-            section.add("volumes", problem, f"Delete {keys} in [volumes.{volume.name}]: then each node has its own data")
+            section.add("volumes", problem, f"Delete {keys} in [volumes.{volume.name}] so that each node has its own data")
 
 
 def _check_shared_copied_volumes(sections: Mapping[str, Table], services: Sequence[Service]) -> None:
@@ -66,9 +66,9 @@ def _check_shared_copied_volumes(sections: Mapping[str, Table], services: Sequen
         for volume in service.volumes:
             other = owners.setdefault(volume.name, service)
             if volume.is_copied and other.address != service.address:
-                problem = f"{other.name} uses {volume.name} too, and may run on another node: it has another address"
+                problem = f"{other.name} uses {volume.name} too, but has a different address, so it may run on another node"
                 sections[service.name].add(
-                    "volumes", problem, f"Give both the same address, or {service.name} its own volume"
+                    "volumes", problem, f"Give both the same address, or give {service.name} its own volume"
                 )
 
 
@@ -90,7 +90,7 @@ def _check_ports(sections: Mapping[str, Table], possible_nodes: Mapping[Service,
                 (other, other_port, node) for other, other_port in rivals for node in nodes if node in possible_nodes[other]
             ]
             for other, other_port, node in conflicts[:1]:
-                fix = "Choose another port, or candidates that the two do not share"
+                fix = "Choose another port, or run the two on different candidate nodes"
                 if port.at != other_port.at:
                     unbound_service = other if port.at else service
                     fix = f'Choose another port, or add ports_at = "address" to [services.{unbound_service.name}]'

@@ -37,7 +37,7 @@ HOST = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?")
 IMAGE_EXAMPLE = '"eclipse-mosquitto:2"'
 DEVICES_EXAMPLE = '["/dev/serial/by-id/usb-ITead_Sonoff-if00"]'
 FILES_EXAMPLE = '{ "/etc/dnsmasq.d/home.conf" = "names/home.conf" }'
-MOUNT_ADVICE = 'Write the volume and the path in the container, "home:/config", and append :ro for read-only'
+MOUNT_ADVICE = 'Specify the volume and the container path, as in "home:/config"; append :ro for read-only'
 
 
 def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
@@ -53,7 +53,7 @@ def read_spec(section: Table, base: ServiceSpec) -> ServiceSpec:
         if container is not None:
             container = replace(container, health=health)
         elif health and "image" not in section:
-            section.add("check", "check.inside needs a container, and this service has no image", "Write command instead")
+            section.add("check", "check.inside needs a container, but this service has no image", "Use command instead")
     ports_at = section.read_choice("ports_at", ("node", "address"), "address" if base.has_ports_at_address else "node")
     mounts = [mount for mount in _read_mounts(section) if mount not in base.mounts]
     usual_restart = "" if container and container.oneshot else base.restart
@@ -101,11 +101,11 @@ def _read_unit(section: Table, service: str) -> str:
     if "." not in unit:
         unit += ".service"
     if OUR_UNITS.fullmatch(unit):
-        section.add("unit", f"{unit} is a part of picluster itself", "Specify the service to run")
+        section.add("unit", f"{unit} is part of picluster itself", "Specify the service to run")
         return ""
     if not UNIT.fullmatch(unit) or unit.endswith("@.service"):
         problem = f"{quote_value(unit)} is not a systemd service"
-        section.add("unit", problem, 'Write its name as "systemctl list-unit-files" shows it, such as "dnsmasq.service"')
+        section.add("unit", problem, 'Use its name as "systemctl list-unit-files" shows it, such as "dnsmasq.service"')
         return ""
     return unit
 
@@ -118,10 +118,10 @@ def _read_container(section: Table, base: Container | None) -> Container | None:
     if container is None:
         for key in CONTAINER_KEYS:
             if key in section and "image" not in section:
-                section.add(key, "only containers have this key", f"Add image = {IMAGE_EXAMPLE}, or delete it")
+                section.add(key, "this key applies only to containers", f"Add image = {IMAGE_EXAMPLE}, or delete it")
         return None
     if "unit" in section:
-        section.add("unit", "a container gets its own unit", "Delete unit, or image")
+        section.add("unit", "a container gets its own unit", "Delete either unit or image")
     options = (
         section.read_strings("options", '["--cap-add=NET_ADMIN"]', may_be_empty=base is not None)
         if "options" in section
@@ -184,7 +184,7 @@ def _read_ports(section: Table) -> Iterator[Port]:
         if port and 0 < port.number < 65_536 and 0 < port.inside < 65_536:
             yield port
         else:
-            fix = 'Write the port on the node and the one in the container, "8080:80", or one for both, "53/udp"'
+            fix = 'Specify the node and container ports, as in "8080:80", or one port for both, as in "53/udp"'
             section.add("ports", f"{quote_value(text)} is not a port", fix)
 
 
@@ -193,7 +193,7 @@ def _read_door_ports(section: Table) -> tuple[int, ...]:
     texts = section.read_names("door_ports", '["3000"]') or ()
     if all(re.fullmatch(r"[1-9][0-9]{0,4}", text) for text in texts):
         return tuple(map(int, texts))
-    section.add("door_ports", "these must be port numbers", 'Write ["3000"], or delete the line')
+    section.add("door_ports", "these must be port numbers", 'Use a list such as ["3000"], or delete the line')
     return ()
 
 
@@ -207,7 +207,7 @@ def _read_mounts(section: Table) -> Iterator[MountSpec]:
         if access in ("", "ro", "rw"):
             yield MountSpec(volume, folder if volume else source, target, read_only=access == "ro")
         else:
-            section.add("volumes", f"{quote_value(text)} is not a volume of a container", MOUNT_ADVICE)
+            section.add("volumes", f"{quote_value(text)} is not a valid volume mount", MOUNT_ADVICE)
 
 
 def _read_seeds(section: Table) -> Iterator[Seed]:
@@ -227,7 +227,7 @@ def _read_check(section: Table) -> tuple[Check | None, tuple[str, ...]]:
     if len(kinds) != 1:
         problem = "it has no check type" if not kinds else f"it has {' and '.join(kinds)}"
         section.add(
-            "check", problem, 'Write one of tcp, http, dns and command, such as check = { http = "http://localhost/" }'
+            "check", problem, 'Set exactly one of tcp, http, dns or command, such as check = { http = "http://localhost/" }'
         )
         return None, ()
     kind = CheckKind.COMMAND if "inside" in table else CheckKind(kinds[0])
@@ -252,10 +252,10 @@ def _read_target(table: Table, kind: CheckKind) -> tuple[str, ...]:
     if target is None:
         return ()
     if kind is CheckKind.HTTP and not _is_url(target):
-        table.add("http", f"{quote_value(target)} is not a URL", f"Write http = {example}")
+        table.add("http", f"{quote_value(target)} is not a URL", f"For example: http = {example}")
         return ()
     if kind is CheckKind.DNS and not HOST.fullmatch(target):
-        table.add("dns", f"{quote_value(target)} is not a name", f"Write dns = {example}")
+        table.add("dns", f"{quote_value(target)} is not a valid name", f"For example: dns = {example}")
     return (target,)
 
 

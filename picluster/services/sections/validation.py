@@ -13,7 +13,7 @@ from picluster.services.containers.inventory import IMAGE, RESTART, VARIABLE
 from picluster.services.sections.reader import DEVICES_EXAMPLE, IMAGE_EXAMPLE, MOUNT_ADVICE
 from picluster.volumes.inventory import is_path
 
-PATH_ADVICE = "Write it without .. and special characters"
+PATH_ADVICE = "Use a path without .. or special characters"
 
 
 def check_spec(section: Table, spec: ServiceSpec, volumes: Collection[str], held_address: str) -> None:
@@ -23,7 +23,7 @@ def check_spec(section: Table, spec: ServiceSpec, volumes: Collection[str], held
     """
     if spec.address is None and spec.run is RunMode.ONCE and "address" not in section:
         problem = "a service that runs once needs a floating address"
-        section.add("address", problem, 'Add a line such as address = "web", or write run = "everywhere"')
+        section.add("address", problem, 'Add a line such as address = "web", or set run = "everywhere"')
     if spec.container is not None:
         _check_container(section, spec, spec.container)
     _check_ports(section, spec, held_address)
@@ -32,7 +32,9 @@ def check_spec(section: Table, spec: ServiceSpec, volumes: Collection[str], held
     for path in spec.devices:
         if not path.startswith("/dev/") or ".." in path.split("/"):
             section.add(
-                "devices", f"{quote_value(path)} is not a device", f"Write its path below /dev, devices = {DEVICES_EXAMPLE}"
+                "devices",
+                f"{quote_value(path)} is not a device",
+                f"Use a path under /dev, such as devices = {DEVICES_EXAMPLE}",
             )
     if spec.is_rehearsed and spec.run is not RunMode.ONCE:
         section.add("rehearse", "a service that runs everywhere is not started by a takeover", "Delete it")
@@ -40,7 +42,9 @@ def check_spec(section: Table, spec: ServiceSpec, volumes: Collection[str], held
         section.add("restart", "this key is only for an app's containers that are not oneshot", "Delete it")
     elif spec.restart and not RESTART.fullmatch(spec.restart):
         section.add(
-            "restart", f"{quote_value(spec.restart)} is not a policy", 'Write "always", "no", "on-failure" or "on-failure:3"'
+            "restart",
+            f"{quote_value(spec.restart)} is not a restart policy",
+            'Write "always", "no", "on-failure" or "on-failure:3"',
         )
 
 
@@ -49,23 +53,27 @@ def _check_container(section: Table, spec: ServiceSpec, container: Container) ->
     out."""
     if not IMAGE.fullmatch(container.image):
         section.add(
-            "image", f"{quote_value(container.image)} is not an image", f"Write its name and tag, image = {IMAGE_EXAMPLE}"
+            "image",
+            f"{quote_value(container.image)} is not an image",
+            f"Specify its name and tag, such as image = {IMAGE_EXAMPLE}",
         )
     for key, value in {"ready": container.ready, "check": spec.check, "ports": spec.ports, "dump": spec.dump}.items():
         if container.oneshot and (value or key in section):
-            section.add(key, "the container has exited by then", f"Delete {key}, or oneshot")
+            section.add(key, "a oneshot container has already exited when this is needed", f"Delete either {key} or oneshot")
     if container.network_owner and (spec.ports or "ports" in section):
-        section.add("ports", "it has no network of its own", f"Move them to [services.{container.network_owner}]")
+        section.add("ports", "it has no network of its own", f"Move the ports to [services.{container.network_owner}]")
     for name, text in container.environment:
         if not VARIABLE.fullmatch(name):
             section.add("environment", f"{quote_value(name)} is not a variable name", "Use letters, digits and underscores")
         if set(text) & set("\r\0"):
             section.add(
-                "environment", f"the value of {name} has control characters", "Put it in a file, and list that in `files`"
+                "environment",
+                f"the value of {name} contains control characters",
+                "Put it in a file and list the file in `files`",
             )
     for path in container.shares:
         if not is_path(path):
-            section.add("shares", f"{quote_value(path)} is not a path", 'Use one such as "/mnt/nas"')
+            section.add("shares", f"{quote_value(path)} is not a path", 'Use a path such as "/mnt/nas"')
 
 
 def _check_ports(section: Table, spec: ServiceSpec, held_address: str) -> None:
@@ -75,15 +83,15 @@ def _check_ports(section: Table, spec: ServiceSpec, held_address: str) -> None:
     """
     is_mapped = spec.container is not None and not spec.container.uses_host_network
     if spec.has_ports_at_address and not (is_mapped and held_address):
-        problem = "only a container that runs once, with its own network and an IPv4 address, can choose this"
+        problem = "only a container that runs once, with its own network and an IPv4 address, can set this"
         section.add("ports_at", problem, "Delete the line")
     for port in spec.ports:
         if port.number != port.inside and not is_mapped:
-            problem = f'"{port.number}:{port.inside}" names two ports, but the service uses the node\'s network'
+            problem = f'"{port.number}:{port.inside}" specifies two ports, but the service uses the node\'s network'
             section.add("ports", problem, f'Write "{port.inside}"')
     if spec.container and not all(is_mapped and held_address and 0 < number < 65_536 for number in spec.door_ports):
         problem = "these must be ports of a container that runs once, with its own network and an IPv4 address"
-        section.add("door_ports", problem, 'Write ["3000"], or delete the line')
+        section.add("door_ports", problem, 'Use a list such as ["3000"], or delete the line')
 
 
 def _check_data(section: Table, spec: ServiceSpec, volumes: Collection[str]) -> None:
@@ -98,16 +106,16 @@ def _check_data(section: Table, spec: ServiceSpec, volumes: Collection[str]) -> 
                 if volumes
                 else f"Add a section [volumes.{mount.volume or 'data'}]"
             )
-            section.add("volumes", f"{quote_value(mount.volume)} lists no volume", fix)
+            section.add("volumes", f"{quote_value(mount.volume)} is not a volume", fix)
         elif not is_path(f"/{mount.path}"):
             section.add("volumes", f"{quote_value(mount.path)} is not a folder", PATH_ADVICE)
         if mount.target and not is_path(mount.target):
-            section.add("volumes", f"{quote_value(str(mount))} is not a volume of a container", MOUNT_ADVICE)
+            section.add("volumes", f"{quote_value(str(mount))} is not a valid volume mount", MOUNT_ADVICE)
     used_volumes = {mount.volume for mount in spec.mounts if mount.volume in volumes}
     for seed in spec.seeds:
         if seed.volume not in used_volumes or not seed.path or not is_path(f"/{seed.path}") or not seed.source:
             problem = f"{quote_value(f'{seed.volume}/{seed.path}')} is not a folder in one of its volumes"
-            section.add("seeds", problem, 'Use one such as "home/config"')
+            section.add("seeds", problem, 'Use a path such as "home/config"')
     if spec.dump and not used_volumes:
         section.add(
             "dump", "the service has no volume to write it to", 'Add one, such as volumes = ["home"], or delete dump'
@@ -121,7 +129,7 @@ def _check_files(section: Table, spec: ServiceSpec) -> None:
             _check_file_path(section, key, path)
             if not source or source.startswith("/") or ".." in source.split("/"):
                 problem = f"{quote_value(source)} is not a file in the inventory's folder"
-                section.add(key, problem, "Write a path relative to the inventory's folder, without ..")
+                section.add(key, problem, "Use a path relative to the inventory's folder, without ..")
     for path, secret in spec.secrets:
         _check_file_path(section, "secrets", path)
         if not SECRET.fullmatch(secret):
@@ -134,4 +142,6 @@ def _check_files(section: Table, spec: ServiceSpec) -> None:
 def _check_file_path(section: Table, key: str, path: str) -> None:
     """Record a mistake at `key` unless `path` is a plain absolute path of a file."""
     if not path.startswith("/") or ".." in path.split("/") or path.endswith("/") or not path.isprintable():
-        section.add(key, f"{quote_value(path)} is not an absolute file path", 'Use one such as "/etc/dnsmasq.d/home.conf"')
+        section.add(
+            key, f"{quote_value(path)} is not an absolute file path", 'Use a path such as "/etc/dnsmasq.d/home.conf"'
+        )

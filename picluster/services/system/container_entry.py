@@ -85,7 +85,7 @@ def enter_container(service: str) -> ContainerEntry:
 def refuse_paused_service(service: str) -> None:
     """Raise Failure if the service is paused on this node, since another one may be running it by now."""
     if ServiceProcesses().is_frozen(service):
-        raise Failure(f"{service} is paused on this node, since its lease is late. See picluster ps")
+        raise Failure(f"{service} is paused on this node because its lease is late. See picluster ps")
 
 
 def _list_group_files(pid: int) -> Iterator[str]:

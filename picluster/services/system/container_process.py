@@ -73,7 +73,7 @@ def _find_record(file: Path, name: str) -> list[str]:
         if name in (fields[0], fields[2]):
             return fields
     if not name.isdecimal():
-        raise Failure(f"the container's /etc/{file.name} has no {name}. Give its number")
+        raise Failure(f"the container's /etc/{file.name} has no {name}. Use the numeric ID")
     return [name, "", name, "0"]
 
 

@@ -48,7 +48,7 @@ def run_health_check(check: Check, *, quotes_output: bool = True) -> str:
     try:
         return checkers[check.kind](check)[:LONGEST_NOTE]
     except TimeoutError:
-        return f"no answer within {check.timeout_s} s: {_describe_target(check)}"[:LONGEST_NOTE]
+        return f"no response within {check.timeout_s} s: {_describe_target(check)}"[:LONGEST_NOTE]
     except (OSError, UnicodeError) as error:
         return f"{getattr(error, 'strerror', None) or error}: {_describe_target(check)}"[:LONGEST_NOTE]
 
@@ -124,7 +124,7 @@ def _request_page(check: Check, most_bytes: int = 0) -> tuple[int, bytes]:
             response = connection.getresponse()
             return response.status, response.read(most_bytes) if most_bytes else b""
         except http.client.HTTPException as error:
-            raise OSError("no valid HTTP answer") from error  # its text may quote the request
+            raise OSError("no valid HTTP response") from error  # its text may quote the request
 
 
 def _check_dns(check: Check) -> str:
@@ -170,9 +170,8 @@ def _check_command(check: Check, *, quotes_output: bool) -> str:
     if completed.code == 0:
         return ""
     output_lines = _redact_arguments(completed.errors or completed.output, check.target[1:]).strip().splitlines()
-    return (
-        f"{check.target[0]} exits with {completed.code}{f': {output_lines[-1]}' if output_lines and quotes_output else ''}"
-    )
+    detail = f": {output_lines[-1]}" if output_lines and quotes_output else ""
+    return f"{check.target[0]} exited with code {completed.code}{detail}"
 
 
 def _has_health_loop(unit_file: str) -> bool:

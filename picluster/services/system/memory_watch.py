@@ -31,7 +31,7 @@ def watch_memory(units: Path, log: Callable[[str], None]) -> None:
     `units` is the file of `picluster.services.daemon.allowed_requests`.
     """
     if (group := ServiceProcesses().get_v2_group("any")) is None:
-        log("out-of-memory kills are not reported, since this system has no cgroup v2")
+        log("out-of-memory kills are not reported because this system has no cgroup v2")
         return
     groups = group[0].parents[1]
     # Otherwise a kill that fits no service was that of another program, perhaps outside this virtual Pi.

@@ -110,5 +110,5 @@ class NodeImages:
         nodes = [node for node in self._inventory.nodes if node.name == image.node]
         [outcome] = self._pool.run_on_each(nodes, lambda _node, shell: [work(shell)], silence_s, quietly=True).values()
         if outcome.value is None:
-            raise ImageError(f"{image.node} cannot give its image of {image.service}: {outcome.failure}")
+            raise ImageError(f"{image.node} cannot send its image of {image.service}: {outcome.failure}")
         return outcome.value[0]

@@ -91,7 +91,7 @@ class Logins:
                 entry is not None and settings.get("credsStore")
             )
         except (ValueError, AttributeError, TypeError):
-            raise ImageError(f"{path} is not in the format of `docker login`. Correct it, or delete it") from None
+            raise ImageError(f"{path} is not in the format of `docker login`. Fix or delete it") from None
         return self._ask_credential_helper(f"docker-credential-{helper}", registry) if helper else None
 
     def _ask_credential_helper(self, program: str, registry: str) -> Login | None:
@@ -108,7 +108,7 @@ class Logins:
             credentials = json.loads(completed.output)
             return Login(credentials["Username"], credentials["Secret"], program)
         except (OSError, ValueError, KeyError, TypeError):
-            raise ImageError(f"{program} gave no login for {registry}. Write one into {self.path}") from None
+            raise ImageError(f"{program} returned no credentials for {registry}. Add them to {self.path}") from None
 
 
 def _find_registry_entry(table: Mapping[str, Any] | None, registry: str) -> Any:

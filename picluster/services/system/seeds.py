@@ -185,7 +185,8 @@ def main(note: str, volume: str, path: str, first_piece: str) -> int:
                 print(line, file=file)
     except (OSError, EOFError, tarfile.TarError) as error:
         print(
-            f"{volume}/{path} cannot get its files: {error}. Make room in its volume, or run picluster up", file=sys.stderr
+            f"{volume}/{path} could not be populated: {error}. Free up space in its volume, or run picluster up",
+            file=sys.stderr,
         )
         return 1
     return 0

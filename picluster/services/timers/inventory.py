@@ -44,7 +44,7 @@ def read_timers(app: Table, parts: Mapping[str, ServiceSpec], system_zone: str) 
 
 def _warn_of_shell_syntax(section: Table, command: Sequence[str]) -> None:
     if len(command) == 1 and " " in command[0].strip():
-        problem = f"no program is called {quote_value(command[0])}"
+        problem = f"there is no program named {quote_value(command[0])}"
     elif (operators := [word for word in command if word in SHELL_OPERATORS]) and command[0] != "find":
         problem = f"it is not run in a shell, so the program gets {operators[0]} as an argument"
     else:
@@ -84,7 +84,7 @@ def _read_schedule(section: Table) -> str:
     try:
         parse_schedule(text)
     except ValueError as error:
-        section.add("schedule", str(error), f"Write it as in a crontab, such as {SCHEDULE_EXAMPLE} for 03:30 each day")
+        section.add("schedule", str(error), f"Use crontab syntax, such as {SCHEDULE_EXAMPLE} for 03:30 each day")
     return text
 
 
@@ -92,7 +92,7 @@ def _read_workdir(section: Table) -> str:
     """Return the key `workdir` or an empty string, and record a mistake if it is no absolute path."""
     folder = section.read_string("workdir", '"/var/www/html"') or ""
     if folder and not folder.startswith("/"):
-        section.add("workdir", f"{quote_value(folder)} is not an absolute path", 'Use one such as "/var/www/html"')
+        section.add("workdir", f"{quote_value(folder)} is not an absolute path", 'Use a path such as "/var/www/html"')
     return folder
 
 
@@ -100,7 +100,7 @@ def _read_time_zone(section: Table) -> str:
     """Return the key `time_zone` or an empty string, and record a mistake if it names no time zone."""
     zone = section.read_string("time_zone", '"Europe/Berlin"') or ""
     if zone and not (TIME_ZONE.fullmatch(zone) and _may_be_time_zone(zone)):
-        section.add("time_zone", f"{quote_value(zone)} is not a time zone", 'Use one such as "Europe/Berlin"')
+        section.add("time_zone", f"{quote_value(zone)} is not a time zone", 'Use a name such as "Europe/Berlin"')
     return zone
 
 

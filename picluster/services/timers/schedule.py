@@ -73,7 +73,7 @@ def parse_schedule(text: str) -> Schedule:
     if fields == ["@reboot"]:
         raise ValueError("@reboot is not a time")
     if len(fields) != 5:
-        raise ValueError("a schedule has five fields, for minute, hour, day, month and weekday")
+        raise ValueError("a schedule has five fields: minute, hour, day, month and weekday")
     minutes, hours, days, months, weekdays = fields
     schedule = Schedule(
         _parse_field(minutes, "minute", range(60)),
@@ -84,7 +84,7 @@ def parse_schedule(text: str) -> Schedule:
         needs_both_days=days.startswith("*") or weekdays.startswith("*"),
     )
     if schedule.needs_both_days and all(MONTH_LENGTHS[month - 1] < min(schedule.days) for month in schedule.months):
-        raise ValueError("no year has such a day")
+        raise ValueError("this date never occurs")
     return schedule
 
 
@@ -97,7 +97,7 @@ def _parse_field(text: str, unit: str, allowed: range, names: Sequence[str] = ()
             return allowed[names.index(word)]
         if re.fullmatch(r"[0-9]{1,4}", word) and int(word) in allowed:
             return int(word)
-        raise ValueError(f"the {unit} has to be from {allowed[0]} to {allowed[-1]}, and is {word!r}")
+        raise ValueError(f"the {unit} must be from {allowed[0]} to {allowed[-1]}, not {word!r}")
 
     numbers: set[int] = set()
     for part in text.split(","):

@@ -27,7 +27,7 @@ class UpdateRequest(SoftwareRequest[Value]):
         try:
             return self.read_result(reply.result["result"])
         except (KeyError, TypeError, ValueError) as error:
-            raise ProvisionError(f"its answer cannot be read ({error}). Run picluster upgrade") from error
+            raise ProvisionError(f"its response cannot be read ({error}). Run picluster upgrade") from error
 
     def read_result(self, result: Any) -> Value:
         """Convert the JSON result to the request's value. By default it is returned unchanged."""

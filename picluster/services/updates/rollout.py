@@ -70,7 +70,7 @@ class UpdateOutcome:
     def describe(self) -> str:
         """Return the line that tells the owner of a successful update, or of one that was installed without a trial."""
         if not self.is_tried:
-            return f"! {self.subject} has its new version without a trial"
+            return f"! {self.subject} was updated without a trial"
         return f"✓ {self.subject} updated{': ' if self.tags else ''}{', '.join(self.tags)}"
 
 
@@ -118,8 +118,10 @@ class Rollout:
                 self.run_on_nodes(nodes, lambda node, shell: self._stage_update(node, shell, offers[node.name]))
                 self.try_and_conclude(group, nodes, outcome, rehearses=rehearses, digests=digests)
         except ProvisionError as error:
-            problem = f"the update of {outcome.subject} did not end: {error}"
-            outcome.failure = outcome.failure or f"{problem}\nIts data decides which version starts. Run picluster up again"
+            problem = f"the update of {outcome.subject} did not finish: {error}"
+            outcome.failure = (
+                outcome.failure or f"{problem}\nThe version that matches its data will start. Run picluster up again"
+            )
 
     def try_and_conclude(
         self,
@@ -146,9 +148,9 @@ class Rollout:
         for name in trial_nodes:
             result = tried[name] if tried else self._run_trial(group, name, outcome, options)
             if result.verdict is Verdict.UNSAVED:
-                risk = f"{' and '.join(result.unsaved)} on {name} is too large to copy, and has no backup: {result.reason}"
+                risk = f"{' and '.join(result.unsaved)} on {name} is too large to copy and has no backup: {result.reason}"
                 if not self._confirm(f"{risk}. If the new version fails, this data cannot be rolled back. Continue?"):
-                    outcome.failure = f"{outcome.subject} stays as it was, since {risk}"
+                    outcome.failure = f"{outcome.subject} is unchanged because {risk}"
                     break
                 options = replace(options, unsaved=True)
                 result = self._run_trial(group, name, outcome, options)
@@ -165,8 +167,8 @@ class Rollout:
             other_nodes = self._find_other_active_nodes(group, nodes)
             outcome.is_tried = any(self._fetch_installed_digest(group, name) in digests for name in other_nodes)
             if follows or (other_nodes and not outcome.is_tried) or not nodes:
-                fix = f"Run this again with {' and '.join(other_nodes)}" if other_nodes else "Run this again"
-                outcome.failure = f"{outcome.subject} stays as it was, since no node has tried it. {fix}"
+                fix = f"Run this again and include {' and '.join(other_nodes)}" if other_nodes else "Run this again"
+                outcome.failure = f"{outcome.subject} is unchanged because no node has tried it. {fix}"
         if outcome.failure:
             self.send_each(untried_nodes, FinishUpdate(group.name, outcome.id, Conclusion.OLD))
             return
@@ -221,7 +223,7 @@ class Rollout:
             problem = (
                 f"{outcome.subject} has its new version on {trial_node}, but {' and '.join(failures)} does not have it yet"
             )
-            outcome.failure = f"{problem}, and cannot take over with it until picluster up succeeds there"
+            outcome.failure = f"{problem} and cannot take over until picluster up succeeds there"
 
     def _stage_update(self, node: Node, shell: Shell, offer: UpdateRecord) -> None:
         """Send the update to the node, and have the node record it. The old version stays in place."""
@@ -347,7 +349,7 @@ class Rollout:
             is_settled = states and all(state is ServiceState.RUNNING or state.is_trouble for state in states)
             if group.run is RunMode.EVERYWHERE or is_settled or (snapshot and not views):
                 break
-            show_stage(f"waiting until {group.name} has started" if snapshot else "waiting until an agent answers")
+            show_stage(f"waiting until {group.name} has started" if snapshot else "waiting for an agent to respond")
         if group.run is RunMode.ONCE:
             return [name for name in nodes if holder in (name, None)], snapshot
         return sorted(nodes, key=lambda name: name == holder), snapshot
@@ -385,17 +387,17 @@ def describe_failure(
     outside = (*(service.name for service in group.outside), *list_outside_data(inventory, group))
     unrestored = " and ".join(dict.fromkeys((*result.unsaved, *outside)))
     if result.verdict is Verdict.REFUSED:
-        text = f"{names} stays as it was, since the new version failed in its rehearsal on {node}: {result.reason}"
+        text = f"{names} is unchanged because the new version failed in its rehearsal on {node}: {result.reason}"
     elif unrestored or result.is_down:
-        text = f"the new version of {names} failed on {node}: {result.reason}\nThe earlier version is installed again"
+        text = f"the new version of {names} failed on {node}: {result.reason}\nThe earlier version was reinstalled"
         text += ", but does not work" if result.is_down else ""
         text += (
-            f". The data of {unrestored} was not put back; if it was changed, see picluster restore" if unrestored else ""
+            f". The data of {unrestored} was not rolled back; if it was changed, see picluster restore" if unrestored else ""
         )
     else:
-        text = f"{names} was rolled back on {node}, since the new version failed: {result.reason}"
+        text = f"{names} was rolled back on {node} because the new version failed: {result.reason}"
     remarks = [f"{' and '.join(outcome.updated)} kept the new version, which works there"] if outcome.updated else []
     if result.verdict is Verdict.UNDONE and not outcome.reloads and (users := list_data_users(inventory, group)):
-        fate = "may have gone back" if result.unsaved or group.outside else "has gone back"
-        remarks.append(f"Whatever {' and '.join(users)} wrote to it during the trial {fate} with its data")
+        fate = "may have been rolled back" if result.unsaved or group.outside else "was rolled back"
+        remarks.append(f"Anything that {' and '.join(users)} wrote to it during the trial {fate} with its data")
     return "\n".join([text, *(f"| {line}" for line in result.lines), *remarks])

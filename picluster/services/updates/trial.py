@@ -136,8 +136,8 @@ class Trial:
         self.has_passed = False
         if (has_ended or has_restarted) and not self._has_ended and not self._excuse_crash(now_s):
             if unit.result == "exec-condition":
-                return "was not started, since its volume or its address is not available"
-            return ("" if has_restarted else describe_result(unit.result, unit.status)) or "ended by itself"
+                return "was not started because its volume or its address is not available"
+            return ("" if has_restarted else describe_result(unit.result, unit.status)) or "exited on its own"
         if has_restarted or self._began_s is None:
             self._began_s = now_s
             self._active_s = None
@@ -201,11 +201,11 @@ class Trial:
             return ""
         if self.answers_s is None:
             return self._check_deadline(
-                now_s - active_s, service.answer_timeout_s, "did not answer within {} s", f" ({problem})"
+                now_s - active_s, service.answer_timeout_s, "did not respond within {} s", f" ({problem})"
             )
         self._silent_s = now_s if self._silent_s is None else self._silent_s
         allowed_s = service.check.failures * service.check.every_s if service.check else service.start_s
-        return f"stopped answering ({problem})" if now_s >= self._silent_s + allowed_s else ""
+        return f"stopped responding ({problem})" if now_s >= self._silent_s + allowed_s else ""
 
     def _check_deadline(self, waited_s: float, limit_s: int, template: str, detail: str = "") -> str:
         """Return a failure message made from `template` if the wait is over its limit; otherwise an empty string.

@@ -133,7 +133,8 @@ class Update:
             yield f"the update of {names} also restarts {others}, so that all their data can be rolled back if it fails"
         if restarted.outside:
             reason = "which keeps running" if self.untouched_services else "which does not move with it"
-            yield f"if the update of {names} fails, the data of {_join_names(restarted.outside)}, {reason}, is not put back"
+            outside_names = _join_names(restarted.outside)
+            yield f"if the update of {names} fails, the data of {outside_names}, {reason}, is not rolled back"
 
     def carry_out(self, context: UpdateContext, ready: Collection[str], facts: Mapping[str, Facts]) -> UpdateOutcome:
         """Stage, try and conclude the update on the `ready` nodes, which have all other changes of the plan.
@@ -149,18 +150,16 @@ class Update:
         absent = sorted({node for volume in group.volumes if volume.is_copied for node in volume.nodes} - {*ready})
         if self.has_new_image and (unsafe_nodes := context.rollout.find_nodes_without_version_check(absent, list(offers))):
             risk = f"{' and '.join(unsafe_nodes)} might run the old version on the new data"
-            outcome.failure = (
-                f"{self.subject} stays as it was, since {risk}. Run this with all of its nodes, or add --no-undo"
-            )
+            outcome.failure = f"{self.subject} is unchanged because {risk}. Run this with all of its nodes, or add --no-undo"
             return outcome
         rehearses = context.rehearses and not self.only_changes_settings
         context.rollout.update(group, offers, outcome, rehearses=rehearses, at_once=self._can_begin_at_once())
         if outcome.is_undone and self._pin_old_images(context, outcome, facts):
-            outcome.notes.append("picluster up stays with the earlier image, until the next picluster services update")
+            outcome.notes.append("picluster up keeps the earlier image until the next picluster services update")
         elif outcome.is_undone:
             outcome.notes.append("the inventory still has the change, so the next picluster up tries it again")
         elif absent and not outcome.failure:
-            outcome.notes.append(f"{' and '.join(absent)} takes over only if it has this version too: picluster up")
+            outcome.notes.append(f"{' and '.join(absent)} cannot take over without this version. Run picluster up")
         return outcome
 
     def _can_begin_at_once(self) -> bool:

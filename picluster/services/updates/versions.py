@@ -238,7 +238,7 @@ def _collect_layout(services: Sequence[Service]) -> object:
 
 def _describe_risks(goes_back: Sequence[str], untried: Collection[VersionPart]) -> Iterator[str]:
     if goes_back:
-        yield f"{', '.join(goes_back)} reverts to what it had before. If another computer has newer files, copy those"
+        yield f"{', '.join(goes_back)} reverts to an earlier version. If another computer has newer files, copy them here"
     if untried:
         yield f"{' and '.join(sorted(part.service for part in untried))} gets its new image without a trial"
 

@@ -49,7 +49,7 @@ def locate_volume_file(service: Service, typed_path: str) -> VolumeFile:
             f"{service.name} has no volume. Its files are next to the inventory; `picluster up` copies them"
         )
     if source := dict((*service.files, *service.secrets)).get(typed_path):
-        raise PiclusterError(f"{typed_path} is a copy of {source}. Change that, and run picluster up")
+        raise PiclusterError(f"{typed_path} is a copy of {source}. Edit the original and run picluster up")
     mounts = (
         [mount for mount in service.container.mounts if is_within(typed_path, mount.target)] if service.container else []
     )
@@ -64,7 +64,7 @@ def locate_volume_file(service: Service, typed_path: str) -> VolumeFile:
         if is_within(path, volume.path) and path != volume.path:
             return VolumeFile(service, volume, posixpath.relpath(path, volume.path))
     raise PiclusterError(
-        f"{typed_path} is not a file in a volume of {service.name}. Write its path below the volume's directory"
+        f"{typed_path} is not a file in a volume of {service.name}. Give its path relative to the volume's directory"
     )
 
 

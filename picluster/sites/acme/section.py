@@ -118,7 +118,9 @@ def _read_resolvers(section: Table) -> tuple[str, ...]:
     resolvers = section.read_strings("resolvers", json.dumps(RESOLVERS))
     for resolver in (resolver for resolver in resolvers if not RESOLVER.fullmatch(resolver)):
         section.warn(
-            "resolvers", f"{quote_value(resolver)} is not one name server", f"List each separately: {json.dumps(RESOLVERS)}"
+            "resolvers",
+            f"{quote_value(resolver)} is not a single name server",
+            f"List each separately: {json.dumps(RESOLVERS)}",
         )
     return resolvers
 
@@ -132,10 +134,12 @@ def _read_lego_options(section: Table) -> tuple[str, ...]:
     for previous_option, option in itertools.pairwise(("", *options)):
         if match := re.fullmatch(r"(--?[\w.-]+) +(.*)", option):
             section.warn(
-                "options", f"lego gets {quote_value(option)} as one word", f"Write {quote_value(f'{match[1]}={match[2]}')}"
+                "options",
+                f"lego receives {quote_value(option)} as a single argument",
+                f"Write {quote_value(f'{match[1]}={match[2]}')}",
             )
         elif not option.startswith("-") and not re.fullmatch(r"-[^= ]+", previous_option):
-            section.warn("options", f"lego takes {quote_value(option)} for a command", "Begin each option with --")
+            section.warn("options", f"lego treats {quote_value(option)} as a command", "Start each option with --")
     return options
 
 
@@ -147,7 +151,7 @@ def _read_validated_text(section: Table, key: str, default: str | None) -> str:
     pattern, example, problem = TEXT_KEYS[key]
     value = section.read_string(key, quote_value(example), required=default is None)
     if value is not None and not (value.isprintable() and re.fullmatch(pattern, value)):
-        section.add(key, f"{quote_value(value)} {problem}", f"Use one such as {quote_value(example)}")
+        section.add(key, f"{quote_value(value)} {problem}", f"Use a value such as {quote_value(example)}")
     return value or default or ""
 
 
@@ -157,7 +161,9 @@ def build_certificates_service(root: Table, inventory: Inventory, address: str, 
     The service has neither an address nor a check: a failed renewal must not move the front door, or stop a rolling reboot.
     """
     if any(service.name == SERVICE for service in inventory.services):
-        root.add("certificates", f"it needs the name {SERVICE}, which a service has", f"Rename [services.{SERVICE}]")
+        root.add(
+            "certificates", f"it needs the name {SERVICE}, which a service already uses", f"Rename [services.{SERVICE}]"
+        )
     members = tuple(Member(node.name, node.port + PORT_STEP) for node in inventory.nodes if node.role is Role.MEMBER)
     settings = json.dumps(to_plain(Settings(address, domains, members)), indent=2)
     credentials = (name_credentials_file(domain.name) for domain in domains)

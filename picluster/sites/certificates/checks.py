@@ -27,7 +27,7 @@ def check_certificates(evidence: Evidence) -> Iterator[Finding]:
     """Yield findings about failed renewals, the certificate of each site, and root certificates that expire soon."""
     snapshot = next((node.snapshot for node in evidence.patients if node.snapshot), None)
     for note in (get_certificate_notes(snapshot) if snapshot else None) or ():
-        yield warning(str(note), "See what lego said", CERTIFICATE_LOGS_COMMAND)
+        yield warning(str(note), "See lego's output", CERTIFICATE_LOGS_COMMAND)
     store = evidence.find_gathered(CertificateSnapshot)
     if store is None:
         return
@@ -59,16 +59,16 @@ def _check_stored_certificate(site: str, certificate: Certificate, store: Certif
     """
     is_own = certificate.origin is Origin.OWN
     fix = (
-        f"Put a new one with its key into {store.certificate_path(site)}, then"
+        f"Put a new certificate and its key in {store.certificate_path(site)}, then"
         if is_own
         else explain_why_not_issuable(site, store)
     )
     if defect := describe_certificate_defect(site, certificate, store.now_s):
         return bad(f"{site}: {defect}", fix, up_command)
     if ends_soon(certificate.begins_s, certificate.ends_s, store.now_s):
-        return warning(f"the certificate of {site} ends on {format_utc_date(certificate.ends_s)}", fix, up_command)
+        return warning(f"the certificate for {site} expires on {format_utc_date(certificate.ends_s)}", fix, up_command)
     if not is_own and fix:
-        return warning(f"the certificate of {site} cannot be renewed: {fix}")
+        return warning(f"the certificate for {site} cannot be renewed: {fix}")
     return good(f"{site}: until {format_utc_date(certificate.ends_s)}, issued by {certificate.issuer}")
 
 
@@ -87,7 +87,7 @@ def _check_public_certificate(site: str, served: Certificate | str, now_s: float
         return bad(f"{site}: {defect}", "See why it is not renewed", CERTIFICATE_LOGS_COMMAND)
     if ends_soon(served.begins_s, served.ends_s, now_s):
         return warning(
-            f"the certificate of {site} ends on {format_utc_date(served.ends_s)}",
+            f"the certificate for {site} expires on {format_utc_date(served.ends_s)}",
             "See why it is not renewed",
             CERTIFICATE_LOGS_COMMAND,
         )

@@ -167,10 +167,10 @@ def explain_why_not_issuable(site: str, store: CertificateSnapshot) -> str:
     domain = private_domain_of(site)
     if domain is None:
         return (
-            f"it is in none of the private domains {', '.join(PRIVATE_DOMAINS)}. For public ones picluster issues no "
-            "certificates: whoever steals the key could impersonate internet sites to your devices. Add a section "
+            f"it is not in one of the private domains {', '.join(PRIVATE_DOMAINS)}. picluster does not issue public "
+            "certificates, because anyone who stole the key could impersonate internet sites to your devices. Add a section "
             "[certificates] to get one from Let's Encrypt (picluster docs certificates), rename the site, or "
-            f"put a certificate of your own with its key into {store.certificate_path(site)}"
+            f"put your own certificate and key in {store.certificate_path(site)}"
         )
     authority_file = f"{store.directory}/authority/{domain}.pem"
     if domain in store.roots:
@@ -182,7 +182,7 @@ def explain_why_not_issuable(site: str, store: CertificateSnapshot) -> str:
         )
     if orphaned_sites := store.list_orphaned_sites(domain):
         return (
-            f"the authority that issued the certificate of {' and '.join(orphaned_sites)} is missing. "
+            f"the authority that issued the certificate for {' and '.join(orphaned_sites)} is missing. "
             f"Restore {authority_file} from a backup. "
             f"Without one, all devices need a new root certificate: {store.format_reset_command(domain)}, then picluster up"
         )
@@ -196,9 +196,9 @@ def describe_certificate_defect(site: str, certificate: Certificate, now_s: floa
     if not _is_covered_by(site, certificate.names):
         return f"its certificate is for {' and '.join(certificate.names) or 'no name'}"
     if certificate.ends_s <= now_s:
-        return f"its certificate ended on {format_utc_date(certificate.ends_s)}"
+        return f"its certificate expired on {format_utc_date(certificate.ends_s)}"
     if certificate.begins_s > now_s:
-        return f"its certificate begins on {format_utc_date(certificate.begins_s)}"
+        return f"its certificate is not valid until {format_utc_date(certificate.begins_s)}"
     return ""
 
 

@@ -215,7 +215,7 @@ ROOT_DETAILS = """\
     picluster certificates root                   write a file such as home-root.crt here
     picluster certificates root --to Downloads    write it into the directory Downloads
 
-A phone or laptop with this certificate opens your sites in a private domain, such as .home, without a warning.
+With this certificate, phones and laptops open your sites in private domains, such as .home, without a warning.
 See docs/guides/certificates.md."""
 
 COMMAND = CommandGroup(

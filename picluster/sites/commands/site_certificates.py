@@ -81,8 +81,8 @@ def _check_credentials(file: Path, domain: Domain) -> None:
     if not file.exists() or not read_credentials(file.read_bytes(), str(file)):
         raise PiclusterError(
             f"the certificate for {domain.name} needs your token for {domain.provider} in {file}, as a line NAME=value. "
-            f"https://go-acme.github.io/lego/dns/{domain.provider}/ has the names. "
-            f"Type it in: {suggest_write_secret_command(file)}"
+            f"https://go-acme.github.io/lego/dns/{domain.provider}/ lists the variable names. "
+            f"To enter it: {suggest_write_secret_command(file)}"
         )
 
 

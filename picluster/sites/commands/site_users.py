@@ -49,17 +49,17 @@ def prepare_userlists(path: Path, inventory: Inventory, say: Callable[[str], Non
         hashes = _read_users(file)
         if not hashes:
             command = format_password_command("USER", site_key)
-            raise PiclusterError(f"{site_key} has a login, but there is no user in {file}. Run: {command}")
+            raise PiclusterError(f"{site_key} requires a login, but there are no users in {file}. Run: {command}")
         for user, password_hash in hashes.items():
             command = format_password_command(user, site_key)
             password_file = file.with_name(name_password_file(user, list_name))
             if needs_password_file(password_hash) and password_file.exists():
                 hashes[user] = _hash_password_file(password_file, password_hash)
-                say(f"! {user} logs in at {site_key} with the password in {password_file}. To choose one, run: {command}")
+                say(f"! {user} logs in to {site_key} with the password in {password_file}. To change it, run: {command}")
             elif password_hash == LOCKED:
                 say(f"! {user} has no password for {site_key} yet. Run: {command}")
             elif problem := find_hash_problem(password_hash):
-                raise PiclusterError(f"HAProxy cannot check the hash of {user} in {file}, since {problem}. Run: {command}")
+                raise PiclusterError(f"HAProxy cannot check the hash of {user} in {file} because {problem}. Run: {command}")
         _write_secret(locate_secrets(path) / name_userlist_file(list_name), format_userlist(list_name, hashes))
 
 
@@ -89,17 +89,17 @@ def store_site_password(path: Path, login: str, *, asks: bool) -> Path:
     lists = _find_user_lists(read_inventory(path))
     site_key = next((key for key in lists if login.endswith(f"@{key}")), None)
     if site_key is None:
-        fix = f"These have one: {', '.join(lists)}" if lists else 'Add users = "family" to its section first'
+        fix = f"Sites with a login: {', '.join(lists)}" if lists else 'Add users = "family" to its section first'
         raise PiclusterError(f"{login} is not USER@SITE for a site with a login. {fix}")
     user = login.removesuffix(f"@{site_key}")
     if not USER_NAME.fullmatch(user):
-        raise PiclusterError("a user's name has only letters, digits and ._@+-")
+        raise PiclusterError("a username may contain only letters, digits and ._@+-")
     users_file = open_secrets(path).directory / name_users_file(lists[site_key])
     hashes = _read_users(users_file)
-    typed_password = ask_at_terminal(f"Password for {login} [Enter: one is made up]: ", secret=True) if asks else ""
+    typed_password = ask_at_terminal(f"Password for {login} [Enter: generate one]: ", secret=True) if asks else ""
     password = typed_password or make_password(os.urandom)
     if not password.isprintable() or len(password.encode()) > LONGEST_PASSWORD_BYTES:
-        raise PiclusterError(f"a password has at most {LONGEST_PASSWORD_BYTES} bytes, and no control characters")
+        raise PiclusterError(f"a password must be at most {LONGEST_PASSWORD_BYTES} bytes long, with no control characters")
     password_file = users_file.with_name(name_password_file(user, lists[site_key]))
     hashes[user] = bcrypt.hashpw(password.encode(), bcrypt.gensalt(BCRYPT_COST)).decode()
     _write_secret(users_file, format_users(hashes))
@@ -117,9 +117,9 @@ def _hash_password_file(file: Path, old_hash: str) -> str:
     """
     import bcrypt  # noqa: PLC0415  as above
 
-    password = read_file(file, "Put it back").text.rstrip("\r\n")
+    password = read_file(file, "Restore it").text.rstrip("\r\n")
     if not password.isprintable() or not 0 < len(password.encode()) <= LONGEST_PASSWORD_BYTES:
-        raise PiclusterError(f"{file} needs one line, with a password of at most {LONGEST_PASSWORD_BYTES} bytes")
+        raise PiclusterError(f"{file} must contain one line with a password of at most {LONGEST_PASSWORD_BYTES} bytes")
     salt = f"$2b${BCRYPT_COST:02}${hashlib.sha256(old_hash.encode()).hexdigest()[:21]}."
     return bcrypt.hashpw(password.encode(), salt.encode()).decode()
 
@@ -135,8 +135,8 @@ def _read_users(file: Path) -> dict[str, str]:
     if not file.exists():
         return {}
     if not is_private(file):
-        raise PiclusterError(f"others may read {file}. Run: {suggest_make_private_command(file)}")
-    return parse_users(read_file(file, "Put it back").text, str(file))
+        raise PiclusterError(f"{file} is readable by other users. Run: {suggest_make_private_command(file)}")
+    return parse_users(read_file(file, "Restore it").text, str(file))
 
 
 def _write_secret(file: Path, text: str) -> None:

@@ -200,7 +200,7 @@ def _load_private_key(content: bytes) -> PrivateKeyTypes:
     try:
         return load_pem_private_key(match[0], None)
     except TypeError as error:
-        raise ValueError("its private key has a password") from error
+        raise ValueError("its private key is password-protected") from error
 
 
 def _has_matching_key(certificate: x509.Certificate, content: bytes) -> bool:

@@ -34,5 +34,5 @@ def fetch_served_certificates(address: str, sites: Sequence[str], port: int = HT
         except (ssl.SSLError, ValueError):
             served[site] = ""
         except OSError:
-            return {name: served.get(name, f"the reverse proxy does not answer at {address}") for name in sites}
+            return {name: served.get(name, f"the reverse proxy is not responding at {address}") for name in sites}
     return served

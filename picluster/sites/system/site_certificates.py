@@ -59,7 +59,7 @@ class SiteCertificates:
             new_domains = " and ".join(f".{domain}" for domain in plan.domains)
             say(
                 f"sites in {new_domains} need a new root certificate on each phone and laptop that opens them. "
-                "`picluster certificates root` writes it after this, and says how to install it"
+                "`picluster certificates root` exports it afterwards and explains how to install it"
             )
         try:
             for domain in plan.domains:
@@ -128,7 +128,7 @@ class SiteCertificates:
         except ValueError as error:
             expected_content = "the private key, the certificate and its chain, one after the other"
             raise PiclusterError(
-                f"{path} cannot be used: {error}. It should have {expected_content} (PEM, without a password)"
+                f"{path} cannot be used: {error}. It should contain {expected_content} (PEM, without a password)"
             ) from error
 
     def _authority_path(self, domain: str) -> Path:

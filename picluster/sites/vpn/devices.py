@@ -62,7 +62,7 @@ def find_free_tunnel_address(server_text: str, template: str, source: str) -> IP
     try:
         network = IPv4Network(read_wireguard_setting(template, "Address"), strict=False)
     except ValueError:
-        raise PiclusterError(f"{source} has no network for the devices. Write Address = 10.213.0.0/24") from None
+        raise PiclusterError(f"{source} has no network for the devices. Add Address = 10.213.0.0/24") from None
     try:
         peer_networks = [
             ip_network(network.strip(), strict=False)
@@ -81,10 +81,10 @@ def add_device_section(server_text: str, device: Device, keys: DeviceKeys) -> st
     """Return the server's configuration with a `[Peer]` for the device. Raises PiclusterError for a bad or used name."""
     if not DEVICE_NAME.fullmatch(device.name):
         raise PiclusterError(
-            f"{device.name!r} is not a valid device name. Use up to 32 letters, digits and hyphens: my-phone"
+            f"{device.name!r} is not a valid device name. Use up to 32 letters, digits and hyphens, such as my-phone"
         )
     if device.name in (existing.name for existing in list_vpn_devices(server_text)):
-        raise PiclusterError(f"{device.name} exists. For a new key, first run: picluster vpn remove {device.name}")
+        raise PiclusterError(f"{device.name} already exists. For a new key, first run: picluster vpn remove {device.name}")
     peer = f"PublicKey = {keys.public}\nPresharedKey = {keys.preshared}\nAllowedIPs = {device.address}/32"
     return f"{server_text.rstrip()}\n\n[Peer]\n# device: {device.name}\n{peer}\n"
 
@@ -110,11 +110,11 @@ def render_device_configuration(template: str, source: str, inventory: Inventory
     """
     allowed_networks = ", ".join(filter(None, _list_values(template, "AllowedIPs"))) or inventory.subnet
     if not allowed_networks:
-        raise PiclusterError(f"the inventory has no network.subnet. Add it, or AllowedIPs = 192.168.1.0/24 to {source}")
+        raise PiclusterError(f"the inventory has no network.subnet. Set it, or add AllowedIPs = 192.168.1.0/24 to {source}")
     if not re.fullmatch(r"\S+:\d+", read_wireguard_setting(template, "Endpoint")):
-        raise PiclusterError(f"{source} does not say where devices connect. Write Endpoint = home.example.org:51820")
+        raise PiclusterError(f"{source} does not say where devices connect. Add Endpoint = home.example.org:51820")
     if inventory.subnet and IPv4Address(device.address) in inventory.subnet:
-        raise PiclusterError(f"the Address in {source} is in your home's network. Choose another, such as 10.213.0.0/24")
+        raise PiclusterError(f"the Address in {source} is in your home network. Choose another, such as 10.213.0.0/24")
     sections: dict[str, dict[str, object]] = {
         "Interface": {
             "PrivateKey": keys.private,
@@ -137,7 +137,9 @@ def render_device_configuration(template: str, source: str, inventory: Inventory
         if key.title() in ("[Interface]", "[Peer]"):
             section = key.title()[1:-1]
         elif not equals:
-            raise PiclusterError(f"line {number} of {source} is not a setting. Write it like MTU = 1280, or start it with #")
+            raise PiclusterError(
+                f"line {number} of {source} is not a setting. Use the form MTU = 1280, or comment it out with #"
+            )
         elif key.lower() not in handled_keys:
             lines[section].append(f"{key} = {value}")
     return "\n".join(f"[{name}]\n" + "".join(f"{line}\n" for line in section_lines) for name, section_lines in lines.items())

@@ -88,7 +88,7 @@ def add_vpn_rules(root: Table, inventory: Inventory) -> Inventory:
     floating = inventory.configuration.find_address(service.address or "")
     ports = [port.number for port in service.ports if port.protocol == "udp"]
     if floating is None or floating.address.version != 4 or len(ports) != 1:
-        fix = 'Write address = "wireguard" for one with IPv4, and ports = ["51820/udp"] as its ListenPort'
+        fix = 'Set an IPv4 floating address, such as address = "wireguard", and ports = ["51820/udp"] to match ListenPort'
         root.findings.add(("services", service.name), "the VPN needs a floating IPv4 address and one UDP port", fix)
         return inventory
     rules = RULES_TEXT.format(

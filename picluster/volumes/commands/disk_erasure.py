@@ -50,16 +50,16 @@ class DiskErasureConsent:
     def _prompt_for_serial(self, node: str, disk: DiskFact) -> bool:
         """Ask the user to type the disk's serial number, and return whether it matches. Raises PiclusterError with `--yes`,
         and without a terminal."""
-        description = f"The disk {disk.serial} of {node} ({disk.about}) has {disk.content}."
-        instruction = f"{description} To erase that: picluster up {self._inventory_path} --erase {node}={disk.serial}"
+        description = f"The disk {disk.serial} of {node} ({disk.about}) contains {disk.content}."
+        instruction = f"{description} To erase it: picluster up {self._inventory_path} --erase {node}={disk.serial}"
         if self._yes:
             raise PiclusterError(instruction)
         try:
-            answer = ask_at_terminal(f"{description} To erase that, type the disk's serial number: ", secret=False)
+            answer = ask_at_terminal(f"{description} To erase it, type the disk's serial number: ", secret=False)
         except AccessError as error:
             raise PiclusterError(instruction) from error
         if answer != disk.serial:
-            show_message(f"{disk.serial} of {node} stays as it is")
+            show_message(f"{disk.serial} of {node} is unchanged")
         return answer == disk.serial
 
 
@@ -77,7 +77,7 @@ def _resolve_erase_argument(argument: str, inventory: Inventory) -> list[NodeDis
     ]
     if not node_name and len(nodes) > 1:
         problem = f"the disks of {' and '.join(nodes)} have the same serial number"
-        raise PiclusterError(f"--erase {serial} is ambiguous, since {problem}. Add the node: --erase {nodes[0]}={serial}")
+        raise PiclusterError(f"--erase {serial} is ambiguous because {problem}. Add the node: --erase {nodes[0]}={serial}")
     return [(node, serial) for node in nodes if node_name in ("", node)]
 
 

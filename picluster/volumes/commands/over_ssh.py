@@ -24,7 +24,7 @@ def run_on_nodes(inventory_path: Path | None, node: str | None, action: str, vol
     """
     path, inventory = open_inventory(inventory_path)
     if action and not node:
-        raise PiclusterError(f"whose copy? Name its node: picluster volumes {action} {shlex.quote(volume_name)} --node NODE")
+        raise PiclusterError(f"specify which node's copy: picluster volumes {action} {shlex.quote(volume_name)} --node NODE")
     copied_volumes = [volume for service in inventory.services for volume in service.volumes if volume.is_copied]
     node_names = [node] if node else [name for volume in copied_volumes for name in volume.nodes]
     if not node_names:

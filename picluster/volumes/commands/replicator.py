@@ -31,7 +31,7 @@ def run(options: ReplicatorOptions) -> int:
         run_replicator(options.config)
     except OSError as error:
         raise PiclusterError(
-            f"the replicator cannot start: {error}. It needs root, and the files of picluster up"
+            f"the replicator cannot start: {error}. It requires root and the files that picluster up installs"
         ) from error
     return 0
 

@@ -32,9 +32,9 @@ ON_A_NODE = Path("/etc/picluster/agent.toml")
 """A file that exists only on nodes."""
 
 SUCCESS_MESSAGES = {
-    "discard": "the data here is replaced by that of the other node",
-    "move": "the data of this node is on its disk now",
-    "start-empty": "it is empty now. Start its services: picluster services restart NAME",
+    "discard": "the data here will be replaced with the other node's data",
+    "move": "this node's data is now on its disk",
+    "start-empty": "it is now empty. Start its services: picluster services restart NAME",
     "accept": "this node's copy is now the current one. Start its services: picluster services restart NAME",
 }
 
@@ -92,7 +92,7 @@ def check_local_copy(volume: str, *, as_json: bool) -> int:
     """Have the replicator read this node's whole copy, and print the damage. Return 1 if there is any, and otherwise 0."""
     from picluster.volumes.system.replicator_socket import ask_replicator  # noqa: PLC0415  as above
 
-    show_message(f"{volume}: reading the copy of this node …")
+    show_message(f"{volume}: reading this node's copy …")
     damaged = ask_replicator(CheckVolume(volume), answer_s=7 * DAY_S)["damaged"]
     lines = [f"{volume}: damaged: {damage!a}" for damage in damaged] or [f"{volume}: no damage"]
     print(json.dumps({"volume": volume, "damaged": damaged}) if as_json else "\n".join(lines))
@@ -123,17 +123,17 @@ def describe_volume(name: str, volume: Mapping[str, Any]) -> Iterator[str]:
         return
     if not volume["open"]:
         age_s = volume["copied_s"]
-        copy_text = "no copy was confirmed since the start" if age_s is None else f"a copy of {format_duration(age_s)} ago"
+        copy_text = "no copy confirmed since startup" if age_s is None else f"a copy from {format_duration(age_s)} ago"
         yield f"{name}: {copy_text}"
         return
     yield f"{name}: in use here"
     for node, age_s in volume["copies_s"].items():
         stale_suffix = "" if node in volume["current"] else ", too old to take over"
-        yield f"  {node} has a copy of {format_duration(age_s)} ago{stale_suffix}"
+        yield f"  {node} has a copy from {format_duration(age_s)} ago{stale_suffix}"
     for node, problem in volume.get("problems", {}).items():
-        yield f"  {node} gets no copy: {problem}"
+        yield f"  {node} is not receiving copies: {problem}"
     for node, sending in volume["sending"].items():
-        yield f"  {node} gets what it lacks: {describe_sending(sending)}"
+        yield f"  {node} is catching up: {describe_sending(sending)}"
 
 
 def _build_action(name: str, summary: str, details: str) -> Subcommand:
@@ -153,7 +153,7 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "accept",
-        "use a node's older copy, if the node with the newest data is permanently lost",
+        "use a node's older copy if the node with the newest data is permanently lost",
         "The node must hold the service's address. The service continues without the newer changes.\n\n"
         "    picluster volumes accept pages --node pi2    use pi2's older copy",
     ),
@@ -165,9 +165,9 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "discard",
-        "discard a node's data, so that the data of another node can replace it",
+        "discard a node's data, so that another node's data can replace it",
         "Use this if an outdated copy leaves no room for a new one. The node has no copy until the new one arrives.\n"
-        "For a mirror, use it after the other node's older copy was accepted, which then overwrites the newer data.\n\n"
+        "For a mirror, use it after accepting the other node's older copy, which then overwrites the newer data.\n\n"
         "    picluster volumes discard pages --node pi1    let the other copy replace pi1's",
     ),
     _build_action(
@@ -178,20 +178,20 @@ COMMAND = CommandGroup(
     ),
     _build_action(
         "start-empty",
-        "create an empty volume, if no node has a copy and you restore no backup",
+        "create an empty volume if no node has a copy and you are not restoring a backup",
         "This is refused while any node may still have the data.\n\n"
         "    picluster volumes start-empty pages --node pi1    give pi1 an empty volume",
     ),
     _build_action(
         "open",
         "mount a node's copy at the volume's path",
-        "Services do this themselves when they start. The node needs a current copy, and the service's lease.\n\n"
+        "Services do this automatically when they start. The node needs a current copy and the service's lease.\n\n"
         "    picluster volumes open pages --node pi1    start using pi1's copy",
     ),
     _build_action(
         "close",
         "unmount a node's copy from the volume's path",
-        "Services do this themselves when they have stopped. The command does not check whether one still runs.\n\n"
+        "Services do this automatically when they stop. The command does not check whether one is still running.\n\n"
         "    picluster volumes close pages --node pi1    stop using pi1's copy",
     ),
 )

@@ -41,7 +41,7 @@ class AgentReports:
 
         `reason` is a code for the event, such as `LAST_SECONDS`.
         """
-        self._log(f"{volume}: the changes that only this node had are in {place} for a week")
+        self._log(f"{volume}: the changes that only this node had are kept in {place} for a week")
         self._pending_events.append(DataKept(volume, place, reason))
 
     def report_event(self, kind: Callable[[str], Request], text: str) -> None:

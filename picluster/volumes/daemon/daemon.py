@@ -201,7 +201,7 @@ class Replicator:
         if node.lease_ns(name) <= node.now_ns():
             move_command = f"picluster move ADDRESS --to {node.name} --force"
             raise VolumeError(
-                f"{node.name} does not have the lease of its address. Nothing has changed. First run: {move_command}"
+                f"{node.name} does not hold the lease for its address. Nothing has changed. First run: {move_command}"
             )
         if volume.mirrored:
             self._mirrors.check_copy(volume)
@@ -225,18 +225,18 @@ class Replicator:
             except DataLostError:
                 self._get_backend(volume).start_empty(volume, identity or new_identity())
             except (DataElsewhereError, VolumeWaitsError) as error:
-                raise VolumeError(f"it is not started empty while a node may have its data ({error})") from error
+                raise VolumeError(f"a node may still have its data ({error})") from error
             else:
-                raise VolumeError("its data is not lost, so it is not started empty")
+                raise VolumeError("its data has not been lost")
         self._lost_volumes.discard(name)
         self._node.write_note(name, "")
-        self._node.log(f"{name} starts empty, as a user requested")
+        self._node.log(f"{name} starts empty, at a user's request")
 
     def move(self, name: str) -> None:
         """Move this node's data from the card to the disk set in the inventory. Raises VolumeError."""
         volume = self._get_local_volume(name)
         if volume.mirrored:
-            raise VolumeError("a volume with keep = “every write” stays on the card if it began there")
+            raise VolumeError("a volume with keep = “every write” cannot be moved off the card it was created on")
         self._copies.move(volume)
 
     def grow(self, name: str) -> None:
@@ -469,5 +469,5 @@ class Replicator:
         """Return the volume with this name. Raises VolumeError unless the inventory places it on this node."""
         volume = self._node.volumes().get(name)
         if volume is None or self._node.name not in volume.nodes:
-            raise VolumeError(f"{self._node.name} has no copy of a volume {name}")
+            raise VolumeError(f"{self._node.name} has no copy of a volume named {name}")
         return volume

@@ -71,5 +71,5 @@ class Endpoints:
                 self._addresses = self._ask_agent()
             self._asked_ns = self._now_ns()
         if not (address := self._inventory.locate(inventory_node, self._addresses.get(node, ""))):
-            raise VolumeError(f"{node} is silent")
+            raise VolumeError(f"{node} is not responding")
         return address, inventory_node.port + PORT_OFFSET

@@ -152,7 +152,7 @@ class ServedVolumes:
                 log(f"needs a restart: {reason}")
                 raise VolumeError(f"the replicator needs a restart: {reason}")
             self._apply_assignment(assignment)
-            log("has read the inventory again")
+            log("reloaded the inventory")
 
     def end(self) -> None:
         """Stop the watches, apply the spooled snapshots and release the unused volumes, before the replicator exits."""
@@ -320,7 +320,7 @@ def answer_peer_request(
 def get_storage_watch(storage: Mapping[str, StorageWatch], volume: str) -> StorageWatch:
     """Return the watch on a volume's storage. Raises VolumeError if this node has no such volume."""
     if volume not in storage:
-        raise VolumeError(f"this node has no copy of a volume {volume}")
+        raise VolumeError(f"this node has no copy of a volume named {volume}")
     return storage[volume]
 
 
@@ -481,7 +481,7 @@ def change_volume(replicator: Replicator, request: Request) -> None:
         case requests.DiscardCopy(volume):
             replicator.discard(volume)
         case _:
-            raise VolumeError(f"the replicator cannot answer {type(request).__name__}")
+            raise VolumeError(f"the replicator cannot handle {type(request).__name__}")
 
 
 def remap_volume_owners(container_volumes: set[str], volume: Volume) -> None:
@@ -494,7 +494,7 @@ def remap_volume_owners(container_volumes: set[str], volume: Volume) -> None:
 
 
 def reset_board(reason: str) -> None:
-    log(f"resets this board: {reason}")
+    log(f"resetting this board: {reason}")
     try:
         board_reset.reset()
     except OSError as error:

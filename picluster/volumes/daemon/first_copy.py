@@ -44,7 +44,7 @@ class FirstCopy:
                 silent_nodes.append(other)
         if silent_nodes:
             raise NewVolumeWaitsError(
-                f"waits for all its nodes, since this volume is new; silent: {', '.join(silent_nodes)}"
+                f"waits for all its nodes because this volume is new; not responding: {', '.join(silent_nodes)}"
             )
         return True
 

@@ -80,7 +80,7 @@ class LastChanges:
                     TakeSnapshot(volume.name, turn, name, successor_holding.reached_position, lineage=lineage),
                     stream,
                 )
-            node.log(f"{volume.name}: {successor} takes over, and has the last changes")
+            node.log(f"{volume.name}: {successor} takes over with the latest changes")
 
     # ── on the next holder ──────────────────────────────────────────────────────────────────────────────────────────
 

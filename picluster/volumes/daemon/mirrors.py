@@ -88,7 +88,9 @@ class Mirrors:
                 raise DataElsewhereError(make_reason(Code.DATA_ELSEWHERE, " and ".join(record.current)))
             if record.count == 0 and mirror.disk == "Inconsistent":
                 if not mirror.is_new:
-                    raise VolumeWaitsError(f"waits for {_get_peer(volume, node.name)}: a new volume needs both nodes once")
+                    raise VolumeWaitsError(
+                        f"waits for {_get_peer(volume, node.name)}: a new volume needs both nodes for its first start"
+                    )
                 disks.begin(volume)
             open_mirror = OpenMirror(volume, self._record.begin(volume, record))
             self._open_mirrors[name] = open_mirror
@@ -173,8 +175,8 @@ class Mirrors:
         if open_mirror is None:
             raise VolumeError(f"no service uses {volume.name} here")
         if node.disks.state(volume).disk in NO_DISK:
-            raise VolumeError(f"the disk of {volume.name} has failed here, and {peer} is silent")
-        node.log(f"{volume.name}: {peer} is silent, writes wait")
+            raise VolumeError(f"the disk of {volume.name} has failed here, and {peer} is not responding")
+        node.log(f"{volume.name}: {peer} is not responding, writes are blocked")
         while not open_mirror.over.is_set() and node.lease_ns(volume.name) > node.now_ns():
             with suppress(VolumeError):
                 with open_mirror.lock:
@@ -182,7 +184,7 @@ class Mirrors:
                 node.log(f"{volume.name}: current on {node.name} alone, writes continue")
                 return
             open_mirror.over.wait(AGAIN_S)
-        raise VolumeError(f"this node may not write to {volume.name} any more")
+        raise VolumeError(f"this node may no longer write to {volume.name}")
 
     def send_to(self, volume: Volume, successor: str, report: Callable[[str], None]) -> None:
         """Wait until the copy of the next holder, `successor`, is current before a planned move. `report` gets the progress.
@@ -196,7 +198,7 @@ class Mirrors:
             report("" if mirror.done_percent is None else f"{mirror.done_percent:.0f} %")
             open_mirror.over.wait(WATCH_S)
         if successor not in self._record.read(volume).current:
-            raise VolumeError(f"{successor} lacks the last changes")
+            raise VolumeError(f"{successor} is missing the latest changes")
 
     def check_copy(self, volume: Volume) -> None:
         """Raise VolumeError if this node's copy is incomplete, since it was being replaced by a newer one."""

@@ -316,5 +316,5 @@ class LocalNode:
         """
         for service in self.users(volume.name):
             self.kill(service)
-            self.log(f"kills {service}: the lease of its volume {volume.name} has ended")
+            self.log(f"killing {service}: the lease of its volume {volume.name} has ended")
         unmount(volume)

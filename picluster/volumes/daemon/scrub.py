@@ -184,7 +184,7 @@ class DamageChecks:
         try:
             drop()
             self._save_record(replace(self._record, damaged=()))
-            self._node.log(f"{self._volume.name}: the damaged copy here was dropped, and is sent again")
+            self._node.log(f"{self._volume.name}: the damaged copy here was dropped and will be sent again")
         except (OSError, VolumeError) as error:
             self._node.log(f"{self._volume.name}: the damaged copy here cannot be dropped: {error}")
         finally:
@@ -206,6 +206,6 @@ class DamageChecks:
             return f"The copies of {volume.name} are damaged: {damage[0]}. Test its data, or restore a backup"
         more_files = f" and {len(damage) - 1}{' or more' if len(damage) == MOST_FILES else ''} others" if damage[1:] else ""
         storage = "disk" if volume.disk_on(node) else "card"
-        remedy = "An intact copy replaces it, if there is one" if volume.nodes[1:] else "Restore a backup"
-        problem = f"The {storage} of {node} returned damaged data of {volume.name}, in {damage[0]!a}{more_files}"
+        remedy = "An intact copy will replace it if there is one" if volume.nodes[1:] else "Restore a backup"
+        problem = f"The {storage} of {node} returned damaged data for {volume.name} in {damage[0]!a}{more_files}"
         return f"{problem}. {remedy}. Replace that {storage} soon"

@@ -226,7 +226,7 @@ class SnapshotCopies:
             volume
         ).current:
             problem = sender.state()["problems"].get(successor) if sender else ""
-            raise VolumeError(problem or f"{successor} lacks the last changes")
+            raise VolumeError(problem or f"{successor} is missing the latest changes")
 
     # ── for other nodes ─────────────────────────────────────────────────────────────────────────────────────────────
 
@@ -307,7 +307,7 @@ class SnapshotCopies:
         if failures.is_whole_copy and self._give_way(volume, Rank.CURRENT_COPY):  # another copy has become current since
             return
         if not failures.allows_attempt(node.now_ns(), self.space(volume).free_bytes, offer.used_bytes):
-            advice = "Free space there; see picluster services kept"
+            advice = "Free up space there; see picluster services kept"
             if failures.is_whole_copy and node.files.position(volume):
                 advice += f". Or discard its outdated copy: picluster volumes discard {volume.name} --node {node.name}"
             raise VolumeFullError(f"{node.name} has no room for the copy. {advice}")
@@ -367,10 +367,10 @@ class SnapshotCopies:
         current_nodes = self._record.read(volume).current
         holdings = (self._checks.ask_for_data(peer, volume) for peer in current_nodes if peer != node.name)
         if node.name not in current_nodes and sum(holdings) < least_others:
-            raise VolumeError(f"the nodes with the newer data do not answer, so {node.name} keeps its copy")
+            raise VolumeError(f"the nodes with the newer data are not responding, so {node.name} keeps its copy")
         with self._locks[volume.name]:
             if node.name in current_nodes or node.lease_ns(volume.name) > node.now_ns() or self.is_open(volume):
-                raise VolumeError(f"the copy on {node.name} is current, or about to be used. Nothing was deleted")
+                raise VolumeError(f"the copy on {node.name} is current or about to be used. Nothing was deleted")
             self._report_kept(volume, node.files.set_aside(volume))
             node.files.delete(volume, node.files.snapshots(volume))
             node.files.flush(volume)
@@ -396,7 +396,7 @@ class SnapshotCopies:
         """
         files = self._node.files
         if self.is_open(volume) or self._record.read(volume).identity != lineage.identity:
-            raise VolumeError(f"{self._node.name} has other data of {volume.name}")
+            raise VolumeError(f"{self._node.name} has different data for {volume.name}")
         if (sender := self._senders.pop(volume.name, None)) is not None:
             sender.end()
         self._set_copy_aside(volume)
@@ -419,7 +419,7 @@ class SnapshotCopies:
         turn."""
         sender = self._senders.get(volume.name)
         if turn < self._node.files.turn(volume) or (sender and turn <= sender.writer.turn):
-            raise VolumeError(f"{self._node.name} has newer data of {volume.name}")
+            raise VolumeError(f"{self._node.name} has newer data for {volume.name}")
         self._close_by_force(volume, self._senders.pop(volume.name, None))
 
     def _retire_live_data(self, volume: Volume, request: TakeSnapshot, turn: int) -> None:
@@ -507,7 +507,9 @@ class SnapshotCopies:
         """Bring the data of this node from the card to its disk. Raises VolumeError while a service uses it."""
         with self._receiving[volume.name], self._locks[volume.name]:
             if self.is_open(volume):
-                raise VolumeError("a service uses it. Move that to another node, or stop it: picluster services stop NAME")
+                raise VolumeError(
+                    "a service is using it. Move the service to another node, or stop it: picluster services stop NAME"
+                )
             if (sender := self._senders.pop(volume.name, None)) is not None:
                 sender.end()
             self._node.files.move(volume)
@@ -520,14 +522,14 @@ class SnapshotCopies:
         """
         with self._locks[volume.name]:
             if self.is_open(volume):
-                raise VolumeError("a service uses this copy already")
+                raise VolumeError("a service is already using this copy")
             self._node.files.prepare(volume)
             record = self._record.read_to_open(volume)
             if self._node.files.has_damaged_spool(volume):
                 self._node.files.discard_spool(volume)
             local_holding = self._checks.read_local_holding(volume)
             if record.had_data and not local_holding.position:
-                raise VolumeError("this node has no copy of it. See picluster services, and picluster services kept")
+                raise VolumeError("this node has no copy of it. See picluster services and picluster services kept")
             identity = local_holding.lineage.identity or record.identity
             self._record.begin(
                 volume, replace(record, current=(self._node.name,), identity=identity, floor=local_holding.position)
@@ -544,7 +546,7 @@ class SnapshotCopies:
         """Delete this node's outdated copy at a user's request, even if it is the only one beside the data in use. Raises
         VolumeError."""
         if not self._receiving[volume.name].acquire(blocking=False):
-            raise VolumeError("a copy is arriving, and may still fit. See picluster volumes, and try again later")
+            raise VolumeError("a copy is arriving and may still fit. See picluster volumes and try again later")
         try:
             self._node.files.prepare(volume)
             self._delete_outdated_copy(volume, least_others=1)
@@ -562,7 +564,7 @@ class SnapshotCopies:
         is_only_copy = self._rank_own_copy(volume) is Rank.ONLY_COPY
         with self._receiving[volume.name], self._locks[volume.name]:
             if self.is_open(volume) or files.has_changes_since(volume, ""):
-                raise VolumeError("it stays until the node that took over has sent its first snapshot")
+                raise VolumeError("it must be kept until the node that took over has sent its first snapshot")
             self._received_ns.pop(volume.name, None)
             with suppress(DataElsewhereError):  # then its base is kept
                 self._apply_spool(volume)

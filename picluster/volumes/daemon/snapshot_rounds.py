@@ -287,7 +287,7 @@ class SnapshotRounds:
         """
         now_ns = self._node.now_ns()
         if self._turn.has_ended:
-            raise VolumeError("it is not open here any more")
+            raise VolumeError("it is no longer open here")
         # A snapshot from before this interval is not reused: its age would shorten the time for the next round.
         interval_ns = self._interval_ns
         is_recent = len(self._turn.copies) > 1 and started_ns - self._latest_ns <= min(

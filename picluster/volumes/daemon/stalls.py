@@ -48,7 +48,7 @@ class StallDetector:
     def fault(self) -> str:
         """What is wrong with the storage, such as "hangs"; empty while it works."""
         if self._is_read_only:
-            return "has turned read-only"
+            return "has become read-only"
         return "hangs" if self._ticks >= HANGING_TICKS else ""
 
     @property

@@ -75,7 +75,7 @@ class WarmStarts:
         for piece in pieces:
             content += piece
             if len(content) > LONGEST_BYTES:
-                raise VolumeError(f"the list of {request.service} is too long")
+                raise VolumeError(f"the file list for {request.service} is too long")
         if self._save_if_changed(request.service, bytes(content)):
             self._read_ns = None
             self._list_changed.set()
@@ -109,7 +109,7 @@ class WarmStarts:
                 self._read_ns = now_ns
                 self._lists.read_ahead([service for service in self._lists.volumes if service not in running_services])
         except OSError as error:
-            self._node.log(f"the files for the start of services cannot be read ahead: {error}")
+            self._node.log(f"cannot prefetch the files that services read at startup: {error}")
 
     def _record_start(self, service: str) -> None:
         """Record the files that a service opens while it starts. If it then runs, save the list and have it sent."""
@@ -121,7 +121,7 @@ class WarmStarts:
                     self._sent_ns.pop((service, peer), None)
                 self._list_changed.set()
         except OSError as error:
-            self._node.log(f"the files that {service} reads at its start cannot be recorded: {error}")
+            self._node.log(f"the files that {service} reads at startup cannot be recorded: {error}")
         finally:
             self._recording[service].release()
 

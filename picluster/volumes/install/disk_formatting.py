@@ -35,8 +35,8 @@ class VolumeDisk:
         """Yield the change that formats the disk, unless it is ready for volumes."""
         for disk in _find_disks(facts, self.serial):
             if not disk.ready:
-                reason = f"is formatted: {disk.about}, with {disk.content or 'nothing on it'}"
-                meaning = f"everything on it is erased: {disk.content}" if disk.content else ""
+                reason = f"will be formatted: {disk.about}, with {disk.content or 'nothing on it'}"
+                meaning = f"everything on it will be erased: {disk.content}" if disk.content else ""
                 step = steps.FormatDisk(disk.serial, disk.content)
                 yield Change(self.part, f"disk {disk.serial}", reason, (step,), meaning=meaning)
 
@@ -59,10 +59,11 @@ def explain_unusable_disk(service: Service, context: NodeContext) -> str:
             return f"{len(disks)} of its disks have the serial number {serial}"
         [disk] = disks
         if not disk.ready and disk.refusal:
-            return f"its disk {serial} ({disk.about}) is not formatted: {disk.refusal}"
+            return f"its disk {serial} ({disk.about}) will not be formatted: {disk.refusal}"
         if _needs_confirmation(node, disk, context.material.erasable):
             return (
-                f"its disk {serial} ({disk.about}) has {disk.content}. To erase that: picluster up --erase {node}={serial}"
+                f"its disk {serial} ({disk.about}) contains {disk.content}. "
+                f"To erase it: picluster up --erase {node}={serial}"
             )
     return ""
 

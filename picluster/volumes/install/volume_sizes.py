@@ -52,7 +52,7 @@ def explain_resize_refusal(volume: Volume, present_mb: int) -> str:
     if present_mb > volume.size_mb:
         return "a volume cannot shrink"
     if volume.mirrored:
-        return 'keep = "every write" cannot grow'
+        return 'a volume with keep = "every write" cannot grow'
     return f"btrfs cannot grow to less than {LEAST_GROWN_MB} MB" if volume.size_mb < LEAST_GROWN_MB else ""
 
 

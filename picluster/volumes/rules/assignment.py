@@ -45,7 +45,7 @@ def explain_restart(old: Assignment, new: Assignment) -> str:
         if new.volumes.get(volume.name) != volume:
             return f"the volume {volume.name} has changed or was removed"
         if _list_leases(old, volume).isdisjoint(_list_leases(new, volume)):
-            return f"the volume {volume.name} has another lease"
+            return f"the volume {volume.name} has a different lease"
         if volume.mirrored and old.tcp_ports != new.tcp_ports:
             return f"the mirror of {volume.name} may need another port"
     return ""

@@ -212,4 +212,4 @@ def _decode_message(kind: type[Message], encoded: Mapping[str, Any]) -> Message:
             values["record"] = to_plain(read_record(values["record"]))
         return from_plain(kind, values)
     except (TypeError, ValueError) as error:
-        raise VolumeError(f"a message of another replicator cannot be read: {error}") from error
+        raise VolumeError(f"a message from another replicator cannot be read: {error}") from error

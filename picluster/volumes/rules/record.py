@@ -82,7 +82,7 @@ def read_record(values: Any) -> Record:
     """Build a record from the JSON list that `Record.plain` returns. Raises TypeError or ValueError."""
     turn, count, joined_fields, current = values
     if [type(value) for value in (turn, count, joined_fields, current)] != [int, int, str, list]:
-        raise TypeError(f"{values!r} is no record")
+        raise TypeError(f"{values!r} is not a record")
     writer, identity, floor = [*joined_fields.split(" "), "", ""][:3]
     return Record(turn, count, writer, tuple(map(str, current)), identity, floor)
 
@@ -100,7 +100,7 @@ def choose_newest_record(answers: Mapping[str, Record], voters: Sequence[str], n
         silence = f"silent: {', '.join(silent_voters)}"
         if written_records:
             raise VolumeWaitsError(f"waits for a majority of the voters; {silence}")
-        raise NewVolumeWaitsError(f"waits for all voters, since this volume is new; {silence}")
+        raise NewVolumeWaitsError(f"waits for all voters because this volume is new; {silence}")
     return max(written_records.values(), default=Record(current=tuple(nodes[:1])))
 
 

@@ -58,7 +58,7 @@ def build_folder_source(node: str, path: str, folder: Folder, need: FolderNeed |
     if folder.is_filled:
         return Source(node, Stamp(UNMARKED))
     if need.mount == "/" and folder.mount != "/":
-        return Source(node, Unknown(f"a disk is mounted at {folder.mount} on {node}, over the folder that it had"))
+        return Source(node, Unknown(f"a disk is mounted at {folder.mount} on {node}, hiding the original folder"))
     if not need.mount and folder.mount == "/" and any(is_within(path, parent) for parent in DISK_MOUNT_PARENTS):
         return Source(node, Unknown(f"no disk is mounted for {path} on {node}"))
     return Source(node, None)

@@ -195,7 +195,7 @@ class VolumeFiles:
             self.set_aside(volume)
             take_snapshot(top / names[-1], live, read_only=False)
             arrival = time.localtime((top / f"{names[-1]}.done").stat().st_mtime)
-            data_description = f"the copy of {time.strftime('%Y-%m-%d %H:%M:%S %z', arrival)}"
+            data_description = f"the copy from {time.strftime('%Y-%m-%d %H:%M:%S %z', arrival)}"
         elif live.exists():
             data_description = "its own newest data"
         else:
@@ -251,7 +251,7 @@ class VolumeFiles:
         file = self._place / f"{volume.name}.btrfs"
         serial = volume.disk_on(self._node)
         if not serial:
-            raise VolumeError(f"the inventory has no disk for it on this node: disks in [volumes.{volume.name}]")
+            raise VolumeError(f"the inventory has no disk for it on this node. Set disks in [volumes.{volume.name}]")
         if not file.exists():
             raise VolumeError("it is not on the card")
         self.prepare(volume)
@@ -504,4 +504,4 @@ class VolumeFiles:
         """Create a new volume's data from what the directory at its path has, and return a description of that data."""
         live = self._get_mount_point(volume) / "live"
         copy_into_subvolume(Path(volume.path), live)
-        return "new" if not any(live.iterdir()) else f"what {volume.path} had so far"
+        return "new" if not any(live.iterdir()) else f"the existing contents of {volume.path}"

@@ -161,7 +161,7 @@ class DrbdDisks:
             drbd_kernel.promote(derive_mirror_number(volume.name), force=force)
         except VolumeError as error:
             if PEER_IS_PRIMARY in str(error):
-                raise VolumeWaitsError("waits for the other node, which still uses it") from error
+                raise VolumeWaitsError("waits for the other node, which is still using it") from error
             raise
         data_description = "its data"
         if self._get_mark_path(volume, "first").exists():
@@ -336,7 +336,7 @@ class DrbdDisks:
         finally:
             unmount(mount_point, lazily=False)
         self._set_mark(volume, "first", on=False)
-        return f"what {path} had so far" if has_files else "new"
+        return f"the existing contents of {path}" if has_files else "new"
 
 
 def _list_loop_devices(file: Path) -> list[str]:

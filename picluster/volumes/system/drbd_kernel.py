@@ -165,14 +165,14 @@ def _send_command(command: int, number: int, *encoded_attributes: bytes) -> None
             body = HEADER.pack(command, 1, 0) + DRBD_HEADER.pack(number, 0) + b"".join(encoded_attributes)
             answers = kernel.ask(struct.unpack("=H", family)[0], 0, body)
     except OSError as error:
-        raise VolumeError(f"the kernel's DRBD refuses: {error.strerror}") from error
+        raise VolumeError(f"the kernel's DRBD refused the request: {error.strerror}") from error
     for answer in answers:
         _, return_code = DRBD_HEADER.unpack_from(answer.body, HEADER.size)
         if return_code not in (NO_ERROR, SS_SUCCESS):
             reply = parse_attributes(answer.body[HEADER.size + DRBD_HEADER.size :]).get(CFG_REPLY)
             info_text = parse_attributes(reply).get(INFO_TEXT) if reply is not None else None
             reason = bytes(info_text).rstrip(b"\0").decode(errors="replace") if info_text is not None else "no reason"
-            raise VolumeError(f"DRBD refuses: {reason} ({return_code})")
+            raise VolumeError(f"DRBD refused the request: {reason} ({return_code})")
 
 
 def _encode_ends(local_end: End, peer_end: End) -> tuple[bytes, bytes]:

@@ -53,7 +53,7 @@ def check_and_mark_folders(node: Node, service: str, paths: Mapping[str, str]) -
         try:
             folders.claim_folder(node, path)
         except OSError as error:  # a full card must not stop the service; `up` does it too
-            print(f"{path} has got no mark: {error.strerror}", file=sys.stderr)
+            print(f"{path} could not be marked: {error.strerror}", file=sys.stderr)
     return None
 
 

@@ -75,7 +75,7 @@ def call(
             with channel.makefile("rb") as answers:
                 answer: Answer = json.loads(answers.readline(LONGEST_LINE))
     except (OSError, ValueError) as cause:
-        raise error(f"{place[0]} does not answer: {cause}") from cause
+        raise error(f"{place[0]} is not responding: {cause}") from cause
     if "error" in answer:
         raise error(str(answer["error"]))
     return answer
@@ -163,7 +163,7 @@ class ReplicationServer:
             _set_tcp_options(channel)
             try:
                 if (addressee := request.pop(ADDRESSEE, self._node)) != self._node:
-                    raise VolumeError(f"{self._node} has the address at which {addressee} was expected")
+                    raise VolumeError(f"expected {addressee} at this address, but reached {self._node}")
                 answer = self._handle(request, pieces)
             except PiclusterError as error:
                 answer = {"error": str(error)}
@@ -192,11 +192,11 @@ def _read_pieces(incoming: BinaryIO) -> Iterator[bytes]:
     while True:
         length_prefix = incoming.read(LENGTH.size)
         if len(length_prefix) < LENGTH.size:
-            raise OSError("the connection ended too early")
+            raise OSError("the connection closed unexpectedly")
         (length,) = LENGTH.unpack(length_prefix)
         if length == 0:
             return
         piece = incoming.read(length) if length <= LONGEST_PIECE else b""
         if len(piece) < length:
-            raise OSError("the connection ended too early")
+            raise OSError("the connection closed unexpectedly")
         yield piece

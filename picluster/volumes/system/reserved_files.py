@@ -70,7 +70,7 @@ def _allocate(descriptor: int, size_bytes: int, old_status: os.stat_result) -> N
     free_bytes = max(0, card.f_bavail * card.f_frsize - SPARE_BYTES)
     if missing_bytes > free_bytes:
         raise VolumeError(
-            f"it needs {format_size(missing_bytes)} more on this node, where {format_size(free_bytes)} are free"
+            f"it needs {format_size(missing_bytes)} more on this node, which has {format_size(free_bytes)} free"
         )
     os.posix_fallocate(descriptor, 0, size_bytes)
     os.fsync(descriptor)

@@ -110,7 +110,7 @@ def test_the_marks_of_many_apps_reach_all_cards():
 def test_a_minority_takes_no_mark():
     house = House()
     house.cut_and_boot(NAMES[0])
-    with pytest.raises(ControlError, match="too few Pis are on"):
+    with pytest.raises(ControlError, match="too few Pis are online"):
         mark(house, AppPlace.HERE)
     assert collect_marks(house.client.fetch_snapshot()) == {}
 

@@ -33,13 +33,13 @@ def test_a_private_port_is_said_to_stay_closed(add):
 
 def test_an_address_at_which_the_app_would_not_answer_is_refused(add, tmp_path):
     code, said = add("web", "ports: ['80:80']", "fd00::60")
-    assert (code, "by IPv4 only" in said, (tmp_path / "home.toml").read_text()) == (2, True, HOME), said
+    assert (code, "on IPv4 only" in said, (tmp_path / "home.toml").read_text()) == (2, True, HOME), said
 
 
 def test_apps_that_call_each_other_are_offered_one_address(add, tmp_path, monkeypatch):
     add("db", "ports: ['5432:5432']", "192.168.1.60")
     _, said = add("web", "environment: {DB_HOST: db}", "192.168.1.61")
-    assert "What web exchanges with db crosses your network unencrypted" in said
+    assert "Traffic between web and db crosses your network unencrypted" in said
     monkeypatch.setattr(add_app, "confirm", lambda *_, **__: True)
     planned = SimpleNamespace(after=read_inventory(tmp_path / "home.toml"), name="web")
     assert add_app._offer_shared_address(planned) == "db"

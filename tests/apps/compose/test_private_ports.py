@@ -45,7 +45,7 @@ def test_a_difference_is_named_where_it_applies(tmp_path, port, difference):
     assert difference.description in str([note.wrong for note in app.changed])
 
 
-@pytest.mark.parametrize(("address", "words"), [("fd00::60", "by IPv4 only"), ("10.88.1.60", "containers have the network")])
+@pytest.mark.parametrize(("address", "words"), [("fd00::60", "on IPv4 only"), ("10.88.1.60", "containers use the network")])
 def test_an_address_at_which_a_container_does_not_answer_is_named(tmp_path, address, words):
     desk = publish(tmp_path, "8080:80").write(
         {"home.toml": HOME.replace("192.168.1.", "10.88.1.") + APP.replace("192.168.1.60", address)}

@@ -111,7 +111,7 @@ def test_the_first_site_brings_its_address(desk):
 
 def test_a_port_of_no_container_gets_advice_for_the_site(desk):
     with_file(desk, "").keys(f'{WEB}[sites."a.home"]\nservice = "news"\nport = 80\n')
-    assert desk.mistake().endswith("Write one of news/web, news/db.")
+    assert desk.mistake().endswith("Use one of news/web, news/db.")
 
 
 def test_an_app_behind_the_owners_proxy_gets_its_address(desk, capsys):

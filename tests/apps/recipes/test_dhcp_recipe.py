@@ -164,7 +164,7 @@ def test_the_proposed_range_leaves_room_for_floating_addresses(tmp_path):
         ('pi3.address = "192.0.2.102"', "pi3 = {}", "pi3 would need DHCP"),
         ('unit = "dnsmasq.service"', 'unit = "unbound.service"', "First run picluster services add dns"),
         ('address = "dhcp"\n', 'address = "dns"\n', "at an address of its own"),
-        ("[services.dns]\n", '[services.dns]\ndhcp_range = "192.0.2.5-192.0.2.6"\n', "serves DHCP already"),
+        ("[services.dns]\n", '[services.dns]\ndhcp_range = "192.0.2.5-192.0.2.6"\n', "already serves DHCP"),
     ],
 )
 def test_what_would_leave_the_house_without_addresses_is_refused(tmp_path, old, new, says):

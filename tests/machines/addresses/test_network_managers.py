@@ -209,7 +209,7 @@ def test_the_way_back_keeps_later_edits_and_is_on_trial(stage):
             stage.pi("pi1").run(*PROGRAM, *action)
         edit_network(stage, "pi1", "ipv4.addresses 10.88.0.21/24 ipv4.gateway 10.88.0.1", "")
         said = stage.pi("pi1").run("sh", "-c", f"sleep 2; ! {' '.join(PROGRAM)} share 2>&1")
-        assert "is outside its current network, in which it has 10.88.0.21/24" in said
+        assert "is outside its current network, where it has 10.88.0.21/24" in said
 
 
 UUID = "75a1216a-9d1a-30cd-8aca-ace5526ec021"

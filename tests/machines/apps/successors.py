@@ -239,7 +239,7 @@ ROWS = (
         keys='services.server.options = ["--network=lan"]\n',
         on_both=f"mkdir -p /etc/containers/networks; echo '{json.dumps(NETWORK)}' >/etc/containers/networks/lan.json",
         on_successor="rm /etc/containers/networks/lan.json",
-        says="network of Podman",
+        says="a Podman network",
     ),
     Row(
         "option",

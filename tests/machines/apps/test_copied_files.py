@@ -59,10 +59,10 @@ def test_files_go_in_follow_their_app_and_come_out(stage):
     with serving(registry, stage.world.controller), logs_after_a_failure(stage):
         owner.asks("up --yes", 0)
         said = owner.asks("cp from/theme wiki:/link", 0)
-        assert ("to /data/theme of" in said, "in no volume" in said) == (True, False)
+        assert ("to /data/theme of" in said, "not in a volume" in said) == (True, False)
         assert "7:7" in owner.asks("exec wiki stat -c %u:%g /data/theme/large", 0)
-        assert "in no volume" not in owner.asks("cp from/note wiki/web:/etc", 0)
-        assert "in no volume" in owner.asks("cp from/note wiki/web:/dev/shm", 0)
+        assert "not in a volume" not in owner.asks("cp from/note wiki/web:/etc", 0)
+        assert "not in a volume" in owner.asks("cp from/note wiki/web:/dev/shm", 0)
         assert "Read-only file system" in owner.asks("cp from/theme wiki:/shared", 2)
         assert "/missing: No such file" in owner.asks("cp wiki:/missing .", 2)
 

@@ -115,7 +115,7 @@ def undo_a_setting(table, owner):
     compose = table.stage.desk / "undone/compose.yml"
     compose.write_text(compose.read_text().replace('"good"', '"bad"'))
     said = " ".join(owner.asks("up undone --yes").split())
-    table.expect("the setting was undone", "The earlier version is installed again." in said, expected=True)
+    table.expect("the setting was undone", "The earlier version was reinstalled." in said, expected=True)
 
 
 @fresh(3, powered=False, prepared=True, most_s=2_400.0)

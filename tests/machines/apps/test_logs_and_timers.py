@@ -104,7 +104,7 @@ class Story:
         self.expect("docs timers" in text, "exec names the way on another node", text)
         self.wait(lambda: self.read_file("pi1", "chatty").startswith("#"), "the log is trimmed")
         text = self.logs("cloud/chatty", "--tail", "all")
-        self.expect("has dropped" in text and "chatter 40000" in text, "logs tells of dropped lines", text[:500])
+        self.expect("has discarded" in text and "chatter 40000" in text, "logs tells of dropped lines", text[:500])
         journal = self.on_node("pi1", "journalctl", "--output=cat")
         self.expect("chatter 9" not in journal and "their allowances" not in journal, "the journal is spared")
 
@@ -123,7 +123,7 @@ class Story:
         self.wait(lambda: self.read_file("pi2").count("/proc/1/") > runs, "the successor runs the command")
         self.print_in("pi2", "web", "echo after the takeover")
         text = self.logs("cloud/web")
-        self.expect("pi1 does not answer" in text and "after the takeover" in text, "logs names the missing Pi", text)
+        self.expect("pi1 is not responding" in text and "after the takeover" in text, "logs names the missing Pi", text)
         self.stage.world.plug("pi1")
         self.stage.world.wait_for_ssh("pi1")
         self.stage.settled("cloud-web", most_s=TWO_TURNS_S)

@@ -93,7 +93,7 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
         said = " ".join(owner.asks("up --yes", 1).split())
         assert "✓ cinema pi1 pi2, tried" in said
         assert "! photos: no failover: pi2: the share /mnt/nas/photos is not mounted" in said
-        assert 'pi2 could not start it in a rehearsal: unifi-db ends with "Illegal instruction"' in said
+        assert 'pi2 could not start it in a rehearsal: unifi-db crashes with "Illegal instruction"' in said
         assert "The CPU of pi2 cannot run that image" in said
         assert "! tunnel: pi2 takes over: not tried because an offline copy also fails on pi1" in said
         assert "AT RISK" in owner.asks("status")
@@ -104,7 +104,7 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
 
         second.run("sh", "-c", "fallocate -l $(($(df --output=avail -B1 / | tail -n 1) - 300000000)) /var/log/old")
         said = owner.asks("services rehearse cinema", 1)
-        assert ("| not enough free space for …" in said, "Make room on pi2" in said) == (True, True)
+        assert ("| not enough free space for …" in said, "Free up space on pi2" in said) == (True, True)
         assert "open-sesame" not in owner.asks("services --json") + owner.asks("doctor")
         assert "/mnt/nas" in owner.read[-6_000:]
         assert "not enough free space for open" not in second.run("journalctl"), "a rehearsal's lines stay off the card"

@@ -121,9 +121,9 @@ class Writers:
 
 def commands_end_as_under_docker(owner):
     owner.asks("exec -T album sh -c 'exit 7'", 7)
-    assert "has no program nothing" in owner.asks("exec -T album nothing", 127)
+    assert "not found in the container: nothing" in owner.asks("exec -T album nothing", 127)
     assert "is not executable" in owner.asks("exec -T album /etc/hosts", 126)
-    assert "has no folder /nowhere" in owner.asks("exec -T -w /nowhere album sh", 127)
+    assert "has no directory /nowhere" in owner.asks("exec -T -w /nowhere album sh", 127)
     owner.asks("exec -T album busybox cmp /proc/self/cgroup /proc/1/cgroup", 0)  # and so has the app's limits
 
 

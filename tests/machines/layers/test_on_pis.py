@@ -184,7 +184,7 @@ def test_doctor_names_a_large_layer_and_an_update_what_it_leaves_behind(stage):
         time.sleep(10)  # its start is over
         album.shell("echo a >/var/cache/page; echo a >/log/today; mkdir /www; echo spring >/www/diary")
         said = " ".join(album.apply("./settings:/settings", keys=size + line, image="plain:2").split())
-        assert re.search(r"album is recreated, as by Compose. It leaves \d+ bytes outside its mounts behind, in /www", said)
+        assert re.search(r"album is recreated, as in Compose, leaving behind \d+ bytes outside its mounts, in /www", said)
         assert "/var/cache" not in said
         assert album.shell("ls /www /app 2>/dev/null; :").split() == []
         [piece] = kept(album.owner, "outside-volumes")

@@ -85,12 +85,12 @@ def test_the_doctor_finds_who_else_is_asked(stage):
     stage.picluster("services", "add", "dns", "--yes", "--set", f"address={DNS}")
     stage.picluster("up", "--yes")
     network, pi = stage.world.machine(CONTROLLER), stage.pi("pi1")
-    assert "no device asked" in stage.picluster("doctor", code=None).text
+    assert "no device has queried" in stage.picluster("doctor", code=None).text
     stage.until(lambda: holding(stage), "somebody has the address")
     assert knows(network, "dns.lan")
     said = stage.picluster("doctor", "--all", code=None).text
-    assert f"{DNS} answers 1 device" in said
-    assert "got no other DNS server by IPv6" in said
+    assert f"{DNS} serves 1 device" in said
+    assert "no other IPv6 DNS server was announced" in said
     pi.run("nmcli", "connection", "modify", "Wired connection 1", "ipv6.method", "auto")
     stage.pi("pi2").run("sh", "-c", f"echo nameserver {DNS} >/etc/resolv.conf")
     with router(network):
@@ -99,5 +99,5 @@ def test_the_doctor_finds_who_else_is_asked(stage):
             lambda: "fe80" in pi.run("nmcli", "--fields", "IP6.DNS", "device", "show", "eth0"), "an advertisement came"
         )
         found = troubles(stage.picluster("doctor", "--json", code=None).text)
-    assert "your router announces itself as a DNS server by IPv6 (fe80::" in found["DNS by IPv6"]["seen"]
+    assert "your router announces itself as an IPv6 DNS server (fe80::" in found["DNS by IPv6"]["seen"]
     assert found["DNS of the nodes"]["node"] == "pi2"

@@ -23,12 +23,12 @@ def found(inventory=INVENTORY, **signs):
     [
         (
             {"dns_by_ipv6": "IP6.DNS[1]:fe80::1\n\nIP6.DNS[1]:fe80::1\n"},
-            "your router announces itself as a DNS server by IPv6 (fe80::1, ",
+            "your router announces itself as an IPv6 DNS server (fe80::1, ",
         ),
-        ({"dns_by_ipv6": "IP6.DNS[1]:2001:db8::53"}, "a router or a setting lists as a DNS server by IPv6 (2001:db8::53, "),
+        ({"dns_by_ipv6": "IP6.DNS[1]:2001:db8::53"}, "a router or a setting lists as an IPv6 DNS server (2001:db8::53, "),
         (
             {"resolver": "nameserver 192.168.1.1\nnameserver fe80::1%eth0", "dns_by_ipv6": None},
-            "itself as a DNS server by IPv6 (fe80::1, ",
+            "itself as an IPv6 DNS server (fe80::1, ",
         ),
     ],
 )
@@ -56,7 +56,7 @@ def test_a_server_that_a_node_has_by_its_own_settings_was_not_announced():
     ],
 )
 def test_a_node_that_asks_only_the_cluster_is_named(resolver, stuck):
-    findings = [one for one in found(resolver=resolver) if "by IPv6" not in one.seen]
+    findings = [one for one in found(resolver=resolver) if "IPv6" not in one.seen]
     assert [(one.verdict, one.about) for one in findings] == {
         True: [(Verdict.WARNING, "pi2")],
         False: [(Verdict.GOOD, "")],
@@ -82,5 +82,5 @@ def test_devices_are_counted_once_and_nodes_are_none():
     assert asked(pi1=f"{{ {phone} }}", pi2=f"{{ {phone}, {lamp}, {mac('pi3')} timeout 1d }}") == [
         (f"{FLOATING} answers 2 devices", False)
     ]
-    assert asked(pi1=mac("pi2")) == [(f"no device asked {FLOATING} within a day", True)]
+    assert asked(pi1=mac("pi2")) == [(f"no device has queried {FLOATING} in the last day", True)]
     assert asked(pi1=None, pi2=None, pi3=None) == []

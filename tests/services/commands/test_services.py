@@ -120,7 +120,7 @@ def test_maintenance_is_switched_on_and_off(node, capsys):
     assert node.type("on", "pi1", verb="maintenance") == 0
     assert capsys.readouterr().out.splitlines() == [
         "✓ pi1  in maintenance",
-        "Services there are neither started, stopped nor moved until: picluster maintenance off",
+        "Services there will not be started, stopped or moved until you run picluster maintenance off",
     ]
     assert node.type() == 0
     assert "! pi1 has been in maintenance for " in capsys.readouterr().out
@@ -163,7 +163,7 @@ def test_the_logs_of_all_nodes_that_are_up_are_merged_by_time(capsys):
     output, errors = capsys.readouterr()
     assert [line[:4] + line[-1] for line in output.splitlines()] == ["pi3 2", "pi4 3", "pi2 4", "pi3 5"]
     assert (
-        "pi1 does not answer, so its lines are missing. If it is on, log in to it and run: picluster logs home\n" in errors
+        "pi1 is not responding, so its logs are missing. If it is on, log in to it and run: picluster logs home\n" in errors
     )
 
 

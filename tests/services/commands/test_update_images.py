@@ -143,7 +143,7 @@ def test_newer_tags_are_listed_and_only_chosen_ones_are_written(home):
         shown = home.update(*words)
         assert home.file.read_text() == before
     assert "notes: notes:1.9.0 → 1.10.1     picluster services update notes --to 1.10.1" in shown
-    assert "postgres:16.4-alpine → 17.2-alpine. A new major version may not open its data" in shown
+    assert "postgres:16.4-alpine → 17.2-alpine. A new major version may be unable to read its data" in shown
     assert "up to date" not in shown
     assert json.loads(home.update("--json"))["notes"].items() >= {"newer_tag": "1.10.1", "next_major": "2.0.0"}.items()
     home.update("--to", "newest", "--yes")
@@ -232,7 +232,7 @@ def test_without_a_list_of_tags_nothing_is_called_up_to_date(home, tmp_path):
     home.lists_tags = False
     assert describe_available_updates(inventory, tags_of, str, str) is None
     shown = home.update()
-    assert "! notes: newer tags are not known" in shown
+    assert "! notes: cannot check for newer tags" in shown
     assert "up to date" not in shown
 
 
@@ -277,5 +277,5 @@ def test_which_new_image_behind_a_tag_stays_out(image, old, new, is_risky):
 def test_one_image_that_its_registry_lacks_does_not_end_the_lookup_of_the_others(home):
     home.write(gone="gone:1", notes="notes:1.9.0")
     shown = home.update("--to", "newest", code=1)
-    assert ("✗ gone was not looked up" in shown, home.images) == (True, ["gone:1", "notes:1.10.1"])
+    assert ("✗ gone could not be checked" in shown, home.images) == (True, ["gone:1", "notes:1.10.1"])
     assert "has no tag 1" in home.update("gone", code=2)

@@ -48,9 +48,9 @@ def test_a_board_gets_the_best_variant_that_it_can_run(architecture, model, numb
 
 def test_an_image_for_other_boards_is_refused_with_what_there_is():
     platforms = list_node_platforms(Facts(architecture="arm64"))
-    with pytest.raises(ProvisionError, match="arm64 is needed, and there is amd64, arm"):
+    with pytest.raises(ProvisionError, match="arm64 is needed, but the image offers amd64, arm"):
         choose_manifest(index([("amd64", ""), ("arm", "v7")]), platforms)
-    with pytest.raises(ProvisionError, match="there is none"):
+    with pytest.raises(ProvisionError, match="the image offers none"):
         choose_manifest(index(system="windows"), platforms)
     with pytest.raises(ProvisionError, match="riscv64"):
         list_node_platforms(Facts(architecture="riscv64"))

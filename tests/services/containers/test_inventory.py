@@ -81,7 +81,7 @@ def test_an_image_without_a_registry_is_one_of_docker_hub(written, whole):
     [
         ('image = "Mine:1"', "image", "is not an image"),
         ('image = "a"\nunit = "a"', "unit", "gets its own unit"),
-        ('unit = "a"\nnetwork = "host"', "network", "only containers"),
+        ('unit = "a"\nnetwork = "host"', "network", "only to containers"),
         ('image = "a"\nnetwork = "none"', "network", '"bridge"'),
         ('image = "a"\nports = ["80:80:80"]', "ports", '"8080:80"'),
         ('image = "a"\nports = ["70000"]', "ports", "is not a port"),
@@ -91,8 +91,8 @@ def test_an_image_without_a_registry_is_one_of_docker_hub(written, whole):
         ('image = "a"\nvolumes = ["home:config"]', "volumes", "home:/config"),
         ('image = "a"\nvolumes = ["/a/../b:/b"]', "volumes", "is not a path"),
         ('image = "a"\nvolumes = ["home/../etc:/b"]', "volumes", "is not a folder"),
-        ('image = "a"\noneshot = true\nready = ["true"]', "ready", "has exited by then"),
-        ('unit = "a"\noneshot = true', "oneshot", "only containers"),
+        ('image = "a"\noneshot = true\nready = ["true"]', "ready", "has already exited"),
+        ('unit = "a"\noneshot = true', "oneshot", "only to containers"),
         ('image = "a"\nenvironment = { "A B" = "1" }', "environment", "letters, digits"),
     ],
 )
@@ -212,7 +212,7 @@ def test_a_volume_may_be_on_a_disk():
             '[services.x]\nunit = "x"\naddress = "home"\nvolumes = ["x"]\n'
             '[services.y]\nunit = "y"\naddress = "other"\nvolumes = ["x"]\n',
             "services.y.volumes",
-            "x uses x too, and may run on another node",
+            "x uses x too, but has a different address, so it may run on another node",
         ),
     ],
 )

@@ -18,9 +18,9 @@ from picluster.services.containers.option_reader import read_options
         ({"options": ("--privilged",)}, "Perhaps you mean --privileged"),
         ({"options": ("--restart", "always")}, "restarts the container itself"),
         ({"options": ("--link=db",)}, "no links"),
-        ({"options": ("--init", "serve")}, '"serve" for the image'),
-        ({"options": ("--cap-add=NET_RAW", "NET_ADMIN")}, '"NET_ADMIN" for the image'),
-        ({"command": ("redis-server --save 60",)}, "each word in its own quotes"),
+        ({"options": ("--init", "serve")}, '"serve" as the image name'),
+        ({"options": ("--cap-add=NET_RAW", "NET_ADMIN")}, '"NET_ADMIN" as the image name'),
+        ({"command": ("redis-server --save 60",)}, "Quote each argument separately"),
     ],
 )
 def test_what_podman_would_refuse_is_named_once(keys, said):

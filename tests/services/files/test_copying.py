@@ -85,7 +85,7 @@ def test_streams_fit_the_real_tar(root):
 def test_a_pipe_is_named_and_a_file_that_shrinks_fails(root):
     os.mkfifo(root / "from/pipe")
     tree = list_tree(str(root / "from"), follow_link=False)
-    assert tree.describe_left_out().endswith(f"left out: {root}/from/pipe")
+    assert tree.describe_left_out().endswith(f"skipped: {root}/from/pipe")
     (root / "from/note").write_text("")
     with pytest.raises(PiclusterError, match="note shrank"):
         list(pack_tree(tree))

@@ -194,7 +194,7 @@ def test_a_service_that_runs_already_has_to_start_under_its_lease() -> None:
     told_to = [encode_step(step)["state"] for step in found.steps if step.do == "refresh_unit"]
     assert told_to == ["stopped", ""], "once, before the agent knows of it"
     (change,) = [change for change in found.changes if change.what == DROP_IN]
-    assert change.meaning == "home.service is running: it stops, and starts on the node that holds its address"
+    assert change.meaning == "home.service is running: it will be stopped, then started on the node that holds its address"
 
 
 def test_what_left_the_inventory_is_stopped_and_taken_back() -> None:
@@ -279,7 +279,7 @@ def test_what_was_stopped_by_hand_is_not_started() -> None:
     assert what(planned(stopped, NAMES)) == []
     changed = planned(stopped, NAMES, files={"names.conf": SourceFile(b"domain=home\n", 0o644)})
     assert [change.reason for change in changed.changes if change.what == "dnsmasq"] == [
-        "has changed, but was stopped by hand"
+        "has changed, but was stopped manually"
     ]
     assert not [step for step in changed.steps if encode_step(step).get("state")]
     removed = replace(stopped, units={**after.units, "dnsmasq.service": UnitFact("loaded", "disabled", "inactive")})

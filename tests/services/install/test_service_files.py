@@ -78,7 +78,7 @@ def test_all_that_is_missing_is_told_together(prompts: Prompts) -> None:
     assert prompts.mistakes(app=f'files = {{ {files} }}\nsecrets = {{ "/etc/password" = "password" }}') == [
         "services.app.files: missing cannot be read: No such file or directory",
         "services.app.files: folder is not a regular file",
-        "services.app.files: large has 68 KiB, and may have at most 64 KiB",
+        "services.app.files: large is 68 KiB, but the limit is 64 KiB",
         "services.app.secrets: home.secrets/password cannot be read: No such file or directory",
     ]
 
@@ -86,7 +86,7 @@ def test_all_that_is_missing_is_told_together(prompts: Prompts) -> None:
 def test_secrets_that_others_may_read_are_refused(prompts: Prompts) -> None:
     prompts.put("home.secrets/password", mode=0o644)
     assert prompts.mistakes(app='secrets = { "/etc/password" = "password" }') == [
-        "services.app.secrets: others may read home.secrets/password"
+        "services.app.secrets: home.secrets/password is readable by other users"
     ]
 
 
@@ -94,7 +94,7 @@ def test_secrets_that_others_may_read_are_refused(prompts: Prompts) -> None:
 def test_the_keys_of_the_cluster_are_for_no_service(prompts: Prompts, name: str) -> None:
     prompts.put(f"home.secrets/{name}")
     [said] = prompts.mistakes(app=f'secrets = {{ "/etc/key" = "{name}" }}')
-    assert said == f"services.app.secrets: {name} is a secret of picluster itself"
+    assert said == f"services.app.secrets: {name} is one of picluster's own secrets"
 
 
 @pytest.mark.parametrize(
@@ -116,7 +116,7 @@ def test_two_services_may_share_a_file_and_not_a_path(prompts: Prompts) -> None:
     both = dict.fromkeys(("app", "web"), 'files = { "/etc/shared" = "one" }')
     assert list(prompts.read(**both).files) == ["one"]
     assert prompts.mistakes(**{**both, "web": 'files = { "/etc/shared" = "two" }'}) == [
-        "services.web: /etc/shared is another file of the service app"
+        "services.web: /etc/shared is already used for a different file by the service app"
     ]
 
 

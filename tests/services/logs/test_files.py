@@ -144,7 +144,7 @@ def test_new_lines_wait_for_the_past_of_all_nodes_and_a_gap_is_named(last_lines,
     assert not lines
     log.end_past("pi3")
     assert "".join(line[-1] for line in lines) == texts
-    assert any(note.startswith("pi2 has dropped the lines of app") for note in notes) == has_gap
+    assert any(note.startswith("pi2 has discarded the logs of app") for note in notes) == has_gap
 
 
 def test_a_line_without_an_end_keeps_its_place_and_each_entry_reaches_the_controller_unchanged(file):

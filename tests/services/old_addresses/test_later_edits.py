@@ -63,7 +63,7 @@ def test_an_address_of_another_network_is_refused_and_one_of_the_present_network
         f"grep Gateway {COPY}",
     ).splitlines()
     assert "Reboot it" in said[0]
-    assert all(f"{OLD} is outside its current network, in which it has 192.168.8.21/24" in line for line in said[1:3])
+    assert all(f"{OLD} is outside its current network, where it has 192.168.8.21/24" in line for line in said[1:3])
     assert said[4:] == ["Gateway=192.168.8.1"]
 
 

@@ -129,7 +129,8 @@ def test_a_service_that_has_failed_on_all_nodes_is_restarted_on_its_holder_too(a
 
 
 @pytest.mark.parametrize(
-    ("service", "said"), [(home(STOPPED, stopped=True), "picluster services start home"), (home(STOPPED), "runs nowhere")]
+    ("service", "said"),
+    [(home(STOPPED, stopped=True), "picluster services start home"), (home(STOPPED), "is not running on any node")],
 )
 def test_what_does_not_run_is_not_restarted(service, said):
     with pytest.raises(ControlError, match=said):

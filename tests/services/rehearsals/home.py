@@ -18,7 +18,7 @@ PASSES = Rehearsal("wiki", RehearsalOutcome.PASSED, ready_ms=7_000)
 FAILS = Rehearsal(
     "wiki", RehearsalOutcome.FAILED, part="app", cause="app exited with code 1", lines=("no",), answered=("db",)
 )
-CRASHES = replace(FAILS, part="db", cause='db ends with "Illegal instruction"', answered=(), blames_processor=True)
+CRASHES = replace(FAILS, part="db", cause='db crashes with "Illegal instruction"', answered=(), blames_processor=True)
 IS_FULL = replace(FAILS, blames_room=True)
 IS_SKIPPED = Rehearsal("wiki", RehearsalOutcome.SKIPPED, cause="it lacks memory")
 

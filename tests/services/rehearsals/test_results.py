@@ -57,7 +57,7 @@ def test_the_lines_of_a_failure_lose_the_secrets_of_their_app_and_are_not_publis
         "none": ({}, ""),
         "a device": ({"devices": ("/dev/ttyUSB0",)}, "it needs a device"),
         "another service": ({"after": ("db",)}, "it needs services that do not move with it"),
-        "no snapshots": ({"volumes": (Volume("a", "/a", ("pi1",)),)}, "that needs volumes with snapshot copies"),
+        "no snapshots": ({"volumes": (Volume("a", "/a", ("pi1",)),)}, "rehearsals need volumes with snapshot copies"),
     },
 )
 def test_what_keeps_a_copy_from_running(settings, obstacle):

@@ -49,5 +49,5 @@ def test_a_stop_that_fails_at_its_limit_needed_sigkill(took_s, end, killed):
 @pytest.mark.parametrize("result", ["signal", "core-dump", "exit-code"])
 def test_no_program_is_killed_by_signal_0(result):
     """systemd has the status of the main process, also if another command has failed."""
-    assert str(build_failure_reason(result, "0")).startswith("a command before or after its start")
+    assert str(build_failure_reason(result, "0")).startswith("a pre-start or post-start command")
     assert str(build_failure_reason(result, "9")).endswith(" 9")

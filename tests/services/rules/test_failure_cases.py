@@ -179,7 +179,7 @@ def test_a_stop_that_reached_its_limit_of_20_s_explains_a_failed_unit_for_a_mome
     [
         ("success", "0", None),
         ("exit-code", "3", (Code.ENDED, "exited with code 3")),
-        ("exit-code", "0", (Code.ENDED, "a command before or after its start has failed")),
+        ("exit-code", "0", (Code.ENDED, "a pre-start or post-start command failed")),
         ("signal", "9", (Code.ENDED, "was killed by signal 9")),
         ("start-limit-hit", "1", (Code.KEEPS_CRASHING, "keeps crashing")),
     ],

@@ -91,5 +91,5 @@ def test_a_shorter_start_holds_unless_it_may_come_from_a_compose_file(app, start
 
 def test_the_owner_is_told_where_a_new_program_waits():
     adguard = service_of("adguard/adguardhome", Port(53, 53), Port(3030, 3000, at="192.0.2.53"))
-    assert advise_on_setup(adguard) == "a new app waits until you have set it up at http://192.0.2.53:3030"
+    assert advise_on_setup(adguard) == "a new app is not ready until you complete its setup at http://192.0.2.53:3030"
     assert advise_on_setup(service_of("pihole/pihole", Port(3000, 3000))) == ""

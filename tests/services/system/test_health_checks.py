@@ -74,7 +74,7 @@ def test_blanks_and_umlauts_of_a_page_are_percent_encoded():
 
 def test_who_accepts_and_says_nothing_is_unwell(listener):
     """As a service does whose disk hangs."""
-    assert "no answer within 1 s" in check(CheckKind.HTTP, f"http://127.0.0.1:{listener.getsockname()[1]}/", timeout_s=1)
+    assert "no response within 1 s" in check(CheckKind.HTTP, f"http://127.0.0.1:{listener.getsockname()[1]}/", timeout_s=1)
 
 
 @pytest.mark.needs("dnsmasq", "root")
@@ -90,14 +90,14 @@ def test_a_name_server_is_asked_for_a_name():
 
 def test_the_output_of_a_command_can_be_left_out():
     failing = Check(CheckKind.COMMAND, (sys.executable, "-c", "import sys; sys.exit('nekot'[::-1])"), timeout_s=60)
-    assert run_health_check(failing, quotes_output=False).endswith("exits with 1")
+    assert run_health_check(failing, quotes_output=False).endswith("exited with code 1")
 
 
 def test_a_command_is_well_when_it_ends_with_0():
     assert check(CheckKind.COMMAND, sys.executable, "-c", "") == ""
     said = check(CheckKind.COMMAND, sys.executable, "-c", "import sys; sys.exit('elbat hcus on'[::-1])")
-    assert said.endswith("exits with 1: no such table")
-    assert "no answer within 1 s" in check(
+    assert said.endswith("exited with code 1: no such table")
+    assert "no response within 1 s" in check(
         CheckKind.COMMAND, sys.executable, "-c", "import threading; threading.Event().wait()", timeout_s=1
     )
     assert "No such file" in check(CheckKind.COMMAND, "/nowhere/program")

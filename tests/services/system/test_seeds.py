@@ -113,5 +113,5 @@ def test_an_archive_depends_on_nothing_but_the_files_and_has_a_limit(tmp_path):
     os.utime(tmp_path / "conf/a", (1, 1))
     assert pack_seed_archive(tmp_path / "conf", read_only=False) == first
     write(tmp_path, {"conf/a": Random(1).randbytes(2_100_000)})
-    with pytest.raises(PiclusterError, match="more than 2 MB"):
+    with pytest.raises(PiclusterError, match="exceeds 2 MB"):
         pack_seed_archive(tmp_path / "conf", read_only=False)

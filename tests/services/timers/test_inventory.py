@@ -21,7 +21,7 @@ def test_a_timer_changes_no_service_and_stays_out_of_the_inventory_of_nodes(tmp_
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        (TIMER.replace("@daily", "0 25 * * *"), "the hour has to be from 0 to 23"),
+        (TIMER.replace("@daily", "0 25 * * *"), "the hour must be from 0 to 23"),
         (TIMER.replace('"web"', '"wep"'), 'no service "wep"'),
         (TIMER.replace('service = "web"', ""), "service: missing"),
         (TIMER + 'time_zone = "Berlin"', "not a time zone"),
@@ -36,7 +36,7 @@ def test_a_mistake_in_a_timer_is_named(tmp_path, text, message):
 @pytest.mark.parametrize(
     ("text", "warning"),
     [
-        (TIMER.replace('"php", "', '"php '), 'no program is called "php cron.php". Write ["sh", "-c", "php cron.php"]'),
+        (TIMER.replace('"php", "', '"php '), 'there is no program named "php cron.php". Write ["sh", "-c", "php cron.php"]'),
         (TIMER.replace('.php"', '.php", ">", "log"'), "gets > as an argument"),
         (TIMER.replace('"php", "cron.php"', '"sh", "-c", "php cron.php >log"'), ""),
         (TIMER.replace('"php", "cron.php"', '"find", "-exec", "rm", "{}", ";"'), ""),

@@ -68,7 +68,7 @@ def test_systemd_has_the_same_times(zone):
         ("1,,2 * * * *", "minute"),
         ("0 22-2 * * *", "ends before"),
         ("0 0 0 * *", "day"),
-        ("0 0 30 2 *", "no year"),
+        ("0 0 30 2 *", "never occurs"),
     ],
 )
 def test_a_wrong_schedule_is_refused_with_its_reason(text, reason):

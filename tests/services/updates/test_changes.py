@@ -164,7 +164,7 @@ def test_the_parts_of_an_app_are_one_update():
 
 def test_a_database_that_does_not_move_with_the_app_is_named_before_the_update():
     text = f'{NOTES}after = ["database"]\n{OWN_DATABASE}run = "everywhere"\n'
-    assert ["database, which does not move with it, is not put back" in note for note in noted(text)] == [True]
+    assert ["database, which does not move with it, is not rolled back" in note for note in noted(text)] == [True]
 
 
 def test_a_setting_of_an_app_restarts_one_container_and_an_image_all():
@@ -176,7 +176,7 @@ def test_a_setting_of_an_app_restarts_one_container_and_an_image_all():
         ["notes"],
         group.volumes,
     )
-    assert noted(text) == ["if the update of notes fails, the data of database, which keeps running, is not put back"]
+    assert noted(text) == ["if the update of notes fails, the data of database, which keeps running, is not rolled back"]
 
 
 CACHE = '[services.cache]\nimage = "notes:1"\naddress = "web"\napp = "a"\n'

@@ -118,7 +118,7 @@ def test_a_mirror_that_is_half_refilled_is_refused_until_the_undo_is_complete(mi
         here.undo()
     assert not there.has_new_data()
     for use in (there.check_complete, there.begin_trial, there.undo):
-        with pytest.raises(VolumeError, match="only a part of its files"):
+        with pytest.raises(VolumeError, match="is incomplete"):
             use()
     (here.saved / "too large").unlink()
     here.undo()

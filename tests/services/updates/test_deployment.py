@@ -90,7 +90,7 @@ def test_which_data_can_go_back(text, change, volume, rehearses):
     rest, _ = deploy(text, change, nodes := Nodes(), ["pi1", "pi2"])
     [(offer, rehearsed)] = nodes.offers
     assert offer.volumes == (() if volume is None else (UpdateVolume("notes", "/srv/notes", **volume),))
-    assert ("is not put back" in str(rest.notes)) is (volume is None)
+    assert ("is not rolled back" in str(rest.notes)) is (volume is None)
     assert (rehearsed, offer.version.update, ImageItem("notes") in offer.new) == (rehearses, "first", change is IMAGE)
 
 
@@ -98,9 +98,9 @@ def test_which_data_can_go_back(text, change, volume, rehearses):
     "change, ready, absent_are_old, is_tried, told",
     {
         "all nodes are there": (IMAGE, ["pi1", "pi2"], True, True, ""),
-        "the absent one checks versions": (IMAGE, ["pi1"], False, True, "pi2 takes over only if it has this version"),
+        "the absent one checks versions": (IMAGE, ["pi1"], False, True, "pi2 cannot take over without this version"),
         "it may not, and the image is new": (IMAGE, ["pi1"], True, False, "pi2 might run the old version on the new data"),
-        "it may not, and a file is new": (FILE, ["pi1"], True, True, "pi2 takes over only if it has this version"),
+        "it may not, and a file is new": (FILE, ["pi1"], True, True, "pi2 cannot take over without this version"),
     },
 )
 def test_a_node_that_is_off(change, ready, absent_are_old, is_tried, told):
@@ -113,7 +113,7 @@ def test_a_node_that_is_off(change, ready, absent_are_old, is_tried, told):
 @cases(
     "text, change, can_keep, told",
     {
-        "an image": (NOTES, IMAGE, True, "stays with the earlier image"),
+        "an image": (NOTES, IMAGE, True, "keeps the earlier image"),
         "an image that cannot be kept": (NOTES, IMAGE, False, "tries it again"),
         "an image that another service has too": (SAME_IMAGE, IMAGE, True, "tries it again"),
         "a file": (NOTES, FILE, True, "tries it again"),

@@ -37,7 +37,7 @@ def test_a_database_in_another_app(tmp_path, database, wiki, is_used):
         db=f'db: {{image: "db:1", volumes: ["./data:/data"], {database}}}',
         wiki=f'wiki: {{image: "wiki:1", ports: ["80:80"], {wiki}}}',
     )
-    assert ("The data of db was not put back" in undo(inventory, "wiki")) is is_used
+    assert ("The data of db was not rolled back" in undo(inventory, "wiki")) is is_used
     assert ("was rolled back" in undo(inventory, "wiki")) is not is_used
     assert ("Whatever wiki wrote to it" in undo(inventory, "db")) is is_used
     assert "wiki" not in undo(inventory, "db", Verdict.REFUSED)
@@ -46,4 +46,4 @@ def test_a_database_in_another_app(tmp_path, database, wiki, is_used):
 def test_a_share_does_not_go_back(tmp_path):
     wiki = 'wiki: {image: "wiki:1", volumes: ["/mnt/nas/pages:/pages", "/mnt/nas/films:/films:ro"]}'
     inventory = write_home(tmp_path, wiki=(wiki, 'shares = ["/mnt/nas"]'))
-    assert "The data of /mnt/nas/pages was not put back" in undo(inventory, "wiki")
+    assert "The data of /mnt/nas/pages was not rolled back" in undo(inventory, "wiki")

@@ -79,8 +79,8 @@ def test_without_a_verdict_no_other_node_is_told_anything():
     ("result", "outside", "told"),
     [
         ({}, (), "home was rolled back"),
-        ({}, (replace(ONCE, name="database"),), "The data of database was not put back"),
-        ({"unsaved": ("/srv/films",)}, (), "The data of /srv/films was not put back"),
+        ({}, (replace(ONCE, name="database"),), "The data of database was not rolled back"),
+        ({"unsaved": ("/srv/films",)}, (), "The data of /srv/films was not rolled back"),
         ({"is_down": True}, (), "installed again, but does not work"),
     ],
 )
@@ -104,16 +104,16 @@ def test_a_rollback_with_data_that_no_node_has_tried_changes_nothing():
     calls = []
     ending = decided(ONCE, {"pi2": {"result": to_plain(TrialResult(Verdict.IDLE))}}, calls, follows=True)
     assert (sorted(calls[1:]), ending.updated) == ([f"{node} finish old" for node in NODES], [])
-    assert "stays as it was" in ending.failure
+    assert "is unchanged" in ending.failure
 
 
 # What the other nodes are told, whether the new version is to blame, and how the failure begins.
 VERDICTS = {
     Verdict.PROVEN: ("new", False, ""),
     Verdict.IDLE: ("new", False, ""),
-    Verdict.REFUSED: ("old", True, "home stays as it was, since the new version failed in its rehearsal on pi2"),
-    Verdict.UNDONE: ("old", True, "home was rolled back on pi2, since the new version failed"),
-    Verdict.UNSAVED: ("old", False, "home stays as it was, since /srv/films on pi2 is too large to copy, and has no backup"),
+    Verdict.REFUSED: ("old", True, "home is unchanged because the new version failed in its rehearsal on pi2"),
+    Verdict.UNDONE: ("old", True, "home was rolled back on pi2 because the new version failed"),
+    Verdict.UNSAVED: ("old", False, "home is unchanged because /srv/films on pi2 is too large to copy and has no backup"),
 }
 
 

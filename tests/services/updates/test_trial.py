@@ -34,12 +34,12 @@ def test_the_watch_begins_with_the_first_answer_of_the_new_run():
 
 
 def test_a_version_that_hangs_fails_after_start_s():
-    assert outcome((99, NEW, "refused")) == (f"did not answer within 30 s (refused). {RAISE}", 31)
+    assert outcome((99, NEW, "refused")) == (f"did not respond within 30 s (refused). {RAISE}", 31)
     assert outcome((99, UnitState("activating", "start-post", "new"), "")) == (f"did not start within 30 s. {RAISE}", 31)
 
 
 def test_one_crash_is_enough_even_after_an_answer():
-    assert outcome((5, NEW, ""), (99, AGAIN, "")) == ("ended by itself", 5)
+    assert outcome((5, NEW, ""), (99, AGAIN, "")) == ("exited on its own", 5)
     assert outcome((5, NEW, ""), (1, UnitState("failed", "failed", "new", "exit-code", "3"), ""))[0] == "exited with code 3"
 
 
@@ -53,7 +53,7 @@ def test_a_service_that_waits_for_another_may_restart_and_is_then_watched_anew()
 
 
 def test_a_second_start_does_not_hide_a_migration_that_has_failed():
-    assert outcome((20, NEW, "refused"), (99, AGAIN, ""), needs=database(4)) == ("ended by itself", 20)
+    assert outcome((20, NEW, "refused"), (99, AGAIN, ""), needs=database(4)) == ("exited on its own", 20)
     assert outcome((1, NEW, "refused"), (1, FAILED, ""), (99, AGAIN, ""), needs=database(0)) == ("exited with code 3", 1)
 
 
@@ -75,7 +75,7 @@ def test_a_crash_counts_although_the_database_was_last_seen_starting():
 
 
 def test_a_run_that_began_and_crashed_between_two_looks_counts():
-    assert outcome((2, OLD, ""), (99, replace(AGAIN, restarts=1), "")) == ("ended by itself", 2)
+    assert outcome((2, OLD, ""), (99, replace(AGAIN, restarts=1), "")) == ("exited on its own", 2)
     assert outcome((2, replace(OLD, restarts=4), ""), (99, NEW, "")) == ("passed", 12), "those of the old version do not"
     assert outcome((2, OLD, ""), (99, replace(AGAIN, restarts=1), ""), needs=database(4)) == ("passed", 12)
 
@@ -83,12 +83,12 @@ def test_a_run_that_began_and_crashed_between_two_looks_counts():
 def test_a_migration_gets_more_time_as_long_as_it_is_at_work():
     assert outcome((80, NEW, "refused"), (99, NEW, ""), is_working=lambda _waited_s, _limit_s: True) == ("passed", 90)
     reason, at_s = outcome((999, NEW, "refused"), is_working=lambda waited_s, _limit_s: waited_s < 70)
-    assert (reason.startswith("did not answer within 90 s"), at_s) == (True, 91)
+    assert (reason.startswith("did not respond within 90 s"), at_s) == (True, 91)
 
 
 def test_a_version_that_stops_answering_fails_as_its_check_says():
     assert outcome((8, NEW, ""), (4, NEW, "500"), (9, NEW, "")) == ("passed", 12)
-    assert outcome((8, NEW, ""), (99, NEW, "500")) == ("stopped answering (500)", 14)
+    assert outcome((8, NEW, ""), (99, NEW, "500")) == ("stopped responding (500)", 14)
 
 
 def test_a_start_that_is_skipped_is_no_success():
@@ -114,7 +114,7 @@ def test_only_a_program_that_writes_and_does_not_listen_yet_is_at_work(tmp_path)
     "crash_s, more, verdict",
     {
         "just after its database became ready": (7, {"needs": database(3)}, "passed"),
-        "five seconds after that": (8, {"needs": database(3)}, "ended by itself"),
+        "five seconds after that": (8, {"needs": database(3)}, "exited on its own"),
         "the later of two databases counts": (8, {"needs": database(0) + database(4)}, "passed"),
         "one crash is allowed": (8, {"crashes_allowed": 1}, "passed"),
     },
@@ -125,7 +125,7 @@ def test_which_crash_is_excused(crash_s, more, verdict):
 
 def test_one_allowed_crash_does_not_excuse_two():
     third = replace(NEW, invocation="third")
-    assert outcome((2, NEW, ""), (2, AGAIN, ""), (99, third, ""), crashes_allowed=1) == ("ended by itself", 4)
+    assert outcome((2, NEW, ""), (2, AGAIN, ""), (99, third, ""), crashes_allowed=1) == ("exited on its own", 4)
 
 
 @cases(
@@ -175,7 +175,7 @@ def test_the_stop_of_the_old_version_takes_no_time_from_the_start(unit):
 
 
 @pytest.mark.parametrize(
-    ("breaks_s", "verdict"), [(4, "stopped answering (503)"), (9.9, "stopped answering (503)"), (99, "passed")]
+    ("breaks_s", "verdict"), [(4, "stopped responding (503)"), (9.9, "stopped responding (503)"), (99, "passed")]
 )
 def test_a_check_with_a_long_interval_is_repeated_and_the_last_result_is_from_the_end(breaks_s, verdict):
     checked_s = now_s = 0.0

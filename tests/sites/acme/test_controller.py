@@ -84,8 +84,8 @@ def test_mistakes_are_named(section, says):
     ("options", "says"),
     [
         ('["--key-type rsa2048"]', ['Write "--key-type=rsa2048"']),
-        ('["dns.disable-cp"]', ["for a command"]),
-        ('["--key-type=rsa2048", "renew"]', ["for a command"]),
+        ('["dns.disable-cp"]', ["as a command"]),
+        ('["--key-type=rsa2048", "renew"]', ["as a command"]),
         ('["--key-type", "rsa2048", "--dns.disable-cp"]', []),
     ],
 )

@@ -131,7 +131,7 @@ def test_an_attempt_is_stored_and_passed_on_before_it_is_made_and_its_outcome_at
         ({"authority": REFUSED}, Code.CERTIFICATE_MISSING, ["for *.example.org", "The next attempt is in 5 min"]),
         ({"card": FULL}, Code.CERTIFICATE_UNSAVED, ["card full"]),
         ({"peer": SILENT}, Code.CERTIFICATE_AWAITED, ["port 7658: no answer"]),
-        ({"peer": ValueError("a private key")}, Code.CERTIFICATE_AWAITED, ["its answer cannot be read"]),
+        ({"peer": ValueError("a private key")}, Code.CERTIFICATE_AWAITED, ["its response cannot be read"]),
     ],
 )
 def test_a_problem_is_reported_and_logged_once(situation, code, endings):

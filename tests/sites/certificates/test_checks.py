@@ -28,15 +28,15 @@ def told(found, site="photos.home", root=ROOT):
         (
             replace(FRESH, begins_s=NOW_S - 671 * DAY_S, ends_s=NOW_S + 59 * DAY_S),
             Verdict.WARNING,
-            "the certificate of photos.home ends on 2033-07-16",
+            "the certificate for photos.home expires on 2033-07-16",
         ),
         (replace(OWN, begins_s=NOW_S - 67 * DAY_S, ends_s=NOW_S + 23 * DAY_S), Verdict.GOOD, "issued by R11"),
         (
             replace(OWN, begins_s=NOW_S - 68 * DAY_S, ends_s=NOW_S + 22 * DAY_S),
             Verdict.WARNING,
-            "Put a new one with its key into home.secrets/sites/photos.home.pem",
+            "Put a new certificate and its key in home.secrets/sites/photos.home.pem",
         ),
-        (replace(OWN, ends_s=NOW_S - DAY_S), Verdict.BAD, "its certificate ended on 2033-05-17"),
+        (replace(OWN, ends_s=NOW_S - DAY_S), Verdict.BAD, "its certificate expired on 2033-05-17"),
         (replace(OWN, names=("www.home",)), Verdict.BAD, "its certificate is for www.home"),
     ],
 )
@@ -49,7 +49,7 @@ def test_what_browsers_refuse_or_soon_will(found, verdict, says):
 def test_a_site_that_no_root_certificate_covers():
     [(verdict, seen, command)] = told(None, "photos.example.com")
     assert (verdict, command) == (Verdict.BAD, "")
-    assert "put a certificate of your own" in seen
+    assert "put your own certificate" in seen
 
 
 def test_an_authority_that_is_missing_or_ends():

@@ -80,7 +80,7 @@ def test_a_certificate_of_ones_own_is_checked_and_never_replaced():
     assert due(replace(OWN, names=("*.home",))) == Renewal()
     assert due(OWN, roots=False) == Renewal()
     for found, warning in (
-        (replace(OWN, ends_s=NOW_S - DAY_S), "photos.home: its certificate ended on 2033-05-17"),
+        (replace(OWN, ends_s=NOW_S - DAY_S), "photos.home: its certificate expired on 2033-05-17"),
         (replace(OWN, names=("*.lan", "*.photos.home")), "photos.home: its certificate is for *.lan and *.photos.home"),
     ):
         assert due(found) == Renewal((), (), (warning,))
@@ -88,7 +88,7 @@ def test_a_certificate_of_ones_own_is_checked_and_never_replaced():
 
 
 def test_a_public_domain_needs_a_certificate_of_ones_own():
-    assert "put a certificate of your own with its key into home.secrets/sites/photos.example.com.pem" in refused(
+    assert "put your own certificate and key in home.secrets/sites/photos.example.com.pem" in refused(
         None, "photos.example.com"
     )
     assert due(replace(OWN, names=("photos.example.com",)), "photos.example.com") == Renewal()

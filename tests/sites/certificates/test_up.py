@@ -73,7 +73,7 @@ def test_without_sites_there_is_no_authority(path):
 
 def test_a_public_domain_stops_it_with_the_reason(path, capsys):
     public = SITES.replace("photos.home", "photos.example.com")
-    with pytest.raises(PiclusterError, match=r"^photos\.example\.com: .* For public ones picluster issues no certificates"):
+    with pytest.raises(PiclusterError, match=r"^photos\.example\.com: .* picluster does not issue public certificates"):
         material(path, TEXT + public)
     assert main(["certificates"]) == 1
     assert "✗ photos.example.com" in capsys.readouterr().out

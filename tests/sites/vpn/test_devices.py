@@ -100,9 +100,9 @@ def test_the_list_has_no_keys(capsys):
         (["add", "a\n[Peer]"], None, "is not a valid device name"),
         (["add", "laptop", "--to", "home.toml"], None, "Choose another file"),
         (["remove", "fone"], None, "phone"),
-        (["add", "laptop"], "Address = 10.213.0.0/24", "Write Endpoint"),
+        (["add", "laptop"], "Address = 10.213.0.0/24", "Add Endpoint"),
         (["add", "laptop"], "Address = 10.213.0.1/32\nEndpoint = a:1", "are in use"),
-        (["add", "laptop"], "Address = 192.0.2.0/24\nEndpoint = a:1", "in your home's network"),
+        (["add", "laptop"], "Address = 192.0.2.0/24\nEndpoint = a:1", "in your home network"),
         (["add", "laptop"], "Endpoint = a:1", "has no network"),
     ],
 )

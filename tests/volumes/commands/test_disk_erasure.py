@@ -36,7 +36,7 @@ def test_only_the_serial_number_counts_and_is_asked_for_once(monkeypatch, answer
 
 @pytest.mark.parametrize("yes", [True, False])
 def test_yes_is_not_enough_and_without_a_terminal_nothing_is_agreed(yes):
-    with pytest.raises(PiclusterError, match=r"To erase that: picluster up home\.toml --erase pi1=S5"):
+    with pytest.raises(PiclusterError, match=r"To erase it: picluster up home\.toml --erase pi1=S5"):
         erasure(yes=yes).ask(CLUSTER, FACTS)
 
 

@@ -64,6 +64,6 @@ def test_one_answer_of_the_agent_serves_many_requests_until_one_fails():
     endpoints.note_call("pi2", ("192.0.2.2", 7001), has_answered=False)
     endpoints.note_call("pi2", endpoints.find("pi2"), has_answered=True)
     now_ns += 6 * NS_PER_S
-    with pytest.raises(VolumeError, match="pi2 is silent"):
+    with pytest.raises(VolumeError, match="pi2 is not responding"):
         endpoints.find("pi2")
     assert endpoints.find_last_known("pi2") == ("192.0.2.9", 7001)

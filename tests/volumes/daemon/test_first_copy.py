@@ -94,8 +94,8 @@ def test_an_app_that_pauses_for_the_update_which_brings_the_volume_stays(house):
         ("neighbours", (), "its newest data is on pi1"),
         ("with_files", ("pi1",), "its newest data is on pi1"),
         ("with_files", ("pi2",), "its newest data is on pi1"),
-        ("with_0_7_0", ("pi1",), "its data waits for all its nodes, since this volume is new; silent: pi1"),
-        ("up", {"pi1", "pi2"}, "its data waits for all voters, since this volume is new; silent: pi3"),
+        ("with_0_7_0", ("pi1",), "its data waits for all its nodes because this volume is new; not responding: pi1"),
+        ("up", {"pi1", "pi2"}, "its data waits for all voters because this volume is new; silent: pi3"),
     ],
 )
 def test_it_does_not_begin_there_in_doubt_or_without_need(house, key, value, note):

@@ -179,7 +179,7 @@ def test_lost_data_waits_for_a_user_and_a_card_that_is_found_later_is_set_aside(
     house.pis["pi1"].file.parent.mkdir()
     house.start("pi1")
     house.write("pi1", b"years")
-    with pytest.raises(VolumeError, match="not lost"):
+    with pytest.raises(VolumeError, match="has not been lost"):
         house.replicators["pi2"].start_empty("diary")
     identity, found = house.state("pi1")["identity"], house.cut("pi1")
     house.cut("pi2")
@@ -199,7 +199,7 @@ def test_lost_data_waits_for_a_user_and_a_card_that_is_found_later_is_set_aside(
     house.holder = None
     house.replicators["pi2"].start_empty("diary")
     assert (house.note("pi1"), house.note("pi2")) == ("its newest data is on pi2", "")
-    with pytest.raises(VolumeError, match="not started empty"):
+    with pytest.raises(VolumeError, match="may still have its data"):
         house.replicators["pi1"].start_empty("diary")
     house.cut("pi1")
     house.boot("pi1", found)

@@ -280,7 +280,7 @@ def test_writes_go_on_once_a_silent_copy_is_struck_out(house):
 def test_who_is_cut_off_confirms_no_write(house):
     house.apart = {"pi1"}
     threading.Timer(0.5, lambda: setattr(house, "holder", "")).start()
-    with pytest.raises(VolumeError, match="may not write"):
+    with pytest.raises(VolumeError, match="may no longer write"):
         house.disks["pi1"].write("lost")
     until(lambda: not house.disks["pi1"].primary)
     disk = house.start("pi2")
@@ -315,7 +315,7 @@ def test_a_disk_that_fails_leaves_the_data_to_the_other_node(house):
     house.look()
     assert house.notes["pi1"] == "its disk has failed here"
     house.apart = {"pi1"}
-    with pytest.raises(VolumeError, match="has failed here, and pi2 is silent"):
+    with pytest.raises(VolumeError, match="has failed here, and pi2 is not responding"):
         disk.write("nowhere")
     house.cut("pi1")
     assert house.start("pi2").data == ["a"]
@@ -403,7 +403,7 @@ def test_a_planned_move_is_refused_while_the_other_disk_is_away(house):
     with pytest.raises(VolumeError, match="pi2 is not connected"):
         house.replicators["pi1"].send_to("diary", "pi2", print)
     house.replicators["pi1"].close("diary")
-    with pytest.raises(VolumeError, match="pi2 lacks the last changes"):
+    with pytest.raises(VolumeError, match="pi2 is missing the latest changes"):
         house.replicators["pi1"].send_to("diary", "pi2", print)
 
 

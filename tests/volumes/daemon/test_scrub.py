@@ -87,7 +87,7 @@ def test_a_waiting_copy_that_has_rotted_is_dropped_once_the_holders_has_proved_s
     house.run(7 * DAY_S + 7_200, 600)
     assert (house.waiting.is_current, house.holder.is_current, house.waiting.record.damaged) == (False, True, ())
     [told] = house.waiting.told
-    assert told.startswith("The card of pi2 returned damaged data of diary, in 'photo'.")
+    assert told.startswith("The card of pi2 returned damaged data for diary in 'photo'.")
     house.waiting.restart()
     house.run(29 * DAY_S, 3_600)
     assert house.holder.checks.worn_nodes == ["pi2"]

@@ -98,7 +98,7 @@ def test_a_start_that_has_failed_and_a_kernel_that_cannot_record_leave_the_list_
     pair.running, pair.lists["pi1"].recorded = ["home"], b""
     pair.start()
     assert [lists.load("home") for lists in pair.lists.values()] == [b"/bin/home\0"] * 2
-    assert pair.log == ["the files that home reads at its start cannot be recorded: Function not implemented"]
+    assert pair.log == ["the files that home reads at startup cannot be recorded: Function not implemented"]
 
 
 @pytest.mark.parametrize(("service", "size"), [("../records.json", 1), ("home", LONGEST_BYTES + 1)])

@@ -63,7 +63,7 @@ def test_a_disk_with_content_waits_until_its_serial_number_is_typed():
     agreed = planned(PHOTOS, erasable=[("pi1", "S5")])
     assert formatted(agreed) == [FormatDisk("S5", PHOTOS.content)]
     [change] = [change for change in agreed.changes if change.what == "disk S5"]
-    assert change.meaning == f"everything on it is erased: {PHOTOS.content}"
+    assert change.meaning == f"everything on it will be erased: {PHOTOS.content}"
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_a_disk_with_content_waits_until_its_serial_number_is_typed():
         ([OTHER], "no disk with the serial number S5. Its disks: X1 (SanDisk, 64 GB)"),
         ([], "Its disks: none"),
         ([EMPTY, EMPTY], "2 of its disks have the serial number S5"),
-        ([replace(PHOTOS, refusal="it is mounted at /mnt")], "not formatted: it is mounted at /mnt"),
+        ([replace(PHOTOS, refusal="it is mounted at /mnt")], "will not be formatted: it is mounted at /mnt"),
     ],
 )
 def test_a_disk_that_cannot_be_formatted_is_named(disks, says):

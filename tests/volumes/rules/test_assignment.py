@@ -18,7 +18,7 @@ EDITS = {
     "keep": (COPIED, COPIED.replace("10 s", "20 s"), "has changed or was removed"),
     "size": (COPIED, COPIED.replace("keep", "size_mb = 900\nkeep"), "has changed or was removed"),
     "removal": (COPIED, "", "has changed or was removed"),
-    "its only service is renamed": (COPIED, COPIED.replace("services.diary", "services.book"), "another lease"),
+    "its only service is renamed": (COPIED, COPIED.replace("services.diary", "services.book"), "a different lease"),
     "a port beside a mirror": (MIRRORED, MIRRORED + "check = { tcp = 8123 }\n", "another port"),
 }
 

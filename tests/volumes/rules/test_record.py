@@ -21,7 +21,7 @@ BLANK = Record()
 
 def test_a_new_volume_begins_on_its_first_node_once_all_voters_answer():
     assert choose_newest_record(dict.fromkeys(VOTERS, BLANK), VOTERS, NODES).current == ("pi1",)
-    with pytest.raises(VolumeWaitsError, match="all voters, since this volume is new; silent: pi3"):
+    with pytest.raises(VolumeWaitsError, match="all voters because this volume is new; silent: pi3"):
         choose_newest_record({"pi1": BLANK, "pi2": BLANK}, VOTERS, NODES)
 
 
@@ -80,7 +80,7 @@ def test_voters_of_0_3_0_can_keep_identity_and_floor():
 
 @pytest.mark.parametrize("values", [["3", 2, "pi1", []], [3, 2.0, "pi1", []], [3, 2, None, []], [3, 2, "pi1", "pi1"]])
 def test_values_of_other_types_are_no_record(values):
-    with pytest.raises(TypeError, match="is no record"):
+    with pytest.raises(TypeError, match="is not a record"):
         read_record(values)
 
 

@@ -17,7 +17,7 @@ pytestmark, last, pis = test_btrfs.pytestmark, test_btrfs.last, test_btrfs.pis
 
 def test_a_volume_that_does_not_fit_leaves_nothing_behind(tmp_path, last):
     pi = Pi(tmp_path, last)
-    with pytest.raises(VolumeError, match=r"needs 4\.0 GB more on this node, where \d+ MB are free"):
+    with pytest.raises(VolumeError, match=r"needs 4\.0 GB more on this node, which has \d+ MB free"):
         pi.files.prepare(replace(pi.volume, size_mb=4_000))
     assert not [path for path in pi.place.iterdir() if path.is_file()]
 

@@ -55,7 +55,7 @@ def test_a_kernel_without_ipv6_is_served_too(key, monkeypatch):
 def test_a_node_does_not_answer_for_another_whose_address_it_has_got(key):
     handled = []
     with serving(key, lambda request, _pieces: handled.append(request) or {}, "pi2") as place:
-        with pytest.raises(VolumeError, match="pi2 has the address at which pi3 was expected"):
+        with pytest.raises(VolumeError, match="expected pi3 at this address, but reached pi2"):
             call(place, key, {"do": "vote"}, [b"x" * 100_000], node="pi3")
         call(place, key, {"do": "named"}, node="pi2")
         call(place, key, {"do": "of an earlier release"})
@@ -75,7 +75,7 @@ def test_who_does_not_have_the_key_is_told_nothing(key, tmp_path):
     other = tmp_path / "other.pem"
     other.write_text(make_certificate("home"))
     served = serving(key, lambda request, _pieces: asked.append(request) or {})
-    with served as place, pytest.raises(VolumeError, match="does not answer"):
+    with served as place, pytest.raises(VolumeError, match="is not responding"):
         call(place, other, {})
     assert not asked
 

@@ -122,7 +122,7 @@ def test_a_file_system_that_is_read_only_has_failed_at_once(pi):
     pi.files.close(pi.volume)
     subprocess.run(["mount", "-o", "remount,ro", pi.place / "diary"], check=True)
     stall.probe()
-    assert (stall.fault, stall.failed_since_ns) == ("has turned read-only", 5)
+    assert (stall.fault, stall.failed_since_ns) == ("has become read-only", 5)
 
 
 def test_a_card_that_completes_no_request_is_noticed(tmp_path):

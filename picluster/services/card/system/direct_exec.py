@@ -44,13 +44,13 @@ def find_start_failure(entry: ContainerEntry, command: ContainerCommand) -> tupl
     program = command.words[0]
     with entry.visit_files():
         if not Path(process["cwd"]).is_dir():
-            return NOT_FOUND, f"the container has no folder {process['cwd']}"
+            return NOT_FOUND, f"the container has no directory {process['cwd']}"
         os.chdir(process["cwd"])
         if shutil.which(program, path=search_path):
             return None
         if "/" in program and Path(program).exists():
             return NOT_EXECUTABLE, f"{program} is not executable"
-    return NOT_FOUND, f"the container has no program {program}"
+    return NOT_FOUND, f"program not found in the container: {program}"
 
 
 def main(arguments: Sequence[str]) -> int:

@@ -33,7 +33,7 @@ class Tree:
     def describe_left_out(self) -> str:
         """Return a warning about skipped sockets, pipes and devices, or an empty string if there are none."""
         more = f" and {len(self.left_out) - 1} more" if len(self.left_out) > 1 else ""
-        return f"! sockets, pipes and devices are left out: {self.left_out[0]}{more}" if self.left_out else ""
+        return f"! sockets, pipes and devices are skipped: {self.left_out[0]}{more}" if self.left_out else ""
 
 
 def list_tree(source: str, *, follow_link: bool) -> Tree:

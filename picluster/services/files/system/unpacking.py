@@ -73,7 +73,7 @@ def unpack_tree(
     for path, entry in reversed(folders):
         _set_mode_and_time(path, entry, owners)
     if top is None:
-        raise PiclusterError("no file has arrived, so nothing was copied. Check the source, and try again")
+        raise PiclusterError("no files were received, so nothing was copied. Check the source and try again")
     return top
 
 
@@ -87,7 +87,9 @@ def _choose_target_path(entry: tarfile.TarInfo, destination: str) -> Path:
         return _locate_entry(place, ".", entry.name)
     names_a_folder = destination.replace(os.sep, "/").endswith(("/", "/."))
     if not place.parent.is_dir() or (names_a_folder and not entry.isdir()):
-        raise PiclusterError(f"there is no folder {place if place.parent.is_dir() else place.parent}. Create it first")
+        raise PiclusterError(
+            f"the folder {place if place.parent.is_dir() else place.parent} does not exist. Create it first"
+        )
     return place
 
 

@@ -80,6 +80,6 @@ def _run_confined(folder: int) -> bool:
 if __name__ == "__main__":
     try:
         if not apply_database_log(*sys.argv[1:]):
-            sys.exit(f"SQLite cannot apply the log of {sys.argv[1]}. It stays, for the app's next start")
+            sys.exit(f"SQLite cannot apply the log of {sys.argv[1]}. It is kept for the app's next start")
     except OSError as error:
         sys.exit(f"the log of {sys.argv[1]} cannot be applied: {error}")

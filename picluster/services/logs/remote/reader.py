@@ -305,7 +305,7 @@ def _follow_logs(query: Query, files: Sequence[LogFile], after_s: float) -> Iter
                 yield [entry.format() for entry in merge_entries([journal, *(file.read_entries() for file in files)])]
         finally:
             journalctl.kill()
-    raise OSError("journalctl has ended")
+    raise OSError("journalctl has exited")
 
 
 def _is_output_closed() -> bool:

@@ -101,8 +101,8 @@ def _update_record(record: AddressChange | None, old: str) -> AddressChange:
     own = next((one for one in mains if IPv4Address(old) in IPv4Interface(_format_address(one)).network), None)
     if own is None:
         raise ProvisionError(
-            f"{old} is outside its current network, in which it has {_format_address(mains[0]) if mains else 'no address'}. "
-            f"Delete the section of [addresses] that has {old} from the inventory, and run picluster up"
+            f"{old} is outside its current network, where it has {_format_address(mains[0]) if mains else 'no address'}. "
+            f"Delete the section of [addresses] that contains {old} from the inventory and run picluster up"
         )
     return replace(_read_present_settings(own, old, own["local"]), is_edited=True)
 
@@ -133,7 +133,7 @@ def _plan_return(old: str) -> AddressChange:
     """The change has `new == old` if the old address is the main one already."""
     record = _read_record(KEPT) if KEPT.exists() else None
     if not (old := old or (record.old if record else "")):
-        raise ProvisionError("it has no record of its old address, as after a new card. Run picluster upgrade")
+        raise ProvisionError("it has no record of its old address, perhaps because its card is new. Run picluster upgrade")
     if trial := _find_trial(old, is_returning=True):
         return trial
     if own := next((address for address in _list_main_addresses() if address["local"] == old), None):
@@ -145,11 +145,11 @@ def check(old: str, new: str) -> None:
     change = _plan_change(old, new)
     own = [address["local"] for address in _list_addresses() if address["link"] == change.interface]
     for _, mac in probe_by_arp(change.interface, own, [new], PROBE_S):
-        raise ProvisionError(f"the machine with the MAC {mac} has {new}. Choose another address")
+        raise ProvisionError(f"the machine with the MAC address {mac} already uses {new}. Choose another address")
     sockets = [line.split()[3] for line in run("ss", "-H", "-4", "-tln", kind=ProvisionError).splitlines()]
     ports = sorted({int(socket.rpartition(":")[2]) for socket in sockets if socket.startswith(f"{old}:")})
     for port in (port for port in ports if f"0.0.0.0:{port}" not in sockets):
-        print(f"a program listens on port {port} at {old} only, and will not answer until it listens on all addresses")
+        print(f"a program listens on port {port} at {old} only, and will be unreachable until it listens on all addresses")
 
 
 def _set_addresses(change: AddressChange, main: str, further: str = "", *, is_lasting: bool) -> None:
@@ -226,7 +226,7 @@ def _keep_return(change: AddressChange) -> None:
     if change.is_edited or not manager.can_restore(change):
         change = replace(manager.store_address(change, change.old), is_edited=False)
         place = manager.describe_place(change)
-        print(f"its network settings have changed since the float, so {change.old} is a fixed address in {place}")
+        print(f"its network settings changed while the address was floating, so {change.old} is a fixed address in {place}")
     else:
         manager.restore_settings(change, is_lasting=True)
     write_durably(RETURNED, change.encode())

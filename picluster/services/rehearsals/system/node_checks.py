@@ -58,7 +58,7 @@ def list_published_ports(service: Service) -> list[Port]:
 def describe_taken_port(service: str, port: Port) -> UnmetNeed:
     """Return the unmet need, with its cure, of a service whose port another program has."""
     cure = f"Stop that program (sudo ss -lnp --{port.protocol} sport {port.number} shows it there), or choose another port"
-    return UnmetNeed(service, f"another program has its port {port} there", cure)
+    return UnmetNeed(service, f"another program uses its port {port} there", cure)
 
 
 def check_ports(service: Service) -> Iterator[UnmetNeed]:
@@ -75,7 +75,7 @@ def check_paths(service: Service) -> Iterator[UnmetNeed]:
     """
     for share in service.container.shares if service.container else ():
         if not is_share_alive(share):
-            yield UnmetNeed(service.name, f"{share} is missing there, or its server does not answer", "")
+            yield UnmetNeed(service.name, f"{share} is missing there, or its server is not responding", "")
     for mount in list_node_mounts(service):
         if not Path(mount.source).exists():
             cure = INSTALL if is_within(mount.source, MOUNTS) else "Create it there, or remove that mount"
@@ -112,5 +112,5 @@ def _check_addresses(services: Sequence[Service], inventory_names: Collection[st
             "podman", "container", "inspect", "--format={{.NetworkSettings.IPAddress}}", *foreign_names
         ).split():
             if address in owners:
-                cure = "Give that container another address; sudo podman ps lists it there"
-                yield UnmetNeed(owners[address], f"another container has its address {address} there", cure)
+                cure = "Give that container another address; sudo podman ps on that node lists it"
+                yield UnmetNeed(owners[address], f"another container uses its address {address} there", cure)

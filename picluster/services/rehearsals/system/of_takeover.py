@@ -100,10 +100,12 @@ def _rehearse_and_record(slot: RehearsalSlot, inventory: Inventory, node: str, p
     is_asked = bool((reported := find_node_rehearsal(parts[0], node)) and reported.is_asked)
     try:
         rehearsal = retry_on_setup_error(partial(takeover.rehearse, parts[0].name), print, time.sleep)
-        print(f"{subject}: {rehearsal.outcome.value}: {rehearsal.cause or f'it answered after {rehearsal.ready_ms} ms'}")
+        print(f"{subject}: {rehearsal.outcome.value}: {rehearsal.cause or f'it responded after {rehearsal.ready_ms} ms'}")
     except (GaveWayError, SystemExit) as error:
         write_records(records)
-        print(f"{subject} is rehearsed later: {error if isinstance(error, GaveWayError) else 'this was stopped'}")
+        print(
+            f"{subject} will be rehearsed later: {error if isinstance(error, GaveWayError) else 'the rehearsal was stopped'}"
+        )
         return
     except (PiclusterError, OSError) as error:  # its text may quote any program, so it stays on this node
         print(f"the rehearsal of {subject} could not be set up: {error}")
@@ -142,7 +144,7 @@ class TakeoverRehearsal:
         if len(views) < len(installed) or not find_app_holder(
             group_rehearsed_services(snapshot).get(self._blank.subject, ())
         ):
-            raise GaveWayError("it has changed meanwhile")
+            raise GaveWayError("it changed in the meantime")
         works_on_holder = observe_containers(views.values())
         required = [part for part in installed if part.name not in list_excused(works_on_holder, works_on_holder)]
         self.ports = [port for part in required for port in list_published_ports(part)]
@@ -235,7 +237,7 @@ def _advise_on_free_space(node: str, group: ServiceGroup) -> str:
     """Return the advice to make room on the node, with the free space on its card and in the group's volumes."""
     places = {"on its card": Path("/var/lib")} | {f"in {volume.name}": PLACE / volume.name for volume in group.volumes[:3]}
     free = ", ".join(f"{format_size(space_of(path).free_bytes)} free {name}" for name, path in places.items())
-    return f"Make room on {node}, or delete the size of its volume: it has {free}"
+    return f"Free up space on {node}, or remove the size limit of its volume: it has {free}"
 
 
 def _make_guard(slot: RehearsalSlot, group: ServiceGroup, first_snapshot: ClusterSnapshot) -> Callable[[], None]:
@@ -265,7 +267,7 @@ def _make_guard(slot: RehearsalSlot, group: ServiceGroup, first_snapshot: Cluste
         if read_fingerprint() != first_fingerprint:
             slot.give_way("the node was changed")
         if any(space_of(place).free_bytes < min_free_bytes[place] for place in places):
-            slot.abort(CopyTooLargeError("a second copy would take too much of the free space"))
+            slot.abort(CopyTooLargeError("a second copy would use too much of the free space"))
 
     return abort_if_necessary
 

@@ -49,7 +49,7 @@ class RehearsalSlot:
 
     def give_way(self, reason: str) -> None:
         """Kill the copies because something more important needs the node, and remember the reason as a GaveWayError."""
-        self.abort(GaveWayError(f"it has given way, since {reason}"))
+        self.abort(GaveWayError(f"it was cancelled because {reason}"))
 
     def abort(self, error: BackupError) -> None:
         """Kill the services that the rehearsal has started, and remember the error for `raise_if_aborted`, unless an earlier
@@ -90,7 +90,7 @@ class RehearsalSlot:
         reserve."""
         while not self._ended.wait(POLL_S) and not self._error:
             if arrived_services := _list_leased_services() - self._leased_at_start:
-                self.give_way(f"{min(arrived_services)} has come to this node")
+                self.give_way(f"{min(arrived_services)} has moved to this node")
             elif read_free_memory() < self.reserve_bytes:
                 self.abort(CopyTooLargeError("the running services need the memory"))
 

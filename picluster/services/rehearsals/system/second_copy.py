@@ -231,7 +231,7 @@ class SecondCopy:
                 self._started_s[unit] = now_s
                 _run("systemctl", "start", "--no-block", unit)
         elif parse_noted_exit_code(trial.ending) == ILLEGAL_INSTRUCTION:
-            return f'{trial.service.name} ends with "Illegal instruction"'
+            return f'{trial.service.name} crashes with "Illegal instruction"'
         elif has_restart_policy and trial.is_down and trial.service.restart == "no":
             return f"{trial.service.name} exited, and its restart policy is `no`"
         elif has_restart_policy and trial.is_down and read_unit_state(unit).active in ("inactive", "failed"):
@@ -243,7 +243,7 @@ class SecondCopy:
                 self._restarts[unit] = (count, min(due_s, now_s + 2**count / 4))
         # systemd forgets a unit that has ended without an error, maybe before the first look.
         elif now_s > self._started_s[unit] + VANISHED_S and not (trial.has_begun or trial.is_down):
-            return "" if read_unit_state(unit).invocation else f"{trial.service.name} ended by itself"
+            return "" if read_unit_state(unit).invocation else f"{trial.service.name} exited on its own"
         return ""
 
     @contextmanager
@@ -285,7 +285,7 @@ class SecondCopy:
         """
         for share in {share for service in self._services if service.container for share in service.container.shares}:
             if not is_share_alive(share):
-                raise BackupError(f"{share} is missing, or its server does not answer")
+                raise BackupError(f"{share} is missing, or its server is not responding")
         mounts = [mount for service in self._services for mount in list_node_mounts(service)]
         writable = {mount.source for mount in mounts if not mount.read_only}
         for source in dict.fromkeys(mount.source for mount in mounts):
@@ -342,7 +342,7 @@ class SecondCopy:
         if not texts:
             raise BackupError(f"systemd has no unit {service.unit}. Run picluster up")
         if any(map(BINDS.search, texts)):
-            self._gaps.append(f"{service.name} binds paths of the node")
+            self._gaps.append(f"{service.name} bind-mounts paths on the node")
         return build_unit_copy(texts, service, properties, str(ROOT), self._place)
 
     def _write_version_files(self, root: Path) -> dict[str, str]:
@@ -391,4 +391,4 @@ def describe_memory_shortage(services: Sequence[Service], reserve_bytes: int = 0
     """
     needed_mb = sum(max(service.memory_mb, LEAST_MEMORY_MB) for service in services)
     free_mb = _compute_memory_limit(read_free_memory(), reserve_bytes) // MEGABYTE
-    return f"a second copy needs {needed_mb} MB of memory, and would get {free_mb}" if free_mb < needed_mb else ""
+    return f"a second copy needs {needed_mb} MB of memory, but would get only {free_mb}" if free_mb < needed_mb else ""

@@ -26,7 +26,7 @@ def find_rehearsal_obstacle(group: ServiceGroup) -> str:
     if any(service.devices for service in group.services):
         return "it needs a device"
     if not all(volume.copy_s for volume in group.volumes):
-        return "that needs volumes with snapshot copies"
+        return "rehearsals need volumes with snapshot copies"
     return ""
 
 

@@ -87,14 +87,14 @@ def _rehearse_once(update: UpdateRecord, say: Callable[[str], None]) -> TrialRes
         )
     earlier = [find_installed_service(service) or service for service in earlier]
     if need := find_new_need(earlier, group.services):
-        return TrialResult(Verdict.IDLE, notes=(f"{skip_note}, since {need} now",))
+        return TrialResult(Verdict.IDLE, notes=(f"{skip_note} because {need} now",))
     if run_copies(earlier, ()).reason:
-        return TrialResult(Verdict.IDLE, notes=(f"{skip_note}, since an offline copy fails with the earlier version too",))
+        return TrialResult(Verdict.IDLE, notes=(f"{skip_note} because an offline copy fails with the earlier version too",))
     return TrialResult(
         Verdict.REFUSED,
         ending.reason,
         ending.lines[-LINES:],
-        ("if it only failed for lack of a network, add --no-rehearsal",),
+        ("if it failed only because it had no network, add --no-rehearsal",),
     )
 
 
@@ -103,7 +103,7 @@ def _find_update_obstacle(group: ServiceGroup) -> str:
     if obstacle := find_rehearsal_obstacle(group):
         return obstacle
     if not group.volumes or not all(Path(volume.path).is_mount() for volume in group.volumes):
-        return "that needs volumes with snapshot copies"
+        return "rehearsals need volumes with snapshot copies"
     for volume in group.volumes:
         space = measure_space(volume, PLACE / volume.name)
         if space.is_low or space.free_bytes < space.used_bytes:

@@ -20,7 +20,7 @@ from picluster.volumes.system.service_leases import lease_end_ns
 AGENT = Path("/run/picluster")
 HOLD_S = 60
 """The agent keeps the address on this node for this long after each poll."""
-ADDRESS_LEFT = "its address has left the node of the trial"
+ADDRESS_LEFT = "its address left the node during the trial"
 
 
 def fetch_service_views() -> tuple[ServiceView, ...]:

@@ -166,9 +166,7 @@ class CopiedFiles:
     def check_complete(self) -> None:
         """Raise VolumeError if a mirror has only a part of its files, since putting earlier data back was interrupted."""
         if self._volume.mirrored and (self._path / REFILLING_MARKER).exists():
-            problem = (
-                f"{self._path} has only a part of its files, since a node was interrupted while it put earlier data back"
-            )
+            problem = f"{self._path} is incomplete because a node was interrupted while restoring earlier data"
             raise VolumeError(f"{problem}. Move the service to that node, or run picluster restore")
 
     def has_arrived(self) -> bool:
@@ -249,7 +247,7 @@ class CopiedFiles:
         """Replace the volume's files by a copy of `source`. A mirror blocks all starts until that is done and `mark` is
         set."""
         if not source.is_dir():
-            raise VolumeError(f"{source} is gone")
+            raise VolumeError(f"{source} no longer exists")
         marker = self._path / REFILLING_MARKER
         if read_version_mark(source):
             os.removexattr(source, MARK)  # it would be copied

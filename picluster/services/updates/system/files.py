@@ -80,7 +80,7 @@ class UpdateFiles:
         """
         update = self._read_record(OPEN)
         if update is not None and expected_id not in ("", update.id):
-            raise ProvisionError(f"another controller has begun an update of {self.name} meanwhile")
+            raise ProvisionError(f"another controller has started updating {self.name} in the meantime")
         return update
 
     def adopt_interrupted_update(self, units: Iterable[str]) -> None:

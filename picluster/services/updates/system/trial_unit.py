@@ -54,7 +54,7 @@ def _relay_progress(name: str, progress: Path) -> None:
         printed_count = len(lines)
         last_message = json.loads(lines[-1]) if lines else {}
         if has_ended and last_message.keys().isdisjoint(("result", "error")):
-            problem = "the trial has ended without a result, so it is undone"
+            problem = "the trial ended without a result, so the update is rolled back"
             raise ProvisionError(f"{problem}. See journalctl --unit={_unit_name(name)}")
         if has_ended or last_message.get("result", {}).get("verdict") == "proven":
             return

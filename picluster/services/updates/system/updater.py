@@ -110,7 +110,7 @@ class Updater:
                 if (update := self._files.read_open_update()) is None or self._try_to_prepare(update):
                     return not (app and unit) or self._files.has_app_unit(app, unit)
             time.sleep(POLL_S)
-        raise ProvisionError("the other services with the same data do not stop, so the update cannot continue")
+        raise ProvisionError("the other services that share this data did not stop, so the update cannot continue")
 
     def _open_volumes(self, update: UpdateRecord) -> None:
         """Ask the replicator to mount the update's copied and mirrored volumes that are still in use."""
@@ -150,7 +150,7 @@ class Updater:
             self._files.conclude(update, Side.OLD)
             if update.phase is Phase.TRIAL:
                 self._announce_outcome(
-                    update, "was interrupted, so the earlier version is back with its data", is_undone=True
+                    update, "was interrupted, so the earlier version and its data were restored", is_undone=True
                 )
         if is_mixed and not is_tried:
             text = "reached only some of its volumes, so the later version runs on data of different ages. Check its data"
@@ -192,7 +192,9 @@ class Updater:
         # A rollback is also for a service that has failed.
         is_held = update.data_from and earlier and earlier[0].run is RunMode.ONCE and not renew_hold_and_check_lease(earlier)
         if not services or not (is_held or any(read_unit_state(service.unit).is_active for service in earlier)):
-            return TrialResult(Verdict.IDLE, notes=(f"{_describe_subject(update)} does not run, so it has had no trial",))
+            return TrialResult(
+                Verdict.IDLE, notes=(f"{_describe_subject(update)} is not running, so its trial was skipped",)
+            )
         update = replace(update, excused=_list_excused_side_parts(update, views))
         changed = [service for service in services if service.name in update.changed]
         reloads = update.reloads and all(read_unit_state(service.unit).can_reload for service in changed)
@@ -203,7 +205,7 @@ class Updater:
                 with self._files.hold_lock():
                     self._files.conclude(update, Side.OLD)
                 self._announce_outcome(
-                    update, f"was not made, since its rehearsal failed: {rehearsal.reason}", is_undone=True
+                    update, f"was not applied because its rehearsal failed: {rehearsal.reason}", is_undone=True
                 )
                 return rehearsal
             notes += rehearsal.notes
@@ -211,10 +213,10 @@ class Updater:
         update = replace(update, volumes=tuple(replace(volume, saved=data.can_save()) for volume, data in volumes))
         if unsaved := tuple(volume.path for volume in update.volumes if not volume.saved):
             if update.data_from:
-                raise ProvisionError("there is no room to keep the current data. Free space, or add --keep-data")
+                raise ProvisionError("there is no room to keep the current data. Free up space, or add --keep-data")
             if not options.unsaved and (problem := self._back_up(services, unsaved)):
                 return TrialResult(Verdict.UNSAVED, problem, unsaved=unsaved)
-            consequence = "an undo could not restore it" if options.unsaved else "it was backed up first"
+            consequence = "a rollback could not restore it" if options.unsaved else "it was backed up first"
             notes += (f"{' and '.join(unsaved)} is too large to copy, so {consequence}",)
         with self._files.runtime_path("trial").open("w") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
@@ -304,7 +306,7 @@ class Updater:
             reason = str(error)
         if not reason:
             release_hold(services, answer=True)
-            self._announce_outcome(update, "has succeeded")
+            self._announce_outcome(update, "succeeded")
             seed_notes = (line for service in services for line in read_note(seed_note_name(service.name)).splitlines())
             return TrialResult(Verdict.PROVEN, notes=tuple(dict.fromkeys(seed_notes)))
         lines = read_last_log_lines(unit or services[0].unit, update.proven_s)
@@ -312,7 +314,7 @@ class Updater:
             _list_earlier_services(update, services) if update.app else services, bystanders, undo_trials, reason
         )
         notes += [f"the earlier version does not work either: {problem}"] if problem else []
-        self._announce_outcome(update, f"was undone: {reason}", is_undone=True)
+        self._announce_outcome(update, f"was rolled back: {reason}", is_undone=True)
         if reason == ADDRESS_LEFT or (
             self._files.read_open_update() is not None and any(volume.mirrored for volume in update.volumes)
         ):
@@ -335,7 +337,7 @@ class Updater:
         """Tell the controller that the new version answers or runs, and for how long it will still be watched."""
         verb = "answers" if any(trial.ask for trial in trials) else "runs"
         watch_s = max((trial.watch_s for trial in trials if not trial.has_passed), default=0)
-        watch = f"; watching it for {watch_s:g} s, to undo it if it fails" if watch_s else ""
+        watch = f"; watching it for {watch_s:g} s and rolling back if it fails" if watch_s else ""
         self._report_progress(f"the new version of {_describe_subject(update)} {verb}{watch}")
 
     def _switch_containers(self, update: UpdateRecord, side: Side, services: Sequence[Service]) -> Sequence[Service]:
@@ -390,7 +392,7 @@ class Updater:
         `undo_trials` judge the earlier version, by unit. They are changed to count only the units' next runs, and to allow
         `CRASHES_IN_AN_UNDO` crashes.
         """
-        self._report_progress(f"{reason}; bringing the earlier version back")
+        self._report_progress(f"{reason}; restoring the earlier version")
         with self._files.hold_lock():
             volumes = self._list_volume_data(update) if (update := self._files.read_open_update()) else []
             if update and (update.phase is Phase.PROVEN or any(data.has_new_data() for data in volumes)):
@@ -418,7 +420,7 @@ class Updater:
             )
         release_hold(services, answer=not problem)
         notes = [
-            f"the data in {volume.path} was put back; what the new version wrote is in {data.trial} for a week"
+            f"the data in {volume.path} was rolled back; the new version's data is kept in {data.trial} for a week"
             for volume, data in zip(update.volumes if update else (), volumes, strict=True)
             if data.trial.exists()
         ]

@@ -140,7 +140,7 @@ def _load_history(store: CertificateStore, domain: str) -> CertificateHistory:
     try:
         return store.read_history(domain)
     except (OSError, TypeError, ValueError):
-        log(f"the stored history of {domain} cannot be read; that of the other nodes replaces it")
+        log(f"the stored history of {domain} cannot be read; using the other nodes' history instead")
         return CertificateHistory()
 
 

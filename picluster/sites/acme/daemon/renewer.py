@@ -170,7 +170,7 @@ class Renewer:
             self._merge_history(from_plain(CertificateHistory, answer["history"]))
         except (PiclusterError, LookupError, TypeError, ValueError) as error:
             if self._unanswered_since_s is None:
-                cause = error if isinstance(error, PiclusterError) else "its answer cannot be read"  # it may quote a key
+                cause = error if isinstance(error, PiclusterError) else "its response cannot be read"  # it may quote a key
                 self._dependencies.say(f"cannot exchange certificates with {peer[0]}, port {peer[1]}: {cause}")
             return None
         return bool(answer.get("requesting"))

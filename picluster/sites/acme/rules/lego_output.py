@@ -34,11 +34,11 @@ def redact_credentials(output: str, credentials: Mapping[str, str]) -> str:
 def summarize_lego_error(output: str) -> str:
     """Return lego's last line of output, shortened and without boilerplate, since a note has room for few words."""
     lines = [TIMESTAMP.sub("", line).strip() for line in output.splitlines()]
-    problem = next((line for line in reversed(lines) if line), "lego ended without a message")
+    problem = next((line for line in reversed(lines) if line), "lego exited without a message")
     while (shorter := NOISE.sub("", problem)) != problem:
         problem = shorter
     if match := re.match(r"unrecognized DNS provider: (\S+)", problem):
-        return f"this build of lego lacks the provider {match[1]}"
+        return f"this build of lego does not include the provider {match[1]}"
     if "Found CNAME entry" in output:
         problem = f"lego followed a CNAME record: {problem}"
     return "".join(filter(str.isprintable, problem.replace(" :: ", ": ")))[:LONGEST_PROBLEM]

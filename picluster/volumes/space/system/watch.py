@@ -298,7 +298,7 @@ class SpaceWatch:
                     image.resize(usage.reserved_bytes)  # moves the data out of the chunks that the card cannot hold
                     watched.shrink_retry_s = 0.0
                     return
-                raise VolumeError("the card was filled while this volume grew, so its writes may fail. Free space there")
+                raise VolumeError("the card was filled while this volume grew, so its writes may fail. Free up space there")
 
     def _shrink(self, watched: _WatchedVolume) -> None:
         """Give one step of a growing volume's surplus back to the card, and then offer it the card's room again.
