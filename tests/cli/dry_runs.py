@@ -41,7 +41,7 @@ ON_RUNNING_PIS = [
     ("services copy", "album --stopped --yes", "→ /srv/album"),
     ("services cp", "home.toml album:/data", "this would copy"),
     ("services export", "album --to pi3 --yes", "starts on pi3"),
-    ("float", "10.77.0.77 --yes", "The Pis answer at"),
+    ("float", "10.77.0.77 --yes", "The Pis will take over"),
     ("move", "--balance", "move"),
     ("spread", "-- touch /var/tmp/spread-{{}} ::: a b", "pi3"),
     ("drill", "album --yes", "album"),

@@ -59,11 +59,11 @@ def test_a_broken_inventory_shows_its_first_mistakes(tmp_path, ending):
 
 def test_it_says_why_no_cluster_can_be_asked(tmp_path):
     (tmp_path / "home.toml").write_text(Stack(3).format_inventory())
-    assert "without its keys in home.secrets" in show(tmp_path)
+    assert "without the keys in home.secrets" in show(tmp_path)
     for name in ("home", "shed"):
         (tmp_path / f"{name}.toml").touch()
         (tmp_path / f"{name}.secrets").mkdir()
-    assert "Several clusters are here: home, shed." in show(tmp_path)
+    assert "This folder has several clusters: home, shed." in show(tmp_path)
     assert "cluster.key" in show(tmp_path, PICLUSTER_INVENTORY="home")
     assert 'there is no inventory "barn"' in show(tmp_path, PICLUSTER_INVENTORY="barn")
 
@@ -71,7 +71,7 @@ def test_it_says_why_no_cluster_can_be_asked(tmp_path):
 @isolated
 def test_it_shows_pis_that_are_off_then_well_then_one_short():
     with NamespaceWorld(Stack(3), mount_memory_directory()) as world:
-        assert "lab: no Pi answered" in show(world.directory)
+        assert "lab: no Pi responded" in show(world.directory)
         Director(world).start()
         until(lambda: "lab is healthy: 3 of 3 Pis up" in show(world.directory), "all are shown")
         until(lambda: "lab is healthy" in build_first_screen(world.run_dir("pi2")), "a node shows them too")

@@ -369,7 +369,7 @@ def test_a_key_is_secret_and_never_overwritten(tmp_path: Path) -> None:
     assert Keyring.parse(content).keys[0].hex() not in made.stdout
     again = call("key", str(file))
     assert again.returncode == 2
-    assert "already exists and is kept" in again.stderr
+    assert "already exists and was not overwritten" in again.stderr
     assert file.read_text() == content
 
 

@@ -48,9 +48,9 @@ def test_measured_applied_and_in_force(world: LoopbackWorld) -> None:
     after = read_inventory(world.directory / "cluster.toml")
     assert applied.returncode == 0, applied.stdout + applied.stderr
     assert "times in ms" in applied.stdout
-    assert f"the agent of {holder} lives by it" in applied.stderr
+    assert f"the agent on {holder} now uses it" in applied.stderr
     assert all(name in applied.stderr for name in world.stack.names if name != holder)
-    assert "from which you run `picluster up`" in applied.stderr, "else that brings the old timers back"
+    assert "that you use for `picluster up`" in applied.stderr, "else that brings the old timers back"
     assert after.configuration.timing != before.configuration.timing
     assert f"{after.configuration.timing.lease_ms} ms is the shortest lease" in applied.stdout
     assert "configuration epoch 1 is active" in world.log(holder).read_text(encoding="utf-8")

@@ -60,8 +60,8 @@ def test_a_node_is_written_down_though_nobody_answers_and_the_next_run_goes_on(h
     done = picluster(home, "node", "add", "pi4", "--address", "127.0.0.1", "--voter", "--yes")
     assert done.returncode == 2
     assert "Traceback" not in done.stderr
-    assert "pi4 is in home.toml, but not set up. It does not vote yet." in done.stderr
-    assert "pi1 gets it with the next `picluster up`" in done.stderr
+    assert "pi4 is in home.toml but is not set up. It does not vote yet." in done.stderr
+    assert "pi1 will get the change with the next `picluster up`" in done.stderr
     inventory = load(home.read_text(), "home.toml")
     assert inventory.node_names == (*NAMES, "pi4")
     assert inventory.configuration.voters == NAMES
@@ -130,7 +130,7 @@ def test_a_host_key_is_forgotten_and_no_other(home: Path) -> None:
         hosts = hosts.add(name, HostKey.parse(make_key_pair(name)[1]))
     known.write_text(hosts.text)
     done = picluster(home, "forget-host", "pi1")
-    assert (done.returncode, done.stdout) == (0, "the host key of pi1 is forgotten\n")
+    assert (done.returncode, done.stdout) == (0, "forgot the host key of pi1\n")
     assert known.read_text() == hosts.forget("pi1").text
     again = picluster(home, "forget-host", "pi1")
     assert again.stdout == "pi1 had no known host key\n"
@@ -151,7 +151,7 @@ def test_what_add_does_not_change_of_a_node_that_is_there_is_told(capsys: pytest
     place = SimpleNamespace(members=members, session=SimpleNamespace(watcher=QuietWatcher([])))
     for words, told in (
         (["--address", "192.168.1.24"], ""),
-        (["--address", "192.168.1.99"], "pi4 is in home.toml already, and keeps address = 192.168.1.24. For 192"),
+        (["--address", "192.168.1.99"], "pi4 is already in home.toml with address = 192.168.1.24. To use 192"),
         ([], ""),
     ):
         options = parse_line("node", ["add", "pi4", *words])[1]

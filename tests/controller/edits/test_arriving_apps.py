@@ -43,13 +43,13 @@ def stay_silent(_login):
 
 
 def test_an_inventory_from_before_the_move_is_refused_before_docker_is_asked(tmp_path):
-    with pytest.raises(PiclusterError, match="the Pis run news already"):
+    with pytest.raises(PiclusterError, match="news already runs on the Pis"):
         prepare(tmp_path, stay_silent)
 
 
 def test_an_exported_app_comes_only_from_the_machine_that_has_got_it(tmp_path):
     report = prepare(tmp_path, answer, AppMark("news", AppPlace.GIVEN_AWAY, "me@new", 1))
-    assert "has only older data, since news was exported to me@new" in report
+    assert "has only older data because news was exported to me@new" in report
 
 
 def test_a_dead_machine_leaves_a_way_out_and_a_true_last_line(tmp_path):
@@ -64,4 +64,4 @@ def test_an_interrupted_group_is_not_finished_in_part(tmp_path):
     path = desk.keys(f'from = "me@127.0.0.9"\n{wiki}').path
     marks = tuple(AppMark(app, AppPlace.UNPROVED_HERE, "me@127.0.0.9", 1) for app in ("news", "wiki"))
     report = report_on(path, Holdings(read_inventory(path), marks=marks), answer, ["news"])
-    assert "the migration of news and wiki can be finished only for all of them" in report
+    assert "news and wiki must finish migrating together" in report

@@ -246,7 +246,7 @@ def test_lamps_that_are_gone_take_their_drop_in_along() -> None:
     after = done("pi2", TRIXIE_32_BIT)
     without = replace(CLUSTER, nodes=tuple(replace(one, settings=node("pi1").settings) for one in CLUSTER.nodes))
     found = plan("pi2", after, inventory=without)
-    assert [change.reason for change in found.changes][-2:] == ["is no longer needed", "runs with the old files"]
+    assert [change.reason for change in found.changes][-2:] == ["is no longer needed", "is still using the old files"]
 
 
 def test_a_card_of_ours_announces_a_fresh_pi_until_its_agent_does() -> None:
@@ -345,7 +345,7 @@ def test_a_home_that_is_elsewhere_takes_a_second_question() -> None:
     passwd = a_file("pi:x:1000:100:,,,:/srv/pi:/bin/bash\n")
     facts = replace(TRIXIE, files={**TRIXIE.files, "/etc/passwd": passwd, "/etc/group": a_file("users:x:100:pi\n")})
     asked = build_fact_question(CLUSTER, node("pi1"), MATERIAL)
-    assert "facts are incomplete" in plan("pi1", facts).problem
+    assert "could not be fully read" in plan("pi1", facts).problem
     more = build_follow_up_question(CLUSTER, node("pi1"), MATERIAL, facts, asked)
     assert more is not None
     assert is_query_covering(more, asked)

@@ -16,7 +16,7 @@ FAILED = NodeReport("pi10", State.FAILED, 3.0, changes=2, text="package nftables
 
 TOLD = """\
 · pi1   nothing to do   0.4 s
-✓ pi2   14 changes     11.2 s  waits for a reboot
+✓ pi2   14 changes     11.2 s  needs a reboot
 the address web is held by pi1
 ✗ pi10  failed: package nftables (step 3 of 20): E: none
       apt said more
@@ -33,7 +33,7 @@ def test_ten_pis_with_ten_new_apps_take_a_line_for_each_app_and_hide_no_remark()
     report = Report(nodes, 60.0, WELL, tried=rows, takeovers=("✓ app0: it answered after 2 s",))
     plain, waiting, _, *apps, _ = format_report(report)
     assert "pi10, pi11  360 changes" in plain
-    assert waiting.endswith("waits for a reboot")
+    assert waiting.endswith("needs a reboot")
     assert [line.split()[1] for line in apps] == [row.app for row in rows]
     assert report.takeovers[0] in format_report(report, verbose=True)
 
@@ -110,8 +110,8 @@ def test_the_ledger_says_how_far_each_node_came() -> None:
     ledger.record(Progress("pi2", ProgressKind.STAGE, "connecting"))
     ledger.record(Progress("elsewhere", ProgressKind.STAGE, "connecting"))
     assert ledger.describe_unfinished(("pi1", "pi2", "pi3", "elsewhere")) == [
-        "pi1: 2 of 20 steps are done; the node completes the current one: package nftables",
-        "pi2: ended while connecting",
+        "pi1: 2 of 20 steps are done; the node will finish the current one: package nftables",
+        "pi2: stopped while connecting",
         "pi3: nothing was done",
     ]
 

@@ -256,7 +256,7 @@ def test_a_node_that_goes_away_while_it_is_worked_on_may_be_back_for_the_last_lo
 def test_a_node_that_is_away_at_the_second_look_is_not_called_at_the_third(stage: Stage) -> None:
     stage.cut_at["pi2"] = 3
     report = stage.run(Fickle())
-    assert report.nodes[1].text == "the check afterwards failed: the connection was cut"
+    assert report.nodes[1].text == "the final check failed: the connection was cut"
     assert report.nodes[0].text.startswith("changed, but not in effect")
     assert stage.opened.count("pi2") == 1
 
@@ -330,7 +330,7 @@ def test_a_stack_that_is_not_well_is_told_though_all_was_done(stage: Stage) -> N
 def test_an_address_that_is_held_and_does_not_answer_is_told(stage: Stage) -> None:
     stage.answers = False
     report = stage.run(motd())
-    assert report.troubles == ("web (192.0.2.50) does not answer this machine, though pi1 holds it",)
+    assert report.troubles == ("web (192.0.2.50) is not reachable from this machine, though pi1 holds it",)
     assert report.exit_code == 1
 
 
@@ -373,7 +373,7 @@ def test_what_waits_for_a_reboot_is_told_and_is_no_failure(stage: Stage) -> None
     report = stage.run(AfterBoot())
     assert [one.awaits_reboot for one in report.nodes] == [True] * 3
     assert (report.exit_code, stage.rebooted) == (0, [])
-    assert any("waits for a reboot" in line for line in format_report(report))
+    assert any("needs a reboot" in line for line in format_report(report))
     again = stage.run(AfterBoot())
     assert states(again) == [State.NOTHING] * 3
     assert [one.awaits_reboot for one in again.nodes] == [True] * 3

@@ -99,7 +99,7 @@ def test_a_word_and_the_option_mean_the_same(capsys: pytest.CaptureFixture[str])
     assert main(["check", "home", "-i", "cabin"]) == 2
     assert "two inventories were given" in capsys.readouterr().err
     assert main(["logs", "cabin", "-i", "home"]) == 2
-    assert "cabin is an inventory, not a node; name it with -i cabin" in capsys.readouterr().err
+    assert "cabin is an inventory, not a node; specify it with -i cabin" in capsys.readouterr().err
 
 
 # ── by being the only one ───────────────────────────────────────────────────────────────────────────────────────────────
@@ -166,7 +166,7 @@ def test_verbs_take_names(capsys: pytest.CaptureFixture[str]) -> None:
     assert "home, epoch 1" in capsys.readouterr().out
     for words in (["up", "home", "--dry-run"], ["logs", "-i", "home"], ["node", "remove", "pi1", "home"]):
         assert main(words) == 2
-        assert "inventory/home.toml has no secrets beside it" in capsys.readouterr().err
+        assert "inventory/home.toml has no secrets folder" in capsys.readouterr().err
     assert main(["check", "hom"]) == 2
     assert "picluster check: there is no inventory" in capsys.readouterr().err
 

@@ -151,7 +151,7 @@ def play(stage):
 
     print(stage.picluster("float", OLD["pi1"], "--undo", "--yes", most_s=200.0).screen)
     for name in ("pi2", "pi3"):
-        assert "is as it was before, after" in stage.picluster("reset", name, "--force", "--yes", most_s=200.0).text
+        assert "is back to its original state (" in stage.picluster("reset", name, "--force", "--yes", most_s=200.0).text
     assert not stage.pi("pi2").host_path_of("/opt/picluster/bin").exists()
     await_addresses(stage, OLD)
     assert list(tomllib.loads(inventory.read_text())["addresses"]) == ["web"]

@@ -212,7 +212,7 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         after_the_move = path.read_text()
         path.write_text(before_the_move)
         for line in ("up --yes", "up --yes --wait 1m --json", "upgrade --yes"):
-            assert "the Pis run notes already" in owner.asks(line, 2)
+            assert "notes already runs on the Pis" in owner.asks(line, 2)
         path.write_text(after_the_move)
         assert "TZ" not in owner.asks("exec gitea/server env", 0)
         assert "6000000 /note.db" in owner.asks(

@@ -51,7 +51,7 @@ def test_all_is_an_answer_to_several_new_host_keys(tmp_path: Path, capsys: pytes
     way = NodeConnector(inventory_of("pi1", "pi2", "pi3", "pi4"), Secrets(tmp_path), cast("Prompts", person))
     assert all(way.trust._confirm(f"pi{number}", f"SHA256:{number}") for number in range(1, 5))
     assert len(person.asked) == 2
-    shown = [f"pi{number} is new here. Its host key is SHA256:{number}" for number in (3, 4)]
+    shown = [f"pi{number} is a new host. Its host key is SHA256:{number}" for number in (3, 4)]
     assert capsys.readouterr().err.splitlines() == shown
 
 
@@ -61,7 +61,7 @@ def test_a_command_that_logs_in_twice_asks_for_the_password_once(tmp_path: Path)
     for place in ("home", "home", "another cluster"):
         way = NodeConnector(inventory_of("pi1"), Secrets(tmp_path / place), person)
         assert way.credentials.get_password(place, ()).reveal() == "raspberry"
-    assert asked == ["Password of home: ", "Password of another cluster: "]
+    assert asked == ["Password for home: ", "Password for another cluster: "]
 
 
 def test_what_is_wrong_is_in_colour_on_a_terminal() -> None:
