@@ -176,14 +176,14 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         said = " ".join(owner.asks("services add --from me@oldpi --verbose", 0, [(r"\[all\]: $", "")]).split())
         assert "proxy stays: some routes cannot become sites" in said
         assert "blog.home becomes a site for wordpress/wordpress" in said
-        assert "git.home cannot become a site, since the middleware authelia may be a login" in said
+        assert "git.home cannot become a site because the middleware authelia may require a login" in said
         assert not (stage.desk / "gitea/postgres/base").exists()
-        assert said.count("spares SD cards") == 1
+        assert said.count("to reduce SD card wear") == 1
         path.write_text(path.read_text().replace('keep = "60 s"', 'keep = "10 s"'))
         with lab.writing() as written:
             said = owner.asks("up --yes --wait 1m", 1)
         assert [name for name in ("gitea", "wordpress") if f"✓ {name} migrated" not in said] == []
-        assert "notes stays on me@oldpi: it did not answer on the Pis" in said
+        assert "notes stays on me@oldpi: it did not respond on the Pis" in said
         assert "migrated 2 of 3 apps" in said
         for line in ("ps", "doctor", "start notes"):
             said = " ".join(owner.asks(line).split())
@@ -208,7 +208,7 @@ def test_a_home_lab_moves_in_survives_a_power_cut_and_moves_back(stage):
         before_the_move = path.read_text()
         said = owner.asks("up notes --yes", 0)
         assert "✓ notes migrated" in said
-        assert "notes had data on the Pis already" in said
+        assert "notes already had data on the Pis" in said
         after_the_move = path.read_text()
         path.write_text(before_the_move)
         for line in ("up --yes", "up --yes --wait 1m --json", "upgrade --yes"):
