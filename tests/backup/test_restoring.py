@@ -103,7 +103,7 @@ def test_the_lock_of_a_dead_machine_is_removed(desk):
     new.unlink()
     restic._is_dead = "pi9".__eq__
     desk.job.delete_old_versions()
-    assert (told, any(locks.iterdir())) == (["removing the lock of pi9, which is off"], False)
+    assert (told, any(locks.iterdir())) == (["removing the lock held by pi9, which is off"], False)
 
 
 def test_files_that_vanish_lead_to_the_pause(desk):
@@ -129,7 +129,7 @@ def test_files_that_vanish_lead_to_the_pause(desk):
 
 def test_a_volume_that_is_not_there_is_no_backup(desk):
     desk.data.rmdir()
-    assert "is not there" in desk.job.back_up(desk.service).failure
+    assert "does not exist" in desk.job.back_up(desk.service).failure
 
 
 def test_a_server_that_refuses_or_is_off_is_no_empty_repository(desk):
@@ -147,6 +147,6 @@ def test_a_server_that_refuses_or_is_off_is_no_empty_repository(desk):
 
     with HTTPServer(("127.0.0.1", 0), Refusing) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        assert "nas refuses the login" in error()
+        assert "nas rejected the login" in error()
         server.shutdown()
-    assert "nas does not answer" in error()
+    assert "nas is not responding" in error()

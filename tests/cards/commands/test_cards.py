@@ -95,8 +95,8 @@ def test_a_person_sees_the_disks_and_types_which(home: Path, image: Path, card: 
     done = typing(command("flash", home, "pi1", "--image", image, "--loop-devices"), card.name)
     assert done.returncode == 0, done.stderr
     assert f"✓ {card} is ready for pi1: lite.img" in done.stdout
-    assert "These disks may be written:" in done.stderr
-    assert "All data on it will be lost. Type the name of the disk for the card of pi1:" in done.stderr
+    assert "Writable disks:" in done.stderr
+    assert "All data on it will be lost. Type the name of the disk to write for pi1:" in done.stderr
     assert PASSPHRASE not in done.stdout + done.stderr
     assert PASSPHRASE.encode() in beginning(card, 50 << 20)
     assert main(command("verify", home, "pi1", card)) == 0
@@ -109,7 +109,7 @@ def test_quotes_around_the_passphrase_are_asked_about(home: Path, image: Path, a
     secret.write_text(f'"{PASSPHRASE}"\r\n', encoding="utf-16", newline="")
     done = typing(command("prepare", home, "pi1", "pi2", "--image", image, "-o", home.parent), answer)
     assert done.returncode == 0, done.stderr
-    assert done.stderr.count("the passphrase has quotes around it. Is that part of it? [y/N]") == 1
+    assert done.stderr.count("the passphrase has quotes around it. Is that intentional? [y/N]") == 1
     assert PASSPHRASE not in done.stdout + done.stderr
     assert f"psk={taken}\n".encode() in card.read_bytes()
     assert main(command("verify", home, "pi1", card)) == 0, "nobody can be asked, so the file counts as it is"
@@ -119,8 +119,8 @@ def test_a_disk_that_is_named_is_shown_and_confirmed(home: Path, image: Path, ca
     words = command("flash", home, "pi1", card, "--image", image, "--loop-devices")
     refused = typing(words, "yes")
     assert refused.returncode == 2
-    assert f"{card.name} was not typed; nothing was written" in refused.stderr
-    assert "on it: no known content" in refused.stderr
+    assert f"you did not type {card.name}; nothing was written" in refused.stderr
+    assert "contents: no known content" in refused.stderr
     assert beginning(card).strip(b"\0") == b""
     assert typing(words, card.name).returncode == 0
 
@@ -137,11 +137,11 @@ def test_who_is_not_root_goes_on_by_sudo(home: Path, image: Path, card: Path, tm
         [*nobody, *PICLUSTER, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False
     )
     assert alone.returncode == 2
-    assert "only root may write cards. Run: sudo /" in alone.stderr.replace("'", "")
+    assert "writing cards requires root. Run: sudo /" in alone.stderr.replace("'", "")
     done = typing(words, card.name, nobody)
     assert done.returncode == 0, done.stderr
     assert f"✓ {card} is ready for pi1" in done.stdout
-    assert f"then picluster up {home} --wait 10m" in done.stdout
+    assert f"then run picluster up {home} --wait 10m" in done.stdout
     assert "✓" in typing(command("verify", home, "pi1", card), "", nobody).stdout
 
 
@@ -170,7 +170,7 @@ def test_a_serial_number_finds_its_disk(home: Path, card: Path, tmp_path: Path, 
     [planned] = json.loads(capsys.readouterr().out)["cards"]
     assert (planned["node"], planned["disk"]["path"]) == ("pi1", str(card))
     assert main([*words, "nobody"]) == 2
-    assert "no disk has such a serial number" in capsys.readouterr().err
+    assert "no disk has a matching serial number" in capsys.readouterr().err
     assert main([*words, ""]) == 2
     assert "it needs the disk's serial number" in capsys.readouterr().err
 
@@ -179,8 +179,8 @@ def test_a_serial_number_finds_its_disk(home: Path, card: Path, tmp_path: Path, 
     ("words", "complaint"),
     [
         (["pi4={card}"], "there is no node pi4"),
-        (["pi1={card}", "pi1=sdz"], "pi1 is named twice"),
-        (["pi1={card}", "pi2={card}"], "{card} is named twice"),
+        (["pi1={card}", "pi1=sdz"], "pi1 is listed twice"),
+        (["pi1={card}", "pi2={card}"], "{card} is listed twice"),
         (["pi1=sdz"], "no disk /dev/sdz found"),
         (["pi1={card}", "--image", "trixi"], "there is no recipe trixi"),
         (["pi1"], "Without a terminal: NODE=DEVICE --yes --serial SERIAL"),
@@ -207,8 +207,8 @@ def test_a_card_that_is_too_small(home: Path, tmp_path: Path, card: Path, capsys
     words = command("flash", home, f"pi1={card}", "--image", large, "--loop-devices", "--yes")
     assert main([*words, "--serial", str(tmp_path / "sd1.img")]) == 2
     told = capsys.readouterr()
-    assert "too small: large.img needs 5.0 GB, the card has 4.0 GB. Nothing was written" in told.out
-    assert "no partition table now" not in told.out
+    assert "too small: large.img needs 5.0 GB, but the card holds 4.0 GB. Nothing was written" in told.out
+    assert "now has no partition table" not in told.out
 
 
 def test_ctrl_c_says_what_has_become_of_the_card(home: Path, tmp_path: Path, card: Path) -> None:
@@ -226,7 +226,7 @@ def test_ctrl_c_says_what_has_become_of_the_card(home: Path, tmp_path: Path, car
     finally:
         running.kill()
         running.wait()
-    assert f"{card}, for pi1, was not finished. {card} has no partition table now" in told.read_text()
+    assert f"{card}, for pi1, was not finished. {card} now has no partition table" in told.read_text()
     assert beginning(card).strip(b"\0") == b""
 
 
@@ -268,7 +268,7 @@ def test_what_differs_is_told_without_secrets(
     capsys.readouterr()
     assert main(command("verify", home, "pi1", made, "--json")) == 1
     told = capsys.readouterr().out
-    assert "user-data differs in line" in told
+    assert "user-data differs at line" in told
     assert PASSPHRASE not in told
     assert "another passphrase" not in told
 

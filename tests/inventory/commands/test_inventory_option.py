@@ -67,7 +67,7 @@ def test_a_name_means_a_file_here_or_in_the_directory_of_inventories(word: str, 
 @pytest.mark.usefixtures("here")
 def test_a_name_that_means_none_is_told_those_that_are_there() -> None:
     with pytest.raises(
-        PiclusterError, match=r'no inventory "hom".*inventory/\. There is none; make one with `picluster new'
+        PiclusterError, match=r'no inventory "hom".*inventory/\. None exists; create one with `picluster new'
     ):
         resolve_inventory_name("hom")
     put("cabin.toml", "inventory/home.toml")
@@ -77,9 +77,9 @@ def test_a_name_that_means_none_is_told_those_that_are_there() -> None:
     with pytest.raises(PiclusterError) as caught:
         resolve_inventory_name("hom")
     assert str(caught.value) == (
-        'there is no inventory "hom", neither here nor in inventory/. There are cabin.toml, inventory/home.toml'
+        'there is no inventory "hom" here or in inventory/. Available: cabin.toml, inventory/home.toml'
     )
-    with pytest.raises(PiclusterError, match=r'^there is no inventory "elsewhere/home.toml"\. There are cabin'):
+    with pytest.raises(PiclusterError, match=r'^there is no inventory "elsewhere/home.toml"\. Available: cabin'):
         resolve_inventory_name("elsewhere/home.toml")
 
 
@@ -112,7 +112,7 @@ def test_where_none_is_named_it_is_the_only_one_with_secrets() -> None:
     assert find_inventory(None) == Path("inventory/home.toml")
     put("second.toml", secrets=True)
     with pytest.raises(
-        PiclusterError, match=r"^which inventory\? There are second\.toml, inventory/home\.toml; specify one$"
+        PiclusterError, match=r"^found several inventories: second\.toml, inventory/home\.toml; specify one$"
     ):
         find_inventory(None)
     assert find_inventory(Path("any.toml")) == Path("any.toml")
@@ -120,13 +120,15 @@ def test_where_none_is_named_it_is_the_only_one_with_secrets() -> None:
 
 @pytest.mark.usefixtures("here")
 def test_where_none_has_secrets_it_is_the_only_one_there_is() -> None:
-    with pytest.raises(PiclusterError, match="make one with `picluster new NAME`"):
+    with pytest.raises(PiclusterError, match="create one with `picluster new NAME`"):
         find_inventory(None)
     Path("pyproject.toml").write_text("[project]\n")
     put("inventory/home.toml")
     assert find_inventory(None) == Path("inventory/home.toml")
     put("inventory/cabin.toml")
-    with pytest.raises(PiclusterError, match=r"There are inventory/cabin\.toml, inventory/home\.toml; specify one"):
+    with pytest.raises(
+        PiclusterError, match=r"found several inventories: inventory/cabin\.toml, inventory/home\.toml; specify one"
+    ):
         find_inventory(None)
 
 
@@ -137,7 +139,9 @@ def test_verbs_that_ask_the_agent_of_this_machine_find_the_only_inventory_where_
     monkeypatch.setattr(agent_access, "RUN_DIR", Path("run"))
     for words in (["status"], ["move", "web", "--to", "pi2"]):
         assert main([*words, "--run-dir=run"]) == 2
-        assert "no agent is running on this machine. To query another node: no inventory is here" in capsys.readouterr().err
+        assert (
+            "no agent is running on this machine. To query another node: no inventory found here" in capsys.readouterr().err
+        )
     put("inventory/home.toml")
     for words in (["status"], ["move", "web", "--to", "pi2"], ["standby", "pi1"]):
         assert main([*words, "--run-dir=run"]) == 2

@@ -47,7 +47,7 @@ def test_a_person_may_choose_the_way() -> None:
 
 def test_an_outlet_that_is_off_is_somebody_else_s() -> None:
     stack, plug = plugged(on=False)
-    with pytest.raises(PowerError, match="the plug, outlet 0 is off, but pi1 runs"):
+    with pytest.raises(PowerError, match="the plug, outlet 0 is off, but pi1 is running"):
         stack.drill().survey(WEB)
     assert plug.orders == []
 
@@ -65,7 +65,7 @@ def test_two_voters_at_one_outlet_are_not_cut_and_one_that_does_not_vote_is_told
     assert at_one_outlet("pi1", "pi2").drill().survey(WEB, "sysrq").successors == ("pi2", "pi3")
     prospect = at_one_outlet("pi1", "pi4").drill().survey(WEB)
     assert (prospect.successors, prospect.going_too) == (("pi2", "pi3"), ("pi4",))
-    assert "pi4 on the same outlet loses its power too" in text.describe_drill_plan(prospect)
+    assert "pi4 on the same outlet will lose power too" in text.describe_drill_plan(prospect)
 
 
 def test_an_outlet_that_does_not_answer_is_told_before_anything_is_done() -> None:
@@ -82,7 +82,7 @@ def test_an_outlet_that_refuses_leaves_all_as_it_was() -> None:
     with pytest.raises(PowerError, match="the plug does not answer"):
         measured(stack)
     assert plug.on
-    assert stack.told == ["switching the power of pi1 on again …", "pi1 has power"]
+    assert stack.told == ["turning pi1 back on …", "pi1 has power"]
 
 
 @pytest.mark.scenario
@@ -91,7 +91,7 @@ def test_an_outlet_that_feeds_another_one_proves_nothing() -> None:
     plug.feeds = ""
     _, seen = measured(stack)
     assert (seen.outage, seen.verdict.met, plug.on) == (None, None, True)
-    assert "every request was answered though the plug, outlet 0 was off" in seen.verdict.reason
+    assert "every request was answered although the plug, outlet 0 was off" in seen.verdict.reason
 
 
 @pytest.mark.parametrize("at_ms", [1_030, 1_500, 4_000])
@@ -117,7 +117,7 @@ def test_one_that_gets_no_power_back_is_told_with_what_to_do() -> None:
     with pytest.raises(KeyboardInterrupt):
         drill.measure(prospect, stack)
     assert stack.told[-1].startswith(
-        "pi1 may have no power, since restoring it was interrupted. Switch it on: picluster power pi1 on"
+        "pi1 may have no power: turning it back on was interrupted. Turn it on with picluster power pi1 on"
     )
     assert not plug.on
 
