@@ -158,7 +158,9 @@ def test_a_reset_does_nothing_where_it_cannot_undo_everything(tmp_path):
     ours = tmp_path / "etc/ours"
     ours.parent.mkdir()
     ours.write_text("ours")
-    with pytest.raises(Failure, match=r"a newer picluster has changed this node.*\(hologram\); reset it with the newer one"):
+    with pytest.raises(
+        Failure, match=r"a newer picluster has changed this node.*\(hologram\); reset the node with the newer version"
+    ):
         undo_manifest(StepContext(node, lambda _: None, lambda _: None, lambda: False), None)
     assert ours.exists()
     assert (tmp_path / STATE.lstrip("/") / "manifest.jsonl").exists()
