@@ -171,7 +171,7 @@ def test_an_address_from_dhcp_changes() -> None:
             until(partial(is_at, f"10.77.0.{last}:7654"), "pi2 is at its new address")
         assert moving.status()["incarnation"] == incarnation
         assert "pi2 is silent" not in watching.log
-        until(lambda: "pi2 is at 10.77.0.72:7654 now" in watching.log, "a line that tells of it")
+        until(lambda: "pi2 is now at 10.77.0.72:7654" in watching.log, "a line that tells of it")
 
 
 @isolated
@@ -219,5 +219,7 @@ def test_agents_that_have_met_by_ipv6_change_to_ipv4_while_one_of_them_renews() 
         for pi in bench.running:
             with pi.links() as links:
                 links.add_address("eth0", f"10.77.0.{10 + pi.number}/24")
-        until(lambda: all("pi1 is at 10.77.0.11:" in bench.pis[name].log for name in ("pi2", "pi3")), "pi1 sends by IPv4")
+        until(
+            lambda: all("pi1 is now at 10.77.0.11:" in bench.pis[name].log for name in ("pi2", "pi3")), "pi1 sends by IPv4"
+        )
         assert all(bench.pis["pi1"].node(name)["endpoint"].startswith("10.") for name in ("pi2", "pi3"))

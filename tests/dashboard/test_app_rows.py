@@ -67,6 +67,6 @@ def test_the_mark_for_a_missing_backup_has_a_line():
 def test_a_successor_without_the_memory_is_named():
     [found] = list_conditions_of_kind(house(1_000), ConditionKind.SUCCESSOR_MEMORY)
     assert found.subject == "news"
-    assert f"{row_of(house(1_000)).successor} needs 1.2 GB of memory for news, and has 1.0 GB free" in found.text
+    assert f"{row_of(house(1_000)).successor} needs 1.2 GB of memory for news, but has 1.0 GB free" in found.text
     assert not list_conditions_of_kind(house(1_200), ConditionKind.SUCCESSOR_MEMORY)
     assert not list_conditions_of_kind(house(None), ConditionKind.SUCCESSOR_MEMORY)

@@ -78,8 +78,8 @@ def test_a_voter_that_a_majority_needs_cannot_be_spared() -> None:
     three = accounts(*(account(node, "pi1 pi2 pi3") for node in ("pi1", "pi2", "pi3")))
     assert explain_majority_loss(PIS, three, ["pi1"]) == ""
     two = accounts(account("pi1", "pi1 pi2"), account("pi2", "pi1 pi2"))
-    assert "without pi1 no majority" in explain_majority_loss(PIS, two, ["pi1"])
-    assert "there would be pi1" in explain_majority_loss(PIS, two, ["pi2"])
+    assert "without pi1 there is no majority" in explain_majority_loss(PIS, two, ["pi1"])
+    assert "only pi1 would remain" in explain_majority_loss(PIS, two, ["pi2"])
     assert explain_majority_loss(PIS, two, ["pi3"]) == "", "it is gone already"
     assert explain_majority_loss(PIS, accounts(account("pi1", "pi1")), ["pi1"]) == "", "there is no majority to lose"
 

@@ -314,7 +314,7 @@ def test_what_happens_just_as_somebody_arrives_is_news() -> None:
         (Cause.UNFIT, "pi1 could no longer hold it"),
         (Cause.MOVED, "a move was requested"),
         (Cause.FAILBACK, "the preferred node pi2 is back"),
-        (Cause.EXPIRED, "the lease of pi1 ran out"),
+        (Cause.EXPIRED, "the lease held by pi1 expired"),
     ],
 )
 def test_a_move_says_who_to_whom_how_long_and_why(cause: Cause, reason: str) -> None:

@@ -58,7 +58,7 @@ def test_a_date_may_have_a_time_and_a_zone() -> None:
 
 @pytest.mark.parametrize("word", ["", "soon", "2", "2 fortnights", "25:00", "2026-13-01", "tomorrow"])
 def test_what_is_no_time_is_told_what_one_looks_like(word: str) -> None:
-    with pytest.raises(InvalidValueError, match="write 2h, 1d, yesterday"):
+    with pytest.raises(InvalidValueError, match="use 2h, 1d, yesterday"):
         parse_past_time(word, NOW)
 
 

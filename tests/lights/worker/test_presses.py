@@ -65,7 +65,7 @@ def test_edges_are_read_as_the_kernel_writes_them_until_the_line_is_gone():
     with closing(ButtonLine(line)) as button:
         edges = button.read_edges()
         assert [next(edges), next(edges)] == [Edge(5, is_pressed=True), Edge(7, is_pressed=False)]
-        with pytest.raises(PinError, match="cannot be read"):
+        with pytest.raises(PinError, match="can no longer be read"):
             next(edges)
 
 

@@ -162,7 +162,7 @@ def renumber(stage, device):
         stage.world.plug_all()
         stage.settled("mqtt-mosquitto", most_s=240.0)
     doctor = type_command(stage, "doctor", code=None)
-    assert [name for name in ("pi2", "pi3") if f"it has {RENUMBERED[name]} now" not in doctor] == []
+    assert [name for name in ("pi2", "pi3") if f"it now has {RENUMBERED[name]}" not in doctor] == []
     assert [text for text in ("does not fail over", "✗") if text in doctor] == []
     assert "nothing to do" in type_command(stage, "up")
     assert stage.picluster("ssh", "pi3", "hostname").text.split()[-1] == "pi3"

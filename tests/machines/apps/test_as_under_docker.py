@@ -64,7 +64,9 @@ def test_containers_see_the_same_and_live_the_same(stage):
         wanted = expected(json.loads(docker.ANSWERS.read_text()))
         assert {name: (answers.get(name), wanted.get(name)) for name, _ in {*answers.items()} ^ {*wanted.items()}} == {}
         events = pis.owner.asks("events", 0)
-        assert "lives-worker" not in events.replace("lives-worker runs on", "").replace("lives-worker does not run", "")
+        assert "lives-worker" not in events.replace("lives-worker runs on", "").replace(
+            "lives-worker is no longer running", ""
+        )
         assert "is leaving this node" not in events
 
 

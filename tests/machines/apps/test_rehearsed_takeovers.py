@@ -114,7 +114,7 @@ def test_a_successor_that_could_not_start_an_app_is_named_until_it_is_mended(sta
         owner.asks("services rehearse cinema", 0)
         owner.asks("services rehearse unifi", 0)
         assert proofs(stage) == {"photos": "tried", "unifi": "tried", "cinema": "tried", "tunnel": "not-tried"}
-        assert "the takeover of tunnel was not tried" in owner.asks("status")
+        assert "failover of tunnel is untested" in owner.asks("status")
         assert (starts(stage, 61), second.run("ls", "/mnt/nas/photos")) == (1, ""), "no rehearsal has written to the data"
         assert traces(first) + traces(second) == ""
 

@@ -147,7 +147,7 @@ def upgrade_after_an_update(stage, version, settings, service, places):
 def restore_after_a_refusal(stage, places):
     """The version that was taken back wrote the backup. The refusal changes nothing, and its advice is followed."""
     refusal = stage.picluster("restore", "notes", "--yes", code=2, most_s=COMMAND_S).screen
-    assert "written by a later version" in refusal
+    assert "written by a newer version" in refusal
     until_served(stage, "1kept", places)
     advice = refusal.partition("To restore it anyway: picluster ")[2].splitlines()[0]
     run(stage, *advice.split(), "--yes")

@@ -285,7 +285,7 @@ CASES = [
         *("firewall", BAD, "receives nothing from", spoiled("pi2", lambda one: with_file(deaf(one), UFW, "ENABLED=yes\n"))),
         *("pi2", "ufw allow 7654/udp"),
     ),
-    Case("clients", BAD, "would not reach home on pi2", serving(replace(HOME, nodes=(BLOCKED,))), "pi2", "nft list ruleset"),
+    Case("clients", BAD, "unable to reach home on pi2", serving(replace(HOME, nodes=(BLOCKED,))), "pi2", "nft list ruleset"),
     Case("NetworkManager", WARNING, "each restart", signs(network_manager="[device]\nkeep-configuration=no\n"), "pi2"),
     Case(
         "NetworkManager",
@@ -304,7 +304,7 @@ CASES = [
         "nftables",
         BAD,
         "refuses",
-        replace(HEALTHY, patients=[replace(NO_AGENT, gaps=("nftables: the kernel rejected it",))]),
+        replace(HEALTHY, patients=[replace(NO_AGENT, gaps=("nftables: the kernel refuses it",))]),
         "pi2",
     ),
     Case("nftables", UNKNOWN, "no agent is running", replace(HEALTHY, patients=[NO_AGENT]), "pi2"),

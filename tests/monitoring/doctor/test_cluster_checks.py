@@ -57,7 +57,7 @@ def test_agents_of_one_version_that_is_not_the_one_here():
         replace(one, facts=replace(one.facts, agent=replace(one.facts.agent, version="0.0.1"))) for one in HEALTHY.patients
     ]
     [finding] = findings(replace(HEALTHY, patients=old), "versions")
-    assert finding.seen == f"0.0.1 on pi1, pi2, pi3, and {__version__} here"
+    assert finding.seen == f"0.0.1 on pi1, pi2, pi3, but this machine has {__version__}"
 
 
 @pytest.mark.parametrize(("alive", "why"), [(("pi1",), "no majority"), (("pi1", "pi2"), "no candidate has taken it")])

@@ -114,7 +114,7 @@ def test_a_fault_has_its_key_and_its_delay(snapshot, key, severity, delay_s):
     [
         (cluster(), "node:pi2", "pi2 is back"),
         (cluster(pi3=SILENT), "majority", "The cluster has a majority again"),
-        (cluster(), "address:web", "pi1 answers for web again"),
+        (cluster(), "address:web", "web is reachable again on pi1"),
         (cluster(), "link:pi1", "The link to pi1 has recovered"),
         (cluster(wiki()), "service:wiki", "wiki is running again on pi1"),
         (cluster(wiki(app="notes")), "failover:notes", "notes has a successor again"),
@@ -163,7 +163,7 @@ def moved(*services, previous="pi3", ago_s=8.0):
         (moved(wiki("starting")), "node:pi3", "wiki starting on pi1"),
         (cluster(pi3=SILENT, voters=("pi2",)), "node:pi3", "Failover still works"),
         (cluster(wiki(pi2="missing"), pi3=SILENT, voters=("pi2",)), "node:pi3", "No failover for wiki until pi3 is back"),
-        (noting(Code.ONE_COPY), "failover:wiki", "wiki would run nowhere if pi1 failed: one copy of its data"),
+        (noting(Code.ONE_COPY), "failover:wiki", "wiki would go down if pi1 failed: one copy of its data"),
         (noting(Code.VOLUME_FULL, "pages"), "volume:pages", "wiki cannot save its data"),
         (board(throttled=0x1), "voltage:pi1", "Below 4.63 V"),
         (backup(BackupState.OLD, 3 * DAY_S), "backup:wiki", "Its last backup is 3 d old"),

@@ -103,7 +103,7 @@ def test_an_update_that_is_undone_on_all_nodes_is_told_once():
     [
         (EventKind.DATA_KEPT, "Data was set aside on pi3"),
         (EventKind.DATA_DAMAGED, "Damaged data on pi3"),
-        (EventKind.STORAGE_FAILED, "The storage of pi3 has failed"),
+        (EventKind.STORAGE_FAILED, "Storage has failed on pi3"),
     ],
 )
 def test_what_befalls_several_volumes_of_a_node_is_told_once(kind, title):

@@ -91,7 +91,7 @@ def test_https_needs_a_trusted_certificate(tmp_path, monkeypatch):
     subprocess.run([*CERTIFICATE, *names, "-keyout", key, "-out", pem], check=True, capture_output=True)
     pem.write_text(pem.read_text() + key.read_text())
     with receiving(certificate=pem) as inbox:
-        assert "the certificate of 127.0.0.1 is refused" in send(Kind.WEBHOOK, inbox.url)
+        assert "the certificate of 127.0.0.1 was rejected" in send(Kind.WEBHOOK, inbox.url)
         monkeypatch.setenv("SSL_CERT_FILE", str(pem))
         assert send(Kind.WEBHOOK, inbox.url) == ""
         assert len(inbox.requests) == 1

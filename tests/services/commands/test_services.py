@@ -133,7 +133,7 @@ def test_maintenance_is_switched_on_and_off(node, capsys):
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (("stop",), "which service? Name one: picluster services stop NAME"),
+        (("stop",), "which service? Specify one: picluster services stop NAME"),
         (("stop", "hmoe"), "have no service hmoe, only: home"),
     ],
 )
