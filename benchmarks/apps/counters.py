@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import subprocess
+from collections import Counter
 from pathlib import Path
 
 from benchmarks.programs.costs import UNITS
@@ -22,6 +24,14 @@ def read_written_bytes(device: str) -> int:
 
 def count_read_bytes(device: str) -> int:
     return SECTOR_BYTES * _read_statistics(device)[READ_SECTORS]
+
+
+def count_cached_bytes(folder: Path) -> Counter[str]:
+    """Return how much of each file below `folder` is in the page cache. Other file systems are skipped."""
+    command = ["find", ".", "-xdev", "-type", "f", "-exec", "fincore", "--bytes", "--raw", "-n", "-o", "RES,FILE", "{}", "+"]
+    # A file that is deleted meanwhile makes the command fail.
+    lines = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout.splitlines()
+    return Counter({name.removeprefix("./"): int(size) for size, name in map(str.split, lines)})
 
 
 def count_flushes(device: str) -> int:

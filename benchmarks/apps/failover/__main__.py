@@ -56,6 +56,8 @@ def compare(comparison: Comparison) -> int:
     print(f"{name}: down for {failover.downtime_s:.2f} s, aim {aim_s:.2f} s")
     print(f"  docker start: {warm_s:.2f} s with a warm cache ({spread}), {cold_s:.2f} s with a cold one")
     print(f"  the successor read {failover.read_bytes / 1e6:.1f} MB from its card; load average {os.getloadavg()[0]:.1f}")
+    for file, size in failover.cached_since.most_common(5):
+        print(f"    {size / 1e6:4.1f} MB of {file} were not in its cache")
     print(*(f"  {seconds:6.2f} s  {text}" for seconds, text in failover.timeline), sep="\n", flush=True)
     return MET if failover.downtime_s <= aim_s else MISSED
 

@@ -6,6 +6,7 @@ import http.client
 import shutil
 import socket
 import time
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -37,6 +38,8 @@ READ_AHEAD_S = 40
 class Failover:
     downtime_s: float
     read_bytes: int
+    cached_since: Counter[str]
+    """The bytes of each file in the successor's /var/lib that have entered the page cache since the cut."""
     timeline: list[tuple[float, str]]
 
 
@@ -110,17 +113,19 @@ class Comparison:
         time.sleep(KEEP_S)
         if self._await_holder() != holder:
             raise LabError(f"{self.name} has left {holder}. Run this on a quiet machine")
+        cached_before = counters.count_cached_bytes(successor.root / "var/lib")
         read_before = counters.count_read_bytes(world.card_device(successor.name))
         cut_s = time.time()
         world.set_carrier(holder, up=False)
         world.freeze(holder, whole=True)
         answered_s = self._await_record(self._own)
         read_bytes = counters.count_read_bytes(world.card_device(successor.name)) - read_before
+        cached_since = counters.count_cached_bytes(successor.root / "var/lib") - cached_before
         timeline = [*read_timeline(successor, cut_s, answered_s), (answered_s - cut_s, "the first answer")]
         world.cut(holder)
         world.plug(holder)
         world.wait_for_ssh(holder)
-        return Failover(answered_s - cut_s, read_bytes, timeline)
+        return Failover(answered_s - cut_s, read_bytes, cached_since, timeline)
 
     def until(self, function: Callable[[], object]) -> object:
         """Return the first true result of a request from the controller. Raises LabError."""
