@@ -9,7 +9,7 @@ from picluster.inventory.apps import AppSource
 from picluster.inventory.toml.writer import write_section
 from picluster.services.sections.writer import write_spec
 
-SHORT_LEASE = "lease_ms = 3_000                     # a second less to wait after a power cut; on Wi-Fi write 4_000\n"
+SHORT_LEASE = "lease_ms = 3_000                     # fails over one second sooner; on Wi-Fi use 4_000\n"
 
 
 def format_app_sections(app: AppSource) -> str:

@@ -93,15 +93,16 @@ class FolderNeeds:
         binding = self.collect_binding_needs(node)
         noted = self.collect_noted_needs(node)
         for volume in list_uncopied_volumes(self.inventory.services, node):
-            names = " and ".join(dict.fromkeys(service.app_name for service in self._list_services_using(volume)))
-            if self.judge_start(node, volume).verdict is Verdict.START:
-                if volume.path in noted.keys() - binding.keys() and self.seen[node].inventory is None:
-                    yield f"{names} starts empty on {node} because its data there has no backup"
-            elif binding[volume.path].is_guess:
-                yield f"{names} waits until picluster up has reached all voters, to find out whether it had data before"
-            else:
-                advice = "To see what is left: picluster recover"
-                yield f"{names} waits on {node} because its data is missing from {volume.path}. {advice}"
+            verdict = self.judge_start(node, volume).verdict
+            for name in dict.fromkeys(service.app_name for service in self._list_services_using(volume)):
+                if verdict is Verdict.START:
+                    if volume.path in noted.keys() - binding.keys() and self.seen[node].inventory is None:
+                        yield f"{name} starts empty on {node} because its data there has no backup"
+                elif binding[volume.path].is_guess:
+                    yield f"{name} waits until picluster up has reached all voters, to find out whether it had data before"
+                else:
+                    advice = "To see what is left: picluster recover"
+                    yield f"{name} waits on {node} because its data is missing from {volume.path}. {advice}"
 
     @property
     def _witnesses(self) -> list[Holdings]:

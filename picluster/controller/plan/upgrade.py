@@ -101,7 +101,7 @@ class _UpgradeProgress:
         self.troubles = self.before.describe_problems()
         upgraded = [plan.node for plan in self.survey.plan.nodes if not plan.problem and not plan.steps]
         if broken := [name for name in upgraded if name in self.before.unheard]:
-            self._stopped = f"{' and '.join(broken)} has the new software and is unhealthy; see picluster logs {broken[0]}"
+            self._stopped = f"the new software is unhealthy on {' and '.join(broken)}; see picluster logs {broken[0]}"
 
     def process_node(self, node: Node) -> None:
         """Upgrade the node and record its report. Skip it if it has a problem or no changes, or if the upgrade has

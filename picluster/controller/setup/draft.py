@@ -109,8 +109,8 @@ def render_inventory(draft: Draft) -> str:
 
 def _render_header(draft: Draft) -> Iterator[str]:
     """Yield the lines of the opening comment and of [cluster]."""
-    yield "# Written by `picluster new`, and yours from now on: commands that change it keep your comments and their order."
-    yield "# All keys: `picluster docs inventory`. What this means: `picluster check`. To apply it: `picluster up`"
+    yield "# Created by `picluster new`. Edit it freely: commands that change it preserve your comments and ordering."
+    yield "# List all keys with `picluster docs inventory`, validate with `picluster check`, and apply with `picluster up`."
     yield ""
     yield "[cluster]"
     yield _render_setting("name", draft.cluster, "tells your clusters apart; lower-case letters, digits and hyphens")
@@ -133,12 +133,12 @@ def _render_quorum(draft: Draft) -> Iterator[str]:
     """Yield the lines of [quorum], with the gateway as tie breaker or a list of voters; nothing if simply all nodes
     vote."""
     if draft.gateway_decides:
-        yield "# Two Pis alone cannot tell a failed Pi from a cut cable: the gateway's answer decides. A third machine as"
-        yield '# witness ([nodes.NAME] with role = "witness") is safer; then delete this section.'
+        yield "# Two Pis cannot tell a failed Pi from a cut cable, so the gateway breaks the tie. It is safer to add a"
+        yield '# third machine ([nodes.NAME] with role = "witness") and delete this section.'
         yield "[quorum]"
         yield _render_setting("two_node", "gateway")
     elif draft.best_voters:
-        yield "# An odd number: one more voter tolerates no more failures. Choose nodes on different power supplies."
+        yield "# Use an odd number of voters, on different power supplies. An even number tolerates no extra failure."
         yield "[quorum]"
         yield f"voters = [{', '.join(map(format_toml_value, draft.best_voters))}]"
 
@@ -151,7 +151,7 @@ def _render_failover(draft: Draft) -> Iterator[str]:
         yield _render_setting("preset", "wifi", 'Wi-Fi stalls for hundreds of milliseconds; with cables write "wired"')
     else:
         yield _render_setting(
-            "preset", "wired", 'for one switch and cables; on Wi-Fi write "wifi". `picluster tune` measures what fits'
+            "preset", "wired", 'for Ethernet on one switch; on Wi-Fi use "wifi". `picluster tune` suggests values'
         )
 
 
@@ -160,7 +160,7 @@ def _render_addresses(draft: Draft) -> Iterator[str]:
     for number, floating in enumerate(draft.addresses):
         if number == 0:
             yield "# A floating address is held by one node at a time. Point your clients, DNS or your router's"
-            yield "# port forwarding at it. Your router's DHCP must never assign it: check there, picluster cannot."
+            yield "# port forwarding at it. Keep it outside your router's DHCP range; picluster cannot check this."
         else:
             yield ""
         yield f"[{format_key_path(('addresses', floating.name))}]"
@@ -169,11 +169,11 @@ def _render_addresses(draft: Draft) -> Iterator[str]:
 
 def _render_access_and_system(draft: Draft) -> Iterator[str]:
     """Yield the lines of [access] and [system], with the login user and the time zone."""
-    yield "# How picluster logs in on the Pis, by SSH."
+    yield "# How picluster logs in to the Pis over SSH."
     yield "[access]"
     yield _render_setting("user", draft.user, "the login on the cards; a node may have its own `user`")
     yield ""
-    yield "# Settings of every node's system. A missing key leaves a setting unchanged."
+    yield "# System settings for all nodes. A missing key leaves a setting unchanged."
     yield "[system]"
     if draft.time_zone:
         yield _render_setting("time_zone", draft.time_zone)
@@ -187,7 +187,7 @@ def _render_access_and_system(draft: Draft) -> Iterator[str]:
 def _render_nodes(draft: Draft) -> Iterator[str]:
     """Yield the lines of a section for each node."""
     voting_note = "" if draft.gateway_decides or draft.best_voters else " All of them vote."
-    yield f"# The nodes. An empty section is enough: mDNS finds the Pi of that name, whatever address it has.{voting_note}"
+    yield f"# The nodes. An empty section is enough: mDNS finds the Pi by its name, at any address.{voting_note}"
     for number, node in enumerate(draft.nodes):
         if number:
             yield ""

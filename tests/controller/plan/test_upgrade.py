@@ -109,7 +109,7 @@ def test_the_next_run_does_not_go_past_it(stage: Upgraded) -> None:
     stage.upgrade()
     again = stage.upgrade()
     assert stage.new() == ["pi2"]
-    assert again.nodes[0].text == "left unchanged: pi2 has the new software and is unhealthy; see picluster logs pi2"
+    assert again.nodes[0].text == "left unchanged: the new software is unhealthy on pi2; see picluster logs pi2"
 
 
 def test_and_when_it_is_well_the_next_run_goes_on(stage: Upgraded) -> None:
