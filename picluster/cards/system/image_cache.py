@@ -27,6 +27,7 @@ from picluster.cards.cache_metadata import CacheRecord
 from picluster.core.portable.descriptors import lock, open_file
 from picluster.core.system.files import sync_directory_entries
 from picluster.core.system.sudo_user import find_user_home
+from picluster.core.system.user_cache import locate_cache
 from picluster.errors import ImageError
 
 PRIVATE = 0o700
@@ -42,8 +43,7 @@ def cache_directory(environment: Mapping[str, str] = os.environ) -> Path:
 
     The directory is not created.
     """
-    base = environment.get("XDG_CACHE_HOME", "")
-    return (Path(base) if base else find_user_home(environment) / ".cache") / "picluster" / "images"
+    return locate_cache("images", environment, find_user_home(environment) / ".cache")
 
 
 class PartFile:

@@ -14,6 +14,7 @@ from pathlib import Path
 from picluster import __version__
 from picluster.core.model.inventory import Inventory
 from picluster.core.system.files import create_file
+from picluster.core.system.user_cache import locate_cache
 from picluster.errors import InventoryError, PiclusterError
 from picluster.inventory.app_parts import AppUrls
 from picluster.inventory.apps import apps_of
@@ -74,5 +75,4 @@ def _stat_files(paths: Iterable[str]) -> dict[str, list[int]]:
 
 
 def _locate_cache(path: Path) -> Path:
-    home = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-    return home / "picluster" / "inventories" / f"{hashlib.sha256(os.fsencode(path.absolute())).hexdigest()[:16]}.json"
+    return locate_cache("inventories") / f"{hashlib.sha256(os.fsencode(path.absolute())).hexdigest()[:16]}.json"

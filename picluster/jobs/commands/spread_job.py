@@ -6,9 +6,9 @@ import json
 import os
 import sys
 import time
-from pathlib import Path
 
 from picluster.core.console.dialogue import show_message
+from picluster.core.system.user_cache import locate_cache
 from picluster.core.texts.amounts import format_duration
 from picluster.errors import PiclusterError
 from picluster.jobs.commands.spread_progress import JobProgress, LogView, NodeProgress, View
@@ -34,7 +34,7 @@ class Job:
         self._settings = settings
         self._nodes = nodes
         self._piece_count = task.count
-        record = Record(record_directory(), task.here, task.template)
+        record = Record(locate_cache("spread"), task.here, task.template)
         if settings.again:
             record.mark_all_outdated()
         self._runs = Runs(nodes, record, task.here, task.also, settings.timeout_s, verbose=settings.verbose)
@@ -177,12 +177,6 @@ def choose_view(*, in_json: bool) -> View:
     from picluster.jobs.commands.spread_view import LiveView  # noqa: PLC0415  loaded while the nodes are connected
 
     return LiveView()
-
-
-def record_directory() -> Path:
-    """Return the directory in the user's cache that has the records of earlier jobs."""
-    cache_home = os.environ.get("XDG_CACHE_HOME")
-    return (Path(cache_home) if cache_home else Path.home() / ".cache") / "picluster" / "spread"
 
 
 def suggest_remedy(obstacles: str) -> str:

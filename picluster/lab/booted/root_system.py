@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import fcntl
 import hashlib
-import os
 import platform
 import shlex
 import shutil
@@ -28,6 +27,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from picluster.core.frozen import frozen_dataclass
+from picluster.core.system.user_cache import locate_cache
 from picluster.errors import LabError
 from picluster.lab.booted import apt_repository
 
@@ -157,9 +157,8 @@ def cache_directory_of(system: System = LAB) -> Path:
     """Return the directory of the root system and its repository, whether or not it exists yet."""
     ingredients = (*system.packages, *system.served, *EXCLUDED_PATHS, NO_HOST_KEYS, DOWNLOAD, *apt_repository.RECIPE)
     recipe_hash = hashlib.sha256(" ".join(ingredients).encode()).hexdigest()[:12]
-    cache_home = os.environ.get("XDG_CACHE_HOME")
     name = f"{code_name(system)}-{system.emulated or platform.machine()}-{recipe_hash}"
-    return (Path(cache_home) if cache_home else CACHE) / "picluster" / name
+    return locate_cache(name, default=CACHE)
 
 
 def build_source_lines(indices: str, release: str, target_release: str | None = None) -> list[str]:

@@ -26,6 +26,7 @@ from importlib import metadata
 from pathlib import Path
 
 import picluster
+from picluster.core.system.user_cache import locate_cache
 from picluster.errors import ProvisionError
 from picluster.provision.facts import Facts
 from picluster.provision.software import wheel_archive
@@ -144,12 +145,8 @@ def collect_agent_wheels(
 
 
 def cache_directory(environment: Mapping[str, str] = os.environ) -> Path:
-    """Return the directory of cached wheels, which has one subdirectory for each platform.
-
-    It is below XDG_CACHE_HOME if `environment` sets that variable, and otherwise below ~/.cache.
-    """
-    base = environment.get("XDG_CACHE_HOME", "")
-    return (Path(base) if base else Path.home() / ".cache") / "picluster" / "wheels"
+    """Return the directory of cached wheels, which has one subdirectory for each platform."""
+    return locate_cache("wheels", environment)
 
 
 class _IndexSource:
