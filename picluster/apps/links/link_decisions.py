@@ -145,7 +145,7 @@ def decide_link_decision(link: OldLink, new_links: Sequence[Link], machine: OldM
     if staying_container := next((container.name for container in (caller, callee) if not container.service), ""):
         text = f"{call}. That will break because {staying_container} stays with Docker. {advice}, or migrate both"
     else:
-        text = f"{call}. That will break because {link.host} does not point to it on the Pis. {advice}"
+        text = f"{call}. That will break because {link.host} does not point to {callee.name} on the Pis. {advice}"
     return LinkDecision(
         apps, link.target, new_target, LinkOutcome.BREAKS, text, f"{caller.name} no longer reaches {link.target}"
     )

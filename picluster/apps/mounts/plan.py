@@ -250,8 +250,7 @@ class _Planner:
                 moved_apps := [placed.app.name for placed in earlier_folders if not placed.app.origin]
             ):
                 warning = (
-                    f"It gets the files that {moved_apps[0]} has on the Pis. "
-                    f"Those on {old_folders.machine} are not copied again."
+                    f"It will use {moved_apps[0]}'s files on the Pis. They are not copied from {old_folders.machine} again."
                 )
                 decision = replace(decision, warnings=(*warnings, warning))
         if decision.outcome is MountOutcome.OWN and not decision.warnings and self._is_only_read_from_host(volume):
@@ -326,7 +325,7 @@ class _Planner:
             if self._old_folders.machine and (
                 moved_apps := [placed.app.name for placed in inner_folders if not placed.app.origin]
             ):
-                return f"{moved_apps[0]} was migrated with part of it. Export and remove that app, and add both together"
+                return f"part of it was migrated with {moved_apps[0]}. Export and remove that app, then add both at once"
             affected = (
                 placed
                 for placed in self._placed_folders

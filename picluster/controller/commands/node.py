@@ -71,7 +71,7 @@ class ReplaceOptions(InstallOptions):
         "--wait",
         parse=parse_wait,
         metavar="TIME",
-        help="wait this long, such as 10m, for a card that you write yourself",
+        help="how long to wait for a card that you flash yourself, such as 10m",
     )
 
 

@@ -88,9 +88,7 @@ class UpOptions(
     )
     no_rehearsal: bool = flag("--no-rehearsal", help="do not test new versions on a copy or wait for rehearsals")
     no_undo: bool = flag("--no-undo", help="keep new versions of services, even if they fail")
-    overwrite: bool = flag(
-        "--overwrite", help="undo what was applied from another copy of the inventory; --yes is not enough"
-    )
+    overwrite: bool = flag("--overwrite", help="overwrite changes from another copy of the inventory (not implied by --yes)")
     json: bool = flag("--json", help="print the plan and the result as JSON (needs --yes)")
     erase: tuple[str, ...] = repeated(
         "--erase",

@@ -46,7 +46,7 @@ def require_app_files(asked: Inventory, nodes: Iterable[Holdings]) -> None:
 def _explain_missing_files(app: AppSource, installed_name: str, asked: Inventory, text: str) -> Iterator[str]:
     files = parse_files_comments(text).get(installed_name)
     for file in sorted(app.optional_files.absent.intersection(files or ())):
-        yield f"{app.name} was installed with the file {_locate_file(app, file)}, which is missing here"
+        yield f"{app.name} was installed with the file {_locate_file(app, file)}, which is missing on this machine"
     if files is None and ".env" in app.optional_files.absent and (names := _list_changed_variables(app, asked, text)):
         yield (
             f"{app.name} would get different values for {join_unique_names(names)}, "

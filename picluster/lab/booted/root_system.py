@@ -216,7 +216,7 @@ def _remove_unfinished(unfinished: Path) -> None:
     its content would be deleted, too."""
     mounts = find_mounts_below(unfinished.resolve(), MOUNTS.read_text(encoding="utf-8"))
     if mounts:
-        raise LabError(f"something is mounted in {unfinished}, which must be removed. Run: umount {' '.join(mounts)}")
+        raise LabError(f"cannot delete {unfinished} because something is mounted in it. Run: umount {' '.join(mounts)}")
     shutil.rmtree(unfinished, ignore_errors=True)
 
 

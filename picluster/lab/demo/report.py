@@ -67,10 +67,9 @@ def summarize_results(results: Sequence[SceneResult]) -> str:
         result for result in results if result not in services and not result.skipped and result.took_over != result.held
     ]
     longest_outage_ms = max((result.outage_ms for result in moves), default=0.0)
-    times = {1: "Once", 2: "Twice", 3: "Three times"}.get(len(moves), f"{len(moves)} times")
-    text = f"{times} another Pi took over, within {longest_outage_ms:.0f} ms, and two never answered at once."
+    text = f"Failovers: {len(moves)}, the slowest in {longest_outage_ms:.0f} ms. No two Pis ever answered at once."
     service_text = "".join(
-        f"\nThe service started on another Pi after {service.outage_ms / 1_000:.1f} s, and never ran twice."
+        f"\nThe service restarted on another Pi after {service.outage_ms / 1_000:.1f} s, with no overlap."
         for service in services
     )
     return text + service_text

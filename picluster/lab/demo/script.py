@@ -54,7 +54,7 @@ class Scene:
 
 SCENES = (
     Scene("cut", "power cut: {holder} goes dark", moves=True),
-    Scene("return", "return: {other} boots again", moves=False),
+    Scene("return", "recovery: {other} boots again", moves=False),
     Scene("partition", "partition: {holder} is cut off", moves=True, needs=Fault.PARTITION),
     Scene("service", "power cut: {runner}'s service", moves=True),
     Scene("freeze", "freeze: {holder}'s agent hangs", moves=True, needs=Fault.FREEZE),

@@ -137,9 +137,9 @@ def test_an_app_that_comes_later_never_replaces_what_the_pis_have(tmp_path):
     home.stopped = {"player", "saver"}
     home.add("fetcher").move_in().add("player")
     assert home.sources("player")["/new"] == "/srv/fetcher/data/in/new"
-    assert "It gets the files that fetcher has on the Pis" in home.plan("player")
+    assert "It will use fetcher's files on the Pis" in home.plan("player")
     assert [volume.name for volume in choose_copies(home.inventory, home.group("player"), {})] == ["player"]
-    with pytest.raises(PiclusterError, match="fetcher was migrated with part of it"):
+    with pytest.raises(PiclusterError, match="part of it was migrated with fetcher"):
         home.add("saver")
     home.edit('"fetcher/data/in/new"', '"fetcher/data"')
     with pytest.raises(PiclusterError, match="would replace data that fetcher has"):

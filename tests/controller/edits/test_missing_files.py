@@ -96,7 +96,7 @@ def test_a_missing_file_is_refused_exactly_if_it_would_change_the_app(desk, name
         assert refuse(copy, install(desk)) == []
     elif settings is not None:
         [reason] = refuse(copy, install(desk))
-        assert f"second/{name}, which is missing here" in reason
+        assert f"second/{name}, which is missing on this machine" in reason
 
 
 @pytest.mark.parametrize("name", ["news/.env", "news/compose.override.yml", "optional.env"])

@@ -188,7 +188,7 @@ REFUSED = {
             "app was exported to old, and would also run on the Pis as new",
         ),
     },
-    RefusalCode.FILE_MISSING: {"no .env": (EditInClone(COPIED), "/clone/.env, which is missing here. Copy it")},
+    RefusalCode.FILE_MISSING: {"no .env": (EditInClone(COPIED), "/clone/.env, which is missing on this machine. Copy it")},
     RefusalCode.OUTDATED_COPY: {"an app is missing": (EditInOldCopy(COPIED), "would remove [services.new]. Bring")},
     RefusalCode.UNFINISHED: {
         "cut off on a node": (interrupted("switching", "held", "held"), "Change [volumes.data] back to what it was"),

@@ -56,7 +56,7 @@ def test_each_file_moves_or_is_named(stage):
 
         variables = (stage.desk / "diary/.env").rename(stage.desk / "elsewhere")
         for line in ("up --yes", "up diary --yes", "upgrade --yes", "key rotate --yes", "recover --yes"):
-            assert "diary/.env, which is missing here" in type_command(line, None), line
+            assert "diary/.env, which is missing on this machine" in type_command(line, None), line
         assert "closed spring" in type_command(READ_ALL)
         variables.rename(stage.desk / "diary/.env")
 
