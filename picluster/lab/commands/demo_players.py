@@ -204,7 +204,7 @@ def play_script(world: World, choice: ModeChoice, *, as_json: bool, picture: Pat
     try:
         started_s = director.start()
         print_progress(
-            f"ready after {started_s:.1f} s: {director.wait_for_holder()} holds web; a client sends 1,000 requests a second\n"
+            f"ready after {started_s:.1f} s: {director.wait_for_holder()} holds web; sending 1,000 requests a second\n"
         )
         print_progress(demo_report.HEADING)
         for scene in SCENES:
