@@ -138,7 +138,7 @@ def test_a_later_format_is_named_with_who_can_read_it_and_nothing_else(tmp_path,
         PiclusterError, match=rf"{name}.*: it uses format {NEXT}, but picluster .* only reads formats up to {FORMAT}"
     ) as said:
         opened(path)
-    assert "upgrade" in str(said.value) or "or newer" in str(said.value)
+    assert "upgrade" in str(said.value) or "or a newer one" in str(said.value)
     assert not isinstance(said.value, InventoryError) or len(said.value.mistakes) == 1
     assert path.read_text() == text
 

@@ -81,7 +81,7 @@ def read_packages(section: Table, example: str) -> tuple[str, ...]:
     packages = section.read_names("packages", example) or ()
     for name in packages:
         if not PACKAGE.fullmatch(name):
-            rule = "lower-case letters, digits and the characters + - ."
+            rule = "lower-case letters, digits, plus signs, hyphens and dots"
             section.add("packages", f"{quote_value(name)} is not a package name", f"Omit the version, and use only {rule}")
     return packages
 

@@ -14,10 +14,10 @@ from picluster.cards.passphrase import StrayCharacters, find_stray_characters
         ("“correct horse”", "quotes around it"),
         ("correct horse ", "a leading or trailing space"),
         ("correct horse\N{NO-BREAK SPACE}", "a leading or trailing space"),
-        ("psk=correct horse", "psk= before it"),
-        ('  psk="correct horse"', "psk= before it and quotes around it"),
-        ("wpa_passphrase=correct horse", "wpa_passphrase= before it"),
-        ("Password: correct horse", "Password= before it"),
+        ("psk=correct horse", "psk= in front of it"),
+        ('  psk="correct horse"', "psk= in front of it and quotes around it"),
+        ("wpa_passphrase=correct horse", "wpa_passphrase= in front of it"),
+        ("Password: correct horse", "Password= in front of it"),
     ],
 )
 def test_what_is_around_a_passphrase_is_noticed(written: str, what: str) -> None:

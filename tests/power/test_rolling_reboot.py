@@ -45,7 +45,7 @@ def test_who_hangs_on_the_same_outlet_goes_too():
     def at_one_plug(*names):
         return replace(FOUR, nodes=tuple(replace(one, power=plug) if one.name in names else one for one in FOUR.nodes))
 
-    assert "without pi1 and pi2 no majority" in refusal("pi1", inventory=at_one_plug("pi1", "pi2"))
+    assert "without pi1 and pi2 there is no majority" in refusal("pi1", inventory=at_one_plug("pi1", "pi2"))
     assert refusal("pi3", inventory=at_one_plug("pi1", "pi2")) == ""
     assert refusal("pi1", inventory=at_one_plug("pi1", "pi4")) == ""
     own = refusal("pi1", own_boot_id="life of pi4", inventory=at_one_plug("pi1", "pi4"))
@@ -54,7 +54,7 @@ def test_who_hangs_on_the_same_outlet_goes_too():
 
 def test_the_last_two_voters_are_both_needed() -> None:
     there = {"pi1", "pi2", "pi4"}
-    assert "without pi1 no majority" in refusal("pi1", running=there)
+    assert "without pi1 there is no majority" in refusal("pi1", running=there)
     assert refusal("pi3", "pi4", running=there) == "", "who is gone, and who does not vote"
 
 

@@ -25,7 +25,7 @@ LOGIN = 'users = "family"\n'
     "keys, problem",
     {
         "a path drops the login": (f'{LOGIN}[sites."a.home/x"]\n{TO}', "a.home has a login"),
-        "a path drops the addresses": (f'allow = ["::1"]\n[sites."a.home/x"]\n{TO}', "a.home limits"),
+        "a path drops the addresses": (f'allow = ["::1"]\n[sites."a.home/x"]\n{TO}', "a.home restricts"),
         "a login for TCP": (f"{LOGIN}listen = 5432", "does not support paths or logins"),
         **{
             f"users {name}": (f'users = "{name}"', "not a valid name for a user list")

@@ -198,7 +198,7 @@ def _judge_punctuality(vitals: Vitals, slack_ms: float) -> Reading:
     if lateness_ms is None:
         return _make_unknown_reading("punctuality")
     text = f"{lateness_ms:g} ms late at worst"
-    fix = "see what delays the agent: `picluster docs provisioning`, Real time; or use a longer lease: picluster tune"
+    fix = "see what delays the agent: `picluster docs provisioning`, Process priority; or use a longer lease: picluster tune"
     if lateness_ms >= slack_ms:
         return Reading("punctuality", text, Verdict.BAD, f"a lease is lost after {slack_ms:g} ms", fix)
     if lateness_ms >= slack_ms / 2:

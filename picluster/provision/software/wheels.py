@@ -154,7 +154,7 @@ def describe_python_problem(facts: Facts) -> str:
     version = _parse_major_minor(facts.python)
     if version < OLDEST_PYTHON:
         oldest = _format_major_minor(OLDEST_PYTHON)
-        return f"its Python is {facts.python}, but picluster needs {oldest} or newer, as in Debian 12 (bookworm)"
+        return f"its Python is {facts.python}, but picluster needs {oldest} or newer. Install Debian 12 (bookworm) or later"
     return ""
 
 

@@ -63,6 +63,6 @@ def test_while_an_agent_runs_nothing_is_touched() -> None:
         keeper.hold(FLOATING, scene.lease(60_000))
         code, said = clean_up(Path(directory))
         assert code == 2
-        assert "another agent uses" in said
+        assert "another agent is using" in said
         assert host_route(FLOATING) in scene.configured()
         assert scene.client.reaches(FLOATING.address)

@@ -160,7 +160,7 @@ def test_a_service_that_an_outdated_card_has_stopped_is_started_once(state):
         ({"pi3": "older"}, "✓", "the release on pi3 does not save requests"),
         ({"pi2": "older", "pi3": "older"}, "!", "may be lost"),
         ({"pi2": "full", "pi3": "off"}, "✗", "has not reached pi3"),
-        ({"pi2": "full", "pi3": 600}, "✗", "its card does not answer"),
+        ({"pi2": "full", "pi3": 600}, "✗", "its card is not responding"),
     ],
 )
 def test_stop_says_success_only_if_most_cards_have_the_order(faults, sign, words, capsys):

@@ -125,7 +125,7 @@ def test_nobody_else_may_open_it(served: ServedAgent) -> None:
 
 
 def test_a_second_agent_is_refused_and_the_first_goes_on(served: ServedAgent) -> None:
-    with pytest.raises(ControlError, match="another agent uses"):
+    with pytest.raises(ControlError, match="another agent is using"):
         ControlSocket(served.run_dir)
     assert served.asked({"do": "active"}) == {"ok": True}
 

@@ -37,7 +37,7 @@ def test_dns_is_one_line(home, capsys):
     assert "server=9.9.9.9\nserver=1.1.1.1\n" in settings
     assert "In your router, set 192.168.1.253 as the only DNS server" in capsys.readouterr().err
     assert main(["services", "add", "dns", "--yes"]) == 2
-    assert "home.toml has dns already" in capsys.readouterr().err
+    assert "home.toml already has dns" in capsys.readouterr().err
 
 
 def test_a_dry_run_writes_nothing(home, capsys):

@@ -38,7 +38,7 @@ def judge(capsys):
         ("image: my_bot, build: ., ports: [80]", "", "!", "my_bot must be in a registry"),
         ("image: ghcr.io/me/bot, build: ., ports: [80]", "", "✓", "ghcr.io/me/bot must be in a registry"),
         ("image: me/bot, build: ., ports: [80]", "", "✓", "If no registry has it"),
-        ("image: me/bot, build: ., pull_policy: build, ports: [80]", "", "✓", "me/bot. Build it"),
+        ("image: me/bot, build: ., pull_policy: build, ports: [80]", "", "✓", "me/bot must be in a registry. Build it"),
         ("image: nicolargo/glances, pid: host, ports: [80]", "", "✓", "only its own processes"),
         ("image: node-exporter, pid: host, command: --collector.processes, ports: [80]", "", "✓", "only its own processes"),
         ("image: ddclient}, web: {image: a", "", "!", "it is unreachable"),
@@ -84,13 +84,13 @@ def judge(capsys):
         ("image: a, ports: ['172.17.0.1:80:80']", "", "!", "it is unreachable"),
         ("image: a, ports: ['10.8.0.1:80:80', 81]", "", "✓", "at 10.8.0.1 can no longer reach it"),
         (f"{WEB}, networks: {{front: {{ipv4_address: 192.168.1.53}}}}", FRONT, "✓", "its address was 192.168.1.53"),
-        (f"{WEB}, dns: [172.18.0.1]", "", "✓", "dns has 172.18.0.1"),
-        (f"{WEB}, extra_hosts: ['db:172.20.0.1']", "", "✓", "extra_hosts has 172.20.0.1"),
-        (f"{WEB}, environment: {{URL_OF_DB: 'pg://me:sesame@172.17.0.1/a'}}", "", "✓", "URL_OF_DB has 172.17.0.1"),
+        (f"{WEB}, dns: [172.18.0.1]", "", "✓", "dns contains 172.18.0.1"),
+        (f"{WEB}, extra_hosts: ['db:172.20.0.1']", "", "✓", "extra_hosts contains 172.20.0.1"),
+        (f"{WEB}, environment: {{URL_OF_DB: 'pg://me:sesame@172.17.0.1/a'}}", "", "✓", "URL_OF_DB contains 172.17.0.1"),
         (f"{WEB}, dns: [10.5.0.1]", "\nnetworks: {default: {ipam: {config: [{subnet: 10.5.0.0/24}]}}}", "✓", "10.5.0.1"),
         (f"{WEB}, environment: {{NEXTCLOUD_TRUSTED_DOMAINS: 192.168.1.10}}", "", "✓", "there, change it to 192.168.1.60"),
         (f"{WEB}, {GATEWAY}, environment: {{UPSTREAM: 'host.docker.internal:81'}}", "", "✓", "whichever Pi runs the app"),
-        (f"{WEB}, networks: [front], environment: {{DB_HOST: postgres}}", FRONT, "✓", "DB_HOST names postgres"),
+        (f"{WEB}, networks: [front], environment: {{DB_HOST: postgres}}", FRONT, "✓", "DB_HOST refers to postgres"),
         *(
             (f"{WEB}, environment: ['{name}={value}']", "", "✓", f"{name} refers to cache, which is not a container")
             for name, value in (
@@ -101,7 +101,7 @@ def judge(capsys):
                 ("API", "http://cache"),
             )
         ),
-        (f"{WEB}, environment: [REDIS_HOST=cache]}}, cache: {{image: b, profiles: [more]", "", "✓", "names cache"),
+        (f"{WEB}, environment: [REDIS_HOST=cache]}}, cache: {{image: b, profiles: [more]", "", "✓", "refers to cache"),
         (f"{WEB}, labels: [my.a.enable=true, my.a.80.domain=news.example.org]", "", "✓", "add a site for news.example.org"),
         (f"{WEB}, labels: [virtual.host=news.home]", "", "✓", "add a site for news.home"),
         ("image: me/torrent-vpn, cap_add: [NET_ADMIN], ports: [80]", "", "✓", "cannot create /dev/net/tun"),

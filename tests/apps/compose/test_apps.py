@@ -158,7 +158,7 @@ def test_a_missing_or_broken_file_is_a_mistake(desk):
         .mistake()
         .startswith("news/compose.yml:2: this is not valid")
     )
-    assert desk.write({"news/compose.yml": ""}).mistake().startswith("news/compose.yml: this is not a compose file")
+    assert desk.write({"news/compose.yml": ""}).mistake().startswith("news/compose.yml: this is not a Compose file")
     (desk.folder / "news/compose.yml").unlink()
     assert desk.mistake().startswith("home.toml:9: apps.news.compose: news/compose.yml cannot be read")
 

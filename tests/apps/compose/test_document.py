@@ -37,7 +37,7 @@ def test_parts_are_reused_and_each_key_has_its_line():
         ("a" * (LONGEST_DOCUMENT + 1), None, "more than"),
         ("", None, "not a Compose file"),
         ("just words", None, "not a Compose file"),
-        ("apiVersion: v1\nkind: Pod", None, "but apiVersion, kind"),
+        ("apiVersion: v1\nkind: Pod", None, "found apiVersion, kind"),
         ("services:", None, "it has no services"),
         ("web:\n  image: a", None, "its services are at the top level"),
     ],

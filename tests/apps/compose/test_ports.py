@@ -23,7 +23,7 @@ def app(keys):
         "the long form": ("{target: 80, published: 81}", ["81:80"], [], ""),
         "22 in the container": ("'2222:22'", ["2222:22"], [], ""),
         "22 for UDP": ("'22:22/udp'", ["22/udp"], [], ""),
-        "any of a range": ("'21-23:80'", ["21:80"], [], "It is 21 now"),
+        "any of a range": ("'21-23:80'", ["21:80"], [], "It now uses 21"),
         "32 ports": ("'101-132:101-132'", [str(port) for port in range(101, 133)], [], ""),
         "33 ports": ("'101-133:201-233'", [], ["101-133:201-233/tcp"], ""),
         "another protocol": ("'81:80/sctp'", [], ["81:80/sctp"], ""),
@@ -86,7 +86,7 @@ RULE, PORT = "traefik.http.routers.a.rule=Host(`News.home`)", "traefik.http.serv
 def test_an_import_opens_the_port_of_a_plain_rule_only(labels, keys, ports, site_port):
     imported = converted(f"services: {{app: {{image: a, labels: {labels}, {keys}}}}}")
     assert written_keys(imported.services[0]).get("ports", []) == ports
-    site = f'[sites."news.home"], service = "app" and port = {site_port}'
+    site = f'[sites."news.home"] with service = "app" and port = {site_port}'
     assert any(note.mend.endswith(site) for note in imported.changed) is (site_port is not None)
     assert ("no proxy reads its labels" in str(said(imported.left))) is (site_port is None)
 

@@ -132,7 +132,7 @@ def test_what_is_not_carried_over_is_named_with_its_line(keys, says):
         ('ports: ["80"]', "Compose would choose any free port"),
         ('ports: ["192.168.1.5:80:80"]', "it was open at 192.168.1.5 only"),
         ('restart: "no"', "restarts a service whenever it exits"),
-        ("deploy: {replicas: 3}", "Compose starts 3 of them"),
+        ("deploy: {replicas: 3}", "Compose starts 3 instances"),
         ("volumes: ['/etc/timezone:/etc/timezone:ro']", "Debian 13 has no /etc/timezone"),
         ("environment: {MAIL: '${MAIL}'}", "MAIL has no value, so it is empty"),
         ("volumes: [../media:/media]", "../media becomes a volume private to these services"),
@@ -166,7 +166,7 @@ def test_what_works_differently_is_said(keys, says):
         ("volumes: ['${DATA}:/data']", 4, "DATA has no value"),
         ("mem_limit: much", 4, "not a valid limit"),
         ("depends_on: [db]", 4, 'no service "db"'),
-        ("configs: [a]", 4, "the file has no a below configs"),
+        ("configs: [a]", 4, "the file has no a under configs"),
     ],
 )
 def test_mistakes_are_refused_with_their_line(keys, line, says):

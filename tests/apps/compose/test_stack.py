@@ -119,7 +119,7 @@ services:
 def test_a_health_check_that_is_awaited_runs_in_the_container(check, ready):
     found = services_of(f"{WAITS}    {check}\n")["app-db"]
     assert (found["ready"], found["start_s"]) == (ready, 300)
-    assert "restarted if its health check has not passed 300 s" in said(converted(f"{WAITS}    {check}\n").changed)[0]
+    assert "restarted if its health check has not passed within 300 s" in said(converted(f"{WAITS}    {check}\n").changed)[0]
 
 
 def test_a_password_of_an_awaited_check_is_in_no_inventory():

@@ -177,12 +177,12 @@ def test_an_export_replaces_only_what_its_apps_alone_write(tmp_path):
 
     assert export("player", "fetcher") == (["/in", "/music/lists"], ["/www is mounted read-only, so it is not replaced"])
     assert export("player", "fetcher", filled=()) == (["/in", "/music", "/www"], [])
-    with pytest.raises(PiclusterError, match="fetcher uses /in too"):
+    with pytest.raises(PiclusterError, match="fetcher also uses /in"):
         export("player")
     home.mounts["scanner"] = ["/in/scans:/out:ro"]
     assert "docker restart scanner" in export("player", "fetcher")[1][-1]
     home.mounts["scanner"] = ["/in/scans:/out"]
-    with pytest.raises(PiclusterError, match="scanner writes to /in/scans too"):
+    with pytest.raises(PiclusterError, match="scanner also writes to /in/scans"):
         export("player", "fetcher")
 
 

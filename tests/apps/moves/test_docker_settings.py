@@ -218,7 +218,7 @@ def test_the_pis_get_the_services_that_docker_runs(old):
     assert (sorted(old.app.parts), old.check()) == (["orphan", "setup", "web", "worker"], [])
     assert [part for part in ("unstarted", "paused", "debug", "tool") if f"{part} is skipped" not in said] == []
     old.run("debug")
-    with pytest.raises(PiclusterError, match="Docker runs notes-debug-1 too"):
+    with pytest.raises(PiclusterError, match="Docker also runs notes-debug-1"):
         old.check()
 
 

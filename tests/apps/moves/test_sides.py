@@ -207,7 +207,7 @@ def test_an_interrupted_export_goes_on_with_all_of_its_apps():
     refused = [
         (["a"], "other", "export a --to old"),
         (["a", "here"], "old", "export a b --to"),
-        (["gone"], "old", "was given"),
+        (["gone"], "old", "was exported"),
     ]
     for names, host, words in refused:
         with pytest.raises(PiclusterError, match=words):

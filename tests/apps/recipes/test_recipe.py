@@ -44,7 +44,7 @@ def test_it_is_appended_and_every_byte_before_stays():
         assert whole.startswith(text)
         assert whole.count("\n") == whole.count(end)
         assert [one.name for one in inventory.configuration.addresses] == ["hello"]
-        with pytest.raises(PiclusterError, match="has hello already"):
+        with pytest.raises(PiclusterError, match="already has hello"):
             refuse_existing(inventory, recipe, "home.toml")
 
 

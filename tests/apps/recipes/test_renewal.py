@@ -70,7 +70,7 @@ def test_what_the_owner_has_changed_stays_and_is_named(tmp_path, capsys):
     assert b"\n" not in home.read_bytes().replace(b"\r\n", b"")
     assert all("mine=1" in (tmp_path / "pihole" / name).read_text() for name in ("dnsmasq.conf", "unit.conf"))
     assert [path.name for path in tmp_path.glob("pihole/*.new")] == ["unit.conf.new"]
-    assert "! pihole/unit.conf stays" in shown
+    assert "! pihole/unit.conf is kept" in shown
     assert "services.pihole.start_s is unchanged; the recipe has 300" in shown
 
 

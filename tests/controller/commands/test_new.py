@@ -93,8 +93,8 @@ def test_what_cannot_be_done_is_said_and_nothing_is_written(tmp_path: Path, word
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (["--subnet", "192.168.1.0/24"], "Add --node pi1 --node pi2 --node pi3 --address web=192.168.1.253; or --yes"),
-        (["--nodes", "3"], "Add --address …; or --yes"),
+        (["--subnet", "192.168.1.0/24"], "Add --node pi1 --node pi2 --node pi3 --address web=192.168.1.253; or use --yes"),
+        (["--nodes", "3"], "Add --address …; or use --yes"),
     ],
 )
 def test_without_a_terminal_it_is_said_what_is_missing(tmp_path: Path, words: list[str], said: str) -> None:

@@ -119,7 +119,7 @@ def test_applying_without_an_agent_writes_and_says_who_was_not_told(house: NodeF
     assert code == 2
     assert "22 ms is the shortest lease" in out
     assert "was saved; the previous version is" in err
-    assert "no agent responds" in err
+    assert "no agent is responding" in err
     timing = read_inventory(house.inventory).configuration.timing
     assert (timing.lease_ms, timing.renewal_ms, timing.retry_ms, timing.rank_step_ms) == (22, 8, 3, 3)
     assert house.inventory.read_text().startswith("# written by hand\n")
@@ -166,4 +166,4 @@ def test_odd_options_are_refused(house: NodeFiles, words: list[str]) -> None:
 def test_without_an_agent_nothing_is_measured(house: NodeFiles) -> None:
     code, _, err = house.tune()
     assert code == 2
-    assert "no agent responds" in err
+    assert "no agent is responding" in err

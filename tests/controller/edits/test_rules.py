@@ -80,7 +80,7 @@ REFUSED = {
             Edit(COPIED, candidates=("pi2", "pi3")),
             "Keep pi1 in `nodes` and among the address's",
         ),
-        "the writer is off": (Edit(COPIED, nodes=("pi2", "pi3")).given(off=["pi1"]), "Switch pi1 on"),
+        "the writer is off": (Edit(COPIED, nodes=("pi2", "pi3")).given(off=["pi1"]), "Turn on pi1"),
         "all nodes are new": (Edit(COPIED, nodes=("pi3",)), "First add the new node"),
         "all are new, and the writer is off": (Edit(COPIED, nodes=("pi3",)).given(off=["pi1"]), "To discard that data"),
         "a move from the second node": (Edit(COPIED, volume="files").given(writer="pi2"), "List pi2 first"),
@@ -367,7 +367,7 @@ BACKED_UP = App(more='[backup]\nto = "pi3"\nalso = "/mnt/usb"\ndays = 5')
             ["app will be stopped and restarted as diary"],
         ),
         "one of two services of a volume": (Edit(App(more=SHARING), more=""), ["hub will be stopped and removed"]),
-        "a size that was never applied": (Edit(COPIED).given(pi1={"files": {"data.btrfs": 500}}), ["keeps its 500 MB"]),
+        "a size that was never applied": (Edit(COPIED).given(pi1={"files": {"data.btrfs": 500}}), ["stays at 500 MB"]),
         "a removal without data": (Edit(PLAIN, is_removed=True).given(data_bytes=0), ["app will be stopped and removed"]),
     },
 )

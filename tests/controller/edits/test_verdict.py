@@ -97,7 +97,7 @@ def test_the_newest_data_is_not_left_behind(house_with, keys):
 
 def test_a_directory_gets_to_another_pi_by_way_of_copies(house_with):
     house = house_with(PLAIN)
-    assert "set keep" in refused(house, RefusalCode.DATA_ELSEWHERE, nodes=("pi2",))
+    assert "set `keep`" in refused(house, RefusalCode.DATA_ELSEWHERE, nodes=("pi2",))
     refused(house, RefusalCode.DATA_ELSEWHERE, nodes=("pi2", "pi1"), keep="10 s")
     applied(house, nodes=("pi1", "pi2"), keep="10 s")
     house.move("pi2")
@@ -174,7 +174,7 @@ def test_a_container_does_not_get_an_empty_folder_for_its_data(house_with):
     house = house_with(replace(PLAIN, folder="/a"))
     assert "sudo cp -a /srv/data/a /srv/data/b" in refused(house, RefusalCode.FOLDER_CHANGED, folder="/b")
     house.pis["pi1"].at("/srv/data/b").symlink_to("a")
-    assert "no longer has /srv/data/a at /data" in applied(house, folder="/b")
+    assert "no longer mounts /srv/data/a at /data" in applied(house, folder="/b")
 
 
 @pytest.mark.parametrize(("app", "place"), [(App(), f"{PLACE}/data.btrfs on pi1 and pi2"), (PLAIN, "/srv/data on pi1")])
@@ -201,7 +201,9 @@ def test_changes_of_backups_are_announced(house_with):
     assert "existing backups keep the name app" in applied(house, service="journal")
     assert "stay in pi3" in applied(house, more='[backup]\nto = "pi2"')
     assert "fewer months" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1')
-    assert "backups of journal end" in applied(house, more='[backup]\nto = "pi2"\nmonths = 1\nwithout = ["journal"]')
+    assert "journal will no longer be backed up" in applied(
+        house, more='[backup]\nto = "pi2"\nmonths = 1\nwithout = ["journal"]'
+    )
     applied(house, more='[backup]\nto = "pi2"\nalso = "/mnt/usb"')
     assert "/mnt/usb no longer receives backups" in applied(house, more='[backup]\nto = "pi2"')
     assert "backups stop" in applied(house, more="")

@@ -39,7 +39,7 @@ def test_the_card_of_another_board() -> None:
     assert plan("pi1", BOOKWORM, inventory=SERIAL).problem == ""
     assert plan("pi1", replace(BOOKWORM, serial="0010000000ABCDEF01"), inventory=SERIAL).problem == ""
     other = plan("pi1", replace(BOOKWORM, serial="10000000deadbeef"), inventory=SERIAL)
-    assert "has the serial number 10000000deadbeef, the inventory has 10000000abcdef01" in other.problem
+    assert "has the serial number 10000000deadbeef, but the inventory lists 10000000abcdef01" in other.problem
     assert plan("pi1", replace(BOOKWORM, serial=""), inventory=SERIAL).problem == "", (
         "a PC may have none; the agent does not mind"
     )
@@ -47,7 +47,7 @@ def test_the_card_of_another_board() -> None:
 
 def test_a_file_that_cannot_be_edited_is_an_obstacle() -> None:
     facts = replace(TRIXIE, files={**TRIXIE.files, "/home/pi/.ssh/authorized_keys": FileFact("ab", 0o600, "pi:pi")})
-    assert "/home/pi/.ssh/authorized_keys is not text" in plan("pi1", facts).problem
+    assert "/home/pi/.ssh/authorized_keys is not a text file" in plan("pi1", facts).problem
 
 
 def test_a_full_disk_is_none_where_nothing_is_to_be_done() -> None:
@@ -67,7 +67,7 @@ def test_what_can_be_mended_or_waited_for_is_no_obstacle() -> None:
 @pytest.mark.parametrize(
     ("different", "told"),
     [
-        ({"clock_s": NOW_S + 7_200}, "but this machine's clock is 2 hours behind: set it"),
+        ({"clock_s": NOW_S + 7_200}, "but this machine's clock is 2 hours behind; correct it"),
         ({"cloud_init": "running"}, "cloud-init is still running"),
         ({"cloud_init": "error"}, "cloud-init failed and will not retry"),
         ({"reboot_required": True}, "needs a reboot"),

@@ -118,7 +118,7 @@ def test_a_volume_whose_disk_was_away_is_not_hidden_by_the_date_of_another(age_s
     holdings = replace(left.nodes["pi2"], records={"diary": BOTH, "photos": ONLY_PI1}, copies=copies)
     plan = said(replace(left, nodes={"pi2": holdings}))
     assert "(2 h ago)" in plan
-    assert ("whose volume photos is of" in plan, "(9 h ago)" in plan) == (is_named, is_named)
+    assert ("whose volume photos is from" in plan, "(9 h ago)" in plan) == (is_named, is_named)
 
 
 def test_an_old_card_is_no_current_copy():

@@ -96,7 +96,7 @@ OLD, ASKED = backup(9_000, "3-1", "a"), DataOrigin.UNDECIDED
 @cases(
     "backups, source, key, told",
     {
-        "a later position, by a clock that is behind": ([backup(61, "3-9")], BACKUP, "1", "not the copy on pi2 of"),
+        "a later position, by a clock that is behind": ([backup(61, "3-9")], BACKUP, "1", "not used: the copy on pi2 from"),
         "the same position": ([backup(1, "3-8")], OLDER_COPY, None, "not used: the backup from"),
         "of 0.4.0, a second newer": ([backup(59)], BACKUP, "1", "(59 s ago, 11111111)"),
         "of 0.4.0, as old": ([backup(60)], OLDER_COPY, None, "not used: the backup from"),
@@ -238,13 +238,13 @@ def test_several_services_or_places(text, copies, rescues):
         "a mirror loses nothing": (
             MIRRORED,
             {"pi2": HALF, "pi3": None},
-            ["Only pi2 and pi3 answer.", "  diary: pi2 has its data", "Is pi1 permanently off?"],
+            ["Only pi2 and pi3 are responding.", "  diary: pi2 has its data", "Is pi1 permanently off?"],
         ),
         "one survivor": (
             MIRRORED,
             {"pi3": None},
             [
-                "Only pi3 answers.",
+                "Only pi3 is responding.",
                 "pi1 and pi2 will be dropped, and pi3 will vote alone.",
                 "  diary: it is waiting for a new pi1 or pi2 because no other node can hold its data",
                 "Are pi1 and pi2 permanently off?",

@@ -109,7 +109,9 @@ def test_each_folder_stays_one(stage):
         )
 
         run_on_old_pi(stage, "echo mine >music/song")
-        assert "The timers of viewer are not exported: touch" in type_command(stage, f"services export fetcher player viewer --to {OLD_PI}")
+        assert "The timers of viewer are not exported: touch" in type_command(
+            stage, f"services export fetcher player viewer --to {OLD_PI}"
+        )
         assert "#" not in run_on_old_pi(stage, "cat /var/spool/cron/crontabs/pi")
         assert run_on_old_pi(stage, f"docker exec player-web-1 {read_all}").split() == ["mine", "new", "new"]
         assert run_on_old_pi(stage, "cat /var/ssd/best inbox/scan").split() == ["new", "letter"]

@@ -135,7 +135,7 @@ CASES = [
         command="picluster float 192.168.1.11",
     ),
     Case(
-        *("old address", WARNING, "dns/dnsmasq.conf has it"),
+        *("old address", WARNING, "dns/dnsmasq.conf contains it"),
         with_moved_dns(HEALTHY, OwnFile("dns", "dns/dnsmasq.conf", frozenset({"192.168.1.11"}))),
     ),
     Case("own address", WARNING, "it now has 192.168.1.77", spoiled("pi2", renumber), "pi2"),

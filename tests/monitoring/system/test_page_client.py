@@ -24,7 +24,7 @@ def test_only_a_json_object_of_limited_size_is_an_answer() -> None:
     with serve_in_background(listener, PAGES.__getitem__):
         assert fetch_json(HOST, port, "/good", 20) == {"moves": 3}
         for path in PAGES.keys() - {"/good"}:
-            with pytest.raises(ValueError, match=r"answer|Expecting value"):
+            with pytest.raises(ValueError, match=r"response|Expecting value"):
                 fetch_json(HOST, port, path, 20)
 
 

@@ -72,8 +72,8 @@ def test_all_that_can_be_switched_tell_how_they_are(home: Path) -> None:
     done = power(home, "all", "status")
     assert (done.returncode, done.stderr) == (0, "")
     first, second = done.stdout.splitlines()
-    assert first.startswith("✓ pi1  on   by the command sh -c echo off")
-    assert second.startswith("✓ pi2  off  by ")
+    assert first.startswith("✓ pi1  on   via the command sh -c echo off")
+    assert second.startswith("✓ pi2  off  via ")
     told = json.loads(power(home, "all", "status", "--json").stdout)
     assert {name: one["on"] for name, one in told.items()} == {"pi1": True, "pi2": False}
 
@@ -146,7 +146,7 @@ def test_a_plug_is_opened_with_the_password_from_the_secrets_which_nobody_sees(h
         assert f"run: chmod 600 {secret.relative_to(home.parent)}" in power(home, "pi3", "status").stderr
         secret.chmod(0o600)
         off = power(home, "pi3", "off", "--force", "--yes")
-        assert off.stdout == f"✓ pi3  is off  by shelly 127.0.0.1 port {port}, outlet 0\n"
+        assert off.stdout == f"✓ pi3  is off  via shelly 127.0.0.1 port {port}, outlet 0\n"
         secret.write_text("open-barley\n")
         refused = power(home, "pi3", "on")
     assert "rejected the login of admin with the password" in refused.stdout

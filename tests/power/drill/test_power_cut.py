@@ -60,7 +60,7 @@ def test_two_voters_at_one_outlet_are_not_cut_and_one_that_does_not_vote_is_told
         stack.plug = Plug(stack)
         return stack
 
-    with pytest.raises(ProvisionError, match="without pi1 and pi2 no majority"):
+    with pytest.raises(ProvisionError, match="without pi1 and pi2 there is no majority"):
         at_one_outlet("pi1", "pi2").drill().survey(WEB)
     assert at_one_outlet("pi1", "pi2").drill().survey(WEB, "sysrq").successors == ("pi2", "pi3")
     prospect = at_one_outlet("pi1", "pi4").drill().survey(WEB)

@@ -84,7 +84,7 @@ def test_a_tasmota_that_takes_its_address_for_another_is_told_how_to_obey() -> N
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize(("secret", "said"), [("open", "refused admin"), ("", "requires a password")])
+@pytest.mark.parametrize(("secret", "said"), [("open", "rejected the login of admin"), ("", "requires a password")])
 def test_a_wrong_password_is_told_and_not_shown(kind: type[Played], secret: str, said: str) -> None:
     device = kind(password="sesame")
     with at(device, device.first, secret) as outlet, pytest.raises(PowerError, match=said) as caught:
@@ -139,7 +139,7 @@ def test_what_is_no_tasmota_is_told() -> None:
     reply: Reply = (200, {}, b'{"POWER1": "Auto"}')
     with (
         answering(lambda _target: reply, PlugKind.TASMOTA, 1) as outlet,
-        pytest.raises(PowerError, match="its answer: POWER1 = Auto"),
+        pytest.raises(PowerError, match="its response: POWER1 = Auto"),
     ):
         outlet.is_on()
 

@@ -48,7 +48,7 @@ def controller(tmp_path: Path) -> Controller:
         pytest.param(saying(b"", hangs_up=True), "connection, then closed it; if it is booting, try again", id="hangs up"),
         pytest.param(saying(HTTP, hangs_up=True), '"HTTP/1.1 400 Bad Request", so it is not an SSH server', id="HTTP"),
         pytest.param(saying(b"220 mail\r\n"), '"220 mail", .*; check the port', id="mail, and waits", marks=TIMED),
-        pytest.param(saying(b"\xff\x1b[2J\n"), '"\ufffd \\[2J", which', id="no text, and no control characters"),
+        pytest.param(saying(b"\xff\x1b[2J\n"), '"\ufffd \\[2J", so it', id="no text, and no control characters"),
         pytest.param(trickling, '"x{20,}", so it is not an SSH server', id="never ends a line", marks=TIMED),
         pytest.param(saying(b"x\n" * 9_000), '"x", so it is not an SSH server', id="never ends its greeting"),
         pytest.param(saying(FULL, hangs_up=True), r"too many connections.*\(Exceeded MaxStartups\); try again", id="full"),

@@ -128,7 +128,7 @@ def test_a_password_that_stays_wrong_is_an_error_that_does_not_repeat_it(tmp_pat
 
 def test_no_password_is_asked_for_where_none_is_taken(tmp_path: Path) -> None:
     controller = Controller(tmp_path, passwords=["raspberry"])
-    wanted = r"put .*controller\.pub into ~pi/\.ssh/authorized_keys"
+    wanted = r"add .*controller\.pub to ~pi/\.ssh/authorized_keys"
     with Server(["publickey"]) as server, pytest.raises(AccessError, match=wanted):
         within(PATIENCE_S, lambda: controller.connect(server.port, user="pi"))
     assert controller.questions == []

@@ -80,7 +80,7 @@ def test_devices_are_counted_once_and_nodes_are_none():
     """Some asked two nodes, since the address has moved."""
     phone, lamp = "52:54:00:00:00:66 timeout 1d expires 23h59m", "52:54:00:00:00:67 timeout 1d expires 2h"
     assert asked(pi1=f"{{ {phone} }}", pi2=f"{{ {phone}, {lamp}, {mac('pi3')} timeout 1d }}") == [
-        (f"{FLOATING} answers 2 devices", False)
+        (f"{FLOATING} serves 2 devices", False)
     ]
     assert asked(pi1=mac("pi2")) == [(f"no device has queried {FLOATING} in the last day", True)]
     assert asked(pi1=None, pi2=None, pi3=None) == []

@@ -17,7 +17,7 @@ from picluster.services.containers.option_reader import read_options
     [
         ({"options": ("--privilged",)}, "Perhaps you mean --privileged"),
         ({"options": ("--restart", "always")}, "restarts the container itself"),
-        ({"options": ("--link=db",)}, "no links"),
+        ({"options": ("--link=db",)}, "does not support links"),
         ({"options": ("--init", "serve")}, '"serve" as the image name'),
         ({"options": ("--cap-add=NET_RAW", "NET_ADMIN")}, '"NET_ADMIN" as the image name'),
         ({"command": ("redis-server --save 60",)}, "Quote each argument separately"),

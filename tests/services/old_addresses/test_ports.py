@@ -115,7 +115,10 @@ def test_the_old_address_stays_when_its_pi_is_removed(tmp_path):
     ("text", "mistake"),
     [
         (f'{HOME}new_address = "192.168.1.21"', "needs `address` too"),
-        (HOME.replace("[nodes.pi1]", '[nodes.pi1]\nnew_address = "192.168.1.50"'), "belongs to floating address web"),
+        (
+            HOME.replace("[nodes.pi1]", '[nodes.pi1]\nnew_address = "192.168.1.50"'),
+            "is already used by floating address web",
+        ),
         (HOME.replace('.50"', '.50"\nwas = "pi1"') + APP.replace("192.168.1.61", "web"), "app cannot use this address"),
         (HOME.replace('"192.168.1.50"', '"2001:db8::5"\nsites = true'), "only the ports of an IPv4 address"),
         (f"{HOME}[old_addresses.{OLD}.ports]", "expected a section for an IPv4 address"),

@@ -81,7 +81,7 @@ def test_without_a_verdict_no_other_node_is_told_anything():
         ({}, (), "home was rolled back"),
         ({}, (replace(ONCE, name="database"),), "The data of database was not rolled back"),
         ({"unsaved": ("/srv/films",)}, (), "The data of /srv/films was not rolled back"),
-        ({"is_down": True}, (), "installed again, but does not work"),
+        ({"is_down": True}, (), "reinstalled, but does not work"),
     ],
 )
 def test_back_as_it_was_is_said_only_if_all_is_back(result, outside, told):

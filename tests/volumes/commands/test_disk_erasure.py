@@ -31,7 +31,7 @@ def test_only_the_serial_number_counts_and_is_asked_for_once(monkeypatch, answer
     assert asking.list_confirmed_disks(CLUSTER) == agreed
     assert not asking.ask(CLUSTER, FACTS)
     [question] = questions
-    assert f"The disk S5 of pi1 (Samsung T7, 1.0 TB) has {PHOTOS.content}." in question
+    assert f"The disk S5 of pi1 (Samsung T7, 1.0 TB) contains {PHOTOS.content}." in question
 
 
 @pytest.mark.parametrize("yes", [True, False])
