@@ -40,7 +40,7 @@ def test_the_table_of_contents_lists_every_page():
 
 
 def test_messages_name_headings_that_are_there():
-    """As in "`picluster docs provisioning`, Real time"."""
+    """As in "`picluster docs provisioning`, Process priority"."""
     source = "\n".join(path.read_text(encoding="utf-8") for path in (ROOT / "picluster").rglob("*.py"))
     named = re.findall(r"`picluster docs ([a-z-]+)`, ([A-Z][\w ]*\w)", source)
     assert named

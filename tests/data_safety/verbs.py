@@ -64,7 +64,7 @@ class Updates(Rollout):
                 pi.install(name, offer.tag, offer.version)
             return True
         if name not in pi.running:
-            return to_plain(TrialResult(Verdict.IDLE, notes=(f"{name} is not running, so its trial was skipped",)))
+            return to_plain(TrialResult(Verdict.IDLE, notes=(f"{name} is not running, so it had no trial",)))
         offer, service = pi.offers.pop(name), pi.running[name]
         if is_broken(offer.tag):
             return to_plain(TrialResult(Verdict.UNDONE, "it keeps crashing"))

@@ -138,7 +138,7 @@ def while_the_agent_runs_a_clean_up_touches_nothing(stage: MachineStage) -> None
     held = stage.awaited_holder()
 
     def clean_up() -> None:
-        with pytest.raises(LabError, match="another agent uses"):
+        with pytest.raises(LabError, match="another agent is using"):
             stage.pi(held).run("picluster", "agent", "--clean-up")
 
     stage.play("somebody cleans up on the holder", clean_up, moves=False)

@@ -192,9 +192,7 @@ class Updater:
         # A rollback is also for a service that has failed.
         is_held = update.data_from and earlier and earlier[0].run is RunMode.ONCE and not renew_hold_and_check_lease(earlier)
         if not services or not (is_held or any(read_unit_state(service.unit).is_active for service in earlier)):
-            return TrialResult(
-                Verdict.IDLE, notes=(f"{_describe_subject(update)} is not running, so its trial was skipped",)
-            )
+            return TrialResult(Verdict.IDLE, notes=(f"{_describe_subject(update)} is not running, so it had no trial",))
         update = replace(update, excused=_list_excused_side_parts(update, views))
         changed = [service for service in services if service.name in update.changed]
         reloads = update.reloads and all(read_unit_state(service.unit).can_reload for service in changed)

@@ -65,7 +65,7 @@ def test_a_mounted_partition_is_named_and_never_erased(node, disk, tmp_path):
 def test_only_the_partitions_that_the_user_saw_are_erased_and_none_stays(node, disk):
     seen = look(node).content
     subprocess.run(["e2label", f"{disk}p1", "letters"], check=True)
-    with pytest.raises(Failure, match="it contains .*ext4 “letters”.*, but contained"):
+    with pytest.raises(Failure, match=r"it contains .*ext4 “letters”.*, but contained"):
         erase(node, seen)
     assert erase(node, look(node).content)
     assert look(node).ready
