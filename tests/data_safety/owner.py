@@ -82,7 +82,7 @@ class Owner:
                 self.oracle.give_up(app_of(service.name))
             if re.search(rf"\b{app_of(service.name)}x*\b.*(no|without a) trial", line):
                 self.oracle.tried[app_of(service.name)].add(tag_of(service))
-            if line.startswith(f"Take {service.name} (image) back") or f"restarted as {service.name}. Its new image" in line:
+            if line.startswith(f"Roll back {service.name} (image)") or f"restarted as {service.name}. Its new image" in line:
                 self.oracle.taken_back[app_of(service.name)].add(tag_of(service))
 
     # ── edits ───────────────────────────────────────────────────────────────────────────────────────────────────────
@@ -215,13 +215,13 @@ class Owner:
         if any("--any-version" in line for line in said):
             self.verbs.takes_any_version = True
             for service in parsed(self.text).services:
-                self.read(f"Take {service.name} (image) back", parsed(self.text))
+                self.read(f"Roll back {service.name} (image)", parsed(self.text))
             self.recover()
         self.printed = said
         newest = max(home.agents, key=lambda pi: pi.at(INVENTORY).stat().st_mtime)
         for service in (service for service in newest.inventory.services if not home.runs_on(service.name)):
             for pi in (pi for pi in home.agents if service.name in pi.tags):
-                self.read(f"Take {service.name} (image) back, without a trial", pi.inventory)
+                self.read(f"Roll back {service.name} (image), without a trial", pi.inventory)
             self.verbs.accept_version(service)
             home.live()
             if not home.runs_on(service.name) and not any(

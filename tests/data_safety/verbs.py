@@ -112,7 +112,7 @@ class Verbs:
                 changes = {} if only else {pi: dict(self._changes(pi, inventory)) for pi in ready}
                 back = [name for some in changes.values() for change in some.values() for name in change.goes_back]
                 for line in (
-                    (*plan.notices, *filter(None, self.meanings), *(f"Take {name} back?" for name in back if updates))
+                    (*plan.notices, *filter(None, self.meanings), *(f"Roll back {name}?" for name in back if updates))
                     if shows
                     else ()
                 ):
