@@ -8,6 +8,7 @@ from collections import Counter
 from pathlib import Path
 
 from benchmarks.programs.costs import UNITS
+from picluster.errors import LabError
 from picluster.lab.booted.machine import Machine
 from picluster.provision.remote.edits.copies import list_applied
 
@@ -30,7 +31,10 @@ def count_cached_bytes(folder: Path) -> Counter[str]:
     """Return how much of each file below `folder` is in the page cache. Other file systems are skipped."""
     command = ["find", ".", "-xdev", "-type", "f", "-exec", "fincore", "--bytes", "--raw", "-n", "-o", "RES,FILE", "{}", "+"]
     # A file that is deleted meanwhile makes the command fail.
-    lines = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stdout.splitlines()
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+    lines = done.stdout.splitlines()
+    if done.returncode and not lines:
+        raise LabError(f"cannot inspect the page cache: {done.stderr.strip()}. fincore is in the package util-linux-extra")
     return Counter({name.removeprefix("./"): int(size) for size, name in map(str.split, lines)})
 
 
