@@ -149,7 +149,7 @@ class Story:
         self.stage.picluster("services", "stop", "cloud")
         text = self.logs("cloud/web", "--tail", "all")
         print(text)
-        order = r"record begins.*pi1 [^\n]*an important line.*last words.*pi2 [^\n]*after the takeover"
+        order = r"oldest log entry.*pi1 [^\n]*an important line.*last words.*pi2 [^\n]*after the takeover"
         self.expect(re.search(order, text, re.DOTALL), "the Pis are merged by time")
         first, second = (set(re.findall(rf"{node} .*:tick\]: tick (\S+) 33 /tmp red", text)) for node in ("pi1", "pi2"))
         self.expect(first and second and first.isdisjoint(second), "it runs as it was written, and on one Pi in a minute")

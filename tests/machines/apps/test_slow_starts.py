@@ -51,7 +51,7 @@ def judge_blackout(stage, count):
         stage.picluster("standby", holder, most_s=600.0)
         apps.answers(time.monotonic())
         events = stage.picluster("events", "--since", "1h", most_s=120.0).text
-        assert re.findall(r".*(?:killed|is restarted|has failed|is unhealthy).*", events) == []
+        assert re.findall(r".*(?:killed|is being restarted|has failed|is unhealthy).*", events) == []
         assert set(count_starts(stage).values()) == {1}
 
 
