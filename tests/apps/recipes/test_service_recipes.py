@@ -13,7 +13,7 @@ import stat
 import subprocess
 import sys
 import tomllib
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -152,7 +152,8 @@ def test_a_typed_password_is_not_shown(home):
     ours, theirs = pty.openpty()
     command = [sys.executable, "-m", "picluster.cli.main", "services", "add", "mosquitto"]
     # In a session without a terminal it asks at its standard input.
-    with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, start_new_session=True):
+    with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, start_new_session=True), ExitStack() as end:
+        end.callback(os.close, ours)  # also ends a child that still waits for an answer
         os.close(theirs)
         shown = b""
         for prompt, answer in (
@@ -165,7 +166,6 @@ def test_a_typed_password_is_not_shown(home):
             os.write(ours, answer + b"\n")
         while b"Next:" not in shown:
             shown += read(ours)
-        os.close(ours)
     assert b"heim" not in shown
     assert home.with_suffix(".secrets").joinpath("mosquitto-password").read_text() == "ge heim, 1\n"
 
