@@ -10,6 +10,8 @@
   unacknowledged writes (TCP_USER_TIMEOUT, man 7 tcp).
 - **Greeting and key exchange have a timeout.** paramiko limits each piece of the greeting but not its total, and the key
   exchange only until its first packet. Its timer is a thread that delays the program's end; here the clock is read instead.
+- **Nothing is sent on a closed channel.** paramiko checks a channel and then writes without a lock, so a command can end in
+  between. OpenSSH answers such a late packet by closing the whole connection.
 - **It records how it ended**, and the text before the SSH protocol, for the messages of `login_errors`.
 
 A `ProxyCommand` runs on one end of a socket pair, so paramiko sees an ordinary socket. paramiko's own `ProxyCommand` class
@@ -27,7 +29,7 @@ from contextlib import contextmanager, suppress
 from typing import IO
 
 import paramiko
-from paramiko.common import cMSG_GLOBAL_REQUEST
+from paramiko.common import MSG_CHANNEL_CLOSE, MSG_CHANNEL_FAILURE, MSG_CHANNEL_WINDOW_ADJUST, cMSG_GLOBAL_REQUEST
 from paramiko.packet import Packetizer
 
 from picluster.core.frozen import frozen_dataclass
@@ -275,6 +277,16 @@ class WatchedTransport(paramiko.Transport):
         """Record the server's reason for disconnecting, which paramiko only logs."""
         m.get_int()  # the numeric reason comes first (RFC 4253 section 11.1)
         self.farewell = m.get_string().decode(errors="replace")
+
+    def _send_message(self, data: paramiko.Message) -> None:
+        """Send a packet, unless the server has closed its channel. paramiko forgets such a channel before it confirms the
+        closing, and holds one lock for all writes to channels, so no packet can follow that confirmation."""
+        header = data.asbytes()[:5]  # the type, and the server's number for the channel (RFC 4254 section 5)
+        if MSG_CHANNEL_WINDOW_ADJUST <= header[0] <= MSG_CHANNEL_FAILURE and header[0] != MSG_CHANNEL_CLOSE:
+            number = int.from_bytes(header[1:])
+            if not any(channel.active and channel.remote_chanid == number for channel in self._channels.values()):
+                return
+        super()._send_message(data)
 
     def _send_keepalive(self) -> None:
         """Send a keepalive, or raise EOFError if the server has been silent for too long. The transport's thread calls this

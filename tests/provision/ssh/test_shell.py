@@ -306,3 +306,24 @@ def test_a_late_answer_is_not_taken_for_that_of_the_next_exchange(shell: SshShel
     with pytest.raises(AccessError, match="no response within"):
         shell.exchange(command, "60", said.append, timeout_s=0.2)
     assert (within(PATIENCE_S, lambda: shell.exchange(command, "0", said.append)), said) == (0, ['{"slept": 0}'])
+
+
+@pytest.mark.parametrize("send", [lambda command: command.close_input(), lambda command: command.write(b"late")])
+def test_input_that_is_overtaken_by_the_end_of_its_command_leaves_the_login_open(shell, monkeypatch, place, send):
+    """A busy computer can stall a thread between paramiko's check of the channel and its write."""
+    signal = place / f"end-{time.monotonic_ns()}"
+    command = shell.open(f"until [ -e {signal} ]; do sleep 0.05; done", root=False)
+    transport, stalled = shell._login.transport, threading.current_thread()
+    send_now = transport._send_user_message
+
+    def send_late(message):
+        if threading.current_thread() is stalled:
+            monkeypatch.undo()
+            signal.touch()
+            until(lambda: not transport._channels, "the command's channel is closed")
+            transport.global_request("keepalive@openssh.com")  # when it is answered, sshd has forgotten the channel
+        send_now(message)
+
+    monkeypatch.setattr(transport, "_send_user_message", send_late)
+    send(command)
+    assert lines(shell, "echo still here") == (["still here"], 0)
