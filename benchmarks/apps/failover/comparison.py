@@ -113,14 +113,14 @@ class Comparison:
         time.sleep(KEEP_S)
         if self._await_holder() != holder:
             raise LabError(f"{self.name} has left {holder}. Run this on a quiet machine")
-        cached_before = counters.count_cached_bytes(successor.root / "var/lib")
+        cached_before = counters.count_cached_bytes(successor.root)
         read_before = counters.count_read_bytes(world.card_device(successor.name))
         cut_s = time.time()
         world.set_carrier(holder, up=False)
         world.freeze(holder, whole=True)
         answered_s = self._await_record(self._own)
         read_bytes = counters.count_read_bytes(world.card_device(successor.name)) - read_before
-        cached_since = counters.count_cached_bytes(successor.root / "var/lib") - cached_before
+        cached_since = counters.count_cached_bytes(successor.root) - cached_before
         timeline = [*read_timeline(successor, cut_s, answered_s), (answered_s - cut_s, "the first answer")]
         world.cut(holder)
         world.plug(holder)
