@@ -72,6 +72,14 @@ def test_it_answers_the_names_of_containers_and_forwards_others():
 
 @pytest.mark.slow
 @REAL
+def test_it_passes_an_error_of_its_upstream_server_on():
+    """That server refuses other names, as one does while the internet is down. A client must not have to time out."""
+    said = said_in_container("/busybox nslookup -type=a other.example. 2>&1; :", "--dns=127.0.0.1", "--dns=127.0.0.1")
+    assert "REFUSED" in said
+
+
+@pytest.mark.slow
+@REAL
 def test_the_container_does_not_start_without_it():
     with pytest.raises(AssertionError, match="hook"):
         said_in_container("true", is_broken=True)

@@ -295,6 +295,7 @@ def test_the_name_server_forwards_to_servers_that_a_container_can_reach(script, 
     run_network_hook(script, {"picluster.upstream": upstream})
     options = script.take_calls()[0].split()
     assert [word.removeprefix("--server=") for word in options if word.startswith("--server=")] == servers.split()
+    assert ("--strict-order" in options) == (len(servers.split()) > 1)
 
 
 @pytest.mark.needs("root", "unshare", "nft", "ip")
