@@ -130,7 +130,8 @@ def a_stopped_agent_hands_over_and_leaves_nothing_but_its_voters_record(stage: M
     stage.play("systemctl stop on the holder", lambda: stage.machines.end_agent(held), moves=True)
     assert stage.remains(held) == ""
     assert stage.shown(held, "Result") == "success"
-    assert set(pi.run("ls", "/run/picluster").split()) - {"terms"} == {"longest-term"}, "terms: if renewals came late"
+    # There are terms if renewals came late. A node without services has no unit that takes the request for the firewall.
+    assert set(pi.run("ls", "/run/picluster").split()) - {"terms", "mend-firewall"} == {"longest-term"}
     stage.play("systemctl start", lambda: stage.machines.start_agent(held), moves=False)
 
 
