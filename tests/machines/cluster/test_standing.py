@@ -191,7 +191,7 @@ def check_plugs(inventory: Path) -> None:
     more = ("--inventory", str(inventory))
     assert lab("status", "pi1").stdout == "on\n"
     off = lab(*power, "off", "--force", "--yes", *more)
-    assert (off.returncode, off.stdout) == (0, "✓ pi1  is off  by the command picluster lab cut pi1\n")
+    assert (off.returncode, off.stdout) == (0, "✓ pi1  is off  via the command picluster lab cut pi1\n")
     assert (states()["pi1"], lab("status", "pi1").stdout) == ("off", "off\n")
     assert lab(*power, "on", *more).returncode == 0
     until(lambda: states()["pi1"] == "fresh", "it boots")
